@@ -30,6 +30,29 @@ listen:
   body_rate_grace: 10s
   shutdown_grace: 30s # for requests in flight after SIGTERM
 
+# Protocols other than OTLP; each is off until it is named. A port alone is on 127.0.0.1; 0.0.0.0:9411 is open to other machines.
+receivers:
+  # zipkin:
+  #   address: 9411 # v1 and v2, HTTP and gRPC
+  #   allowed_origins: [] # as listen.allowed_origins
+  # jaeger:
+  #   grpc: 14250
+  #   http: 14268
+  #   udp_compact: 6831 # UDP authenticates nobody
+  #   udp_binary: 6832
+  #   tenant: acme # of spans that arrive over UDP; required with multitenancy
+  #   sampling:
+  #     http: 5778
+  #     strategies_file: /etc/jaeger/strategies.json # Jaeger's format; read again when it changes
+  #     rate: 0.001 # for services without a strategy
+  #     anonymous: false # true: samplers need no credential where "access" requires one
+  # xray:
+  #   udp: 2000
+  #   tcp: 2000
+  #   tenant: acme # required with multitenancy
+  #   rate: 0.05 # sampled share of the requests beyond the reservoir
+  #   reservoir: 1 # requests per second that each SDK always samples
+
 # The other nodes. A node without listen.peer is alone and needs none of this.
 cluster:
   join: [] # host:port of nodes that an empty disk asks to let it in; none: it founds a cluster of its own
@@ -276,6 +299,12 @@ query:
   share_after: 50ms # a query that runs for longer is shared with the other nodes
   concurrent_max: 64 # on this node
   # threads: 4 # absent: one per CPU
+  # jaeger: # Jaeger's query APIs, also on listen.http below /jaeger; absent: off
+  #   address: 16686 # HTTP and gRPC
+  #   grpc: 16685 # the same on a second port; absent: closed
+  # zipkin: # Zipkin's query API, on receivers.zipkin.address and on listen.http below /zipkin; absent: off
+  #   lookback: 1d # of queries that name none
+  #   autocomplete_keys: [] # tags whose values Lens suggests
 
 # Budgets of memory, counted in bytes held. What is absent is a share of the memory that the process may have: the limit of its
 # cgroup (the pod's), or all of the machine's. Together the shares leave room for the program itself.

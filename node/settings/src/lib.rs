@@ -28,6 +28,7 @@ mod origin;
 mod problem;
 pub mod quantity;
 pub mod query;
+pub mod receivers;
 mod section;
 mod shape;
 pub mod span_metrics;
@@ -47,6 +48,7 @@ use listen::{ListenSettings, TenancySettings};
 use node::{IdentitySettings, LogSettings, MemorySettings, ReplicationSettings, ShardSettings, WalSettings};
 use problem::Problems;
 use query::QuerySettings;
+use receivers::ReceiverSettings;
 use section::section;
 use storage::StorageSettings;
 
@@ -57,6 +59,9 @@ section! {
         node: IdentitySettings = IdentitySettings::default(),
         /// Addresses and connection limits.
         listen: ListenSettings = ListenSettings::default(),
+        /// Receivers for Zipkin, Jaeger and X-Ray.
+        #[serde(skip_serializing_if = "ReceiverSettings::is_default")]
+        receivers: ReceiverSettings = ReceiverSettings::default(),
         /// The other nodes.
         cluster: ClusterSettings = ClusterSettings::default(),
         /// Who owns a span.
@@ -100,6 +105,7 @@ impl NodeSettings {
         let Self {
             node,
             listen,
+            receivers,
             cluster,
             tenancy,
             access,
@@ -118,6 +124,10 @@ impl NodeSettings {
         } = self;
         problems.at("node", |problems| node.check(problems));
         problems.at("listen", |problems| listen.check(problems));
+        problems.at("receivers", |problems| {
+            receivers.check(problems, tenancy.multitenancy_enabled)
+        });
+        self.check_optional_ports(&mut problems);
         problems.at("cluster", |problems| cluster.check(problems, listen.peer));
         problems.at("tenancy", |problems| tenancy.check(problems));
         if let Some(access) = access {

@@ -167,18 +167,7 @@ impl ListenSettings {
         problems.at_least("request_wire_bytes_max", self.request_wire_bytes_max, ByteSize::kib(1));
         problems.at_most("request_bytes_max", self.request_bytes_max, ByteSize::gib(1));
         problems.at_least("request_bytes_max", self.request_bytes_max, ByteSize::kib(1));
-        if self.allowed_origins.len() > ORIGINS_MAX {
-            problems.add("allowed_origins", format!("must name at most {ORIGINS_MAX} origins"));
-        }
-        for (index, pattern) in self.allowed_origins.iter().enumerate() {
-            if !is_origin_pattern(pattern) {
-                let message = format!(
-                    "{pattern:?} is no origin as browsers send it: write scheme://host or scheme://host:port without a \
-                     path, with * for any characters"
-                );
-                problems.add(&format!("allowed_origins.{index}"), message);
-            }
-        }
+        check_origins(problems, "allowed_origins", &self.allowed_origins);
     }
 }
 
@@ -190,8 +179,23 @@ impl TenancySettings {
     }
 }
 
+pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[String]) {
+    if patterns.len() > ORIGINS_MAX {
+        problems.add(field, format!("must name at most {ORIGINS_MAX} origins"));
+    }
+    for (index, pattern) in patterns.iter().enumerate() {
+        if !is_origin_pattern(pattern) {
+            let message = format!(
+                "{pattern:?} is no origin as browsers send it: write scheme://host or scheme://host:port without a \
+                     path, with * for any characters"
+            );
+            problems.add(&format!("{field}.{index}"), message);
+        }
+    }
+}
+
 /// Two listeners clash on one port when the addresses are equal or one of them means every address.
-fn is_same_socket(a: SocketAddr, b: SocketAddr) -> bool {
+pub(crate) fn is_same_socket(a: SocketAddr, b: SocketAddr) -> bool {
     let overlaps = a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() != 0 && a.port() == b.port() && overlaps
 }

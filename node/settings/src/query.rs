@@ -7,6 +7,7 @@
 use crate::origin::{ORIGINS_MAX, is_origin};
 use crate::problem::Problems;
 use crate::quantity::{ByteSize, Period};
+use crate::receivers::{JaegerQuerySettings, ZipkinQuerySettings};
 use crate::section::section;
 
 section! {
@@ -51,6 +52,12 @@ section! {
         /// Threads that scan. Absent: one per CPU the node may use.
         #[serde(skip_serializing_if = "Option::is_none")]
         threads: Option<u32> = None,
+        /// Jaeger's query APIs. Absent: off.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        jaeger: Option<JaegerQuerySettings> = None,
+        /// Zipkin's query API. Absent: off.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        zipkin: Option<ZipkinQuerySettings> = None,
     }
 }
 
@@ -83,6 +90,9 @@ impl QuerySettings {
             if value == 0 {
                 problems.add(field, "must be at least 1");
             }
+        }
+        if let Some(zipkin) = &self.zipkin {
+            problems.at_least("zipkin.lookback", zipkin.lookback, Period::secs(1));
         }
         if !is_path_prefix(&self.path_prefix) {
             let message = format!(

@@ -14,7 +14,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Vis
 use crate::NodeSettings;
 use crate::problem::Problem;
 
-/// Sections of a wrong file that are looked at; there are seventeen that mean something.
+/// Sections of a wrong file that are looked at; there are eighteen that mean something.
 const SECTIONS_MAX: usize = 32;
 /// Larger texts say their first problem only: a running node reads its file every few seconds, and thirty readings of
 /// thousands of tenants would hold it up.

@@ -67,6 +67,39 @@ fn each_section_may_be_commented_out() {
 }
 
 #[test]
+fn ports_are_closed_until_named_and_on_loopback_unless_a_host_is() {
+    assert_eq!(parse("").unwrap().optional_ports(), []);
+    let text = "receivers: {zipkin: {}, jaeger: {udp_compact: 6831, http: '[::]:1'}, xray: {udp: 2, tcp: 2}}";
+    let settings = parse(&format!("{text}\nquery: {{jaeger: {{}}, zipkin: {{}}}}")).unwrap();
+    let ports = settings.optional_ports().into_iter();
+    let ports: Vec<_> = ports.map(|(port, at)| format!("{} {at}", port.name())).collect();
+    let expected = "zipkin 127.0.0.1:9411, jaeger-http [::]:1, jaeger-compact 127.0.0.1:6831, \
+                        jaeger-query 127.0.0.1:16686, xray-udp 127.0.0.1:2, xray-tcp 127.0.0.1:2";
+    assert_eq!(ports.join(", "), expected);
+    assert_eq!(parse(&settings.to_yaml()).unwrap(), settings);
+}
+
+#[test]
+fn wrong_receivers_name_their_field() {
+    for (receivers, field) in [
+        ("jaeger: {}", "jaeger"),
+        ("jaeger: {udp_binary: 6832}", "jaeger.tenant"),
+        ("jaeger: {udp_binary: 6832, tenant: 'a|b'}", "jaeger.tenant"),
+        ("jaeger: {grpc: 1, http: 1}", "jaeger.http"),
+        ("jaeger: {grpc: 70000}", "jaeger.grpc"),
+        ("jaeger: {grpc: 1, sampling: {rate: 2}}", "jaeger.sampling.rate"),
+        ("zipkin: {address: 3200}", "zipkin.address"),
+        ("zipkin: {allowed_origins: [shop]}", "zipkin.allowed_origins.0"),
+        ("xray: {tcp: 2000}", "xray.tenant"),
+    ] {
+        let text = format!("tenancy: {{multitenancy_enabled: true}}\nreceivers: {{{receivers}}}");
+        let error = parse(&text).unwrap_err();
+        let fields: Vec<_> = error.problems().iter().map(|problem| problem.field.clone()).collect();
+        assert_eq!(fields, [format!("receivers.{field}")], "{error}");
+    }
+}
+
+#[test]
 fn kinds_are_named_in_any_letter_case() {
     for (text, expected) in [
         ("storage: {type: s3, s3: {bucket: b}}", "valid"),
