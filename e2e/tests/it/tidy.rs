@@ -22,6 +22,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     // Neither knows the other: `search` introduces them.
     ("vivace-block", &["model"]),
     ("vivace-query", &["model"]),
+    // Protocols of other tracing systems: pure, without settings or storage.
+    ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-span-metrics", &["model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
     // Storage does not know queries.
@@ -37,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "block",
             "catalog",
+            "compat",
             "consensus",
             "model",
             "query",

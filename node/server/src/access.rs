@@ -106,14 +106,10 @@ impl std::fmt::Debug for Access {
 impl Access {
     /// From settings that were checked.
     pub fn new(settings: &NodeSettings, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, notices: Arc<Notices>) -> Self {
-        let addresses = settings.listen.addresses().map(|(.., address)| address);
         let access = Self {
             policy: ArcSwapOption::empty(),
             is_multitenant: settings.tenancy.multitenancy_enabled,
-            exposed: addresses
-                .into_iter()
-                .filter(|address| !address.ip().is_loopback())
-                .collect(),
+            exposed: exposure::exposed(settings).map(|(address, _)| address).collect(),
             data_dir: settings.node.data_dir.clone(),
             clock,
             clock_error_nanos: AtomicI64::new(0),
@@ -269,13 +265,14 @@ impl Access {
     /// Says whether it was let in by what browsers send by themselves.
     pub(crate) async fn enter(
         &self,
+        port: &'static str,
         tenancy: &Tenancy,
         (roles, client): (&[Role], &Client),
         headers: &mut HeaderMap,
     ) -> Result<bool, ApiError> {
         let asked = AccessRequest {
             roles,
-            port: "http",
+            port,
             client,
             headers,
         };

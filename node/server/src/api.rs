@@ -7,6 +7,7 @@
 //! answer that is not complete says so.
 
 mod answer;
+pub(crate) mod compat;
 mod compression;
 mod consistency;
 mod diff;
@@ -161,6 +162,9 @@ impl Api {
 
 /// Serves one request of the query port.
 pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+    if let Some(system) = compat::System::of(request.uri().path(), &api.settings.query) {
+        return compat::serve(&api, system, "http", request).await;
+    }
     let is_grpc = request
         .headers()
         .get(CONTENT_TYPE)
@@ -333,10 +337,23 @@ impl From<EncodedAnswer> for Answer {
 impl Api {
     /// Lets a request pass that may do what it asks for, before its body is read. Without `roles` everybody may.
     async fn enter(&self, roles: &[Role], head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
+        self.enter_at("http", roles, head, client).await
+    }
+
+    /// As [`Api::enter`], with the name of the port for the log.
+    async fn enter_at(
+        &self,
+        port: &'static str,
+        roles: &[Role],
+        head: &mut request::Parts,
+        client: &Client,
+    ) -> Result<(), ApiError> {
         if roles.is_empty() {
             return Ok(());
         }
-        let entered = self.access.enter(&self.tenancy, (roles, client), &mut head.headers);
+        let entered = self
+            .access
+            .enter(port, &self.tenancy, (roles, client), &mut head.headers);
         let is_by_browser = entered.await?;
         if is_by_browser && !mcp::origin::is_own_or_named(&head.uri, &head.headers, &self.settings.query.mcp_origins) {
             return Err(mcp::foreign_page());

@@ -15,6 +15,10 @@
 //! | housekeeping | nothing | [`App::run`] | stop token |
 //! | watching certificates | nothing | [`App::run`] | stop token |
 //! | fetching keys of issuers | nothing | [`App::run`] | stop token |
+//! | one per UDP port | its socket and queue | [`App::run`] | stop token, once the queue is stored |
+//! | watching sampling strategies | nothing | [`App::run`] | stop token |
+
+mod optional_ports;
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -46,6 +50,7 @@ use crate::span_metrics::last_scrape::LastScrape;
 use crate::storage::chain;
 use crate::telemetry::RepeatGuard;
 use crate::tenant::Tenancy;
+use optional_ports::OptionalPorts;
 
 /// How often gauges are brought up to date and dropped log lines are summed up.
 const HOUSEKEEPING: Duration = Duration::from_secs(10);
@@ -141,6 +146,7 @@ impl NodeContext {
 pub struct App {
     common: NodeContext,
     listeners: Listeners,
+    optional_ports: OptionalPorts,
     tls: Option<Arc<ClientTls>>,
     limits: ConnectionLimits,
     readiness: Arc<Readiness>,
@@ -160,7 +166,7 @@ impl App {
     /// Errors: which address could not be taken, and why.
     pub async fn bind(mut common: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
         let listen = &common.settings.listen;
-        if let Some(exposure) = Exposure::of(listen, common.settings.access.as_ref()) {
+        if let Some(exposure) = Exposure::of(&common.settings, common.settings.access.as_ref()) {
             exposure.log();
         }
         let tls = match &listen.tls {
@@ -185,9 +191,11 @@ impl App {
         listen.otlp_grpc = listeners.otlp_grpc.address();
         listen.otlp_http = listeners.otlp_http.address();
         listen.http = listeners.http.address();
+        let optional_ports = OptionalPorts::bind(Arc::make_mut(&mut common.settings), tls.as_ref()).await?;
         Ok(Self {
             common,
             listeners,
+            optional_ports,
             tls,
             limits,
             readiness: Arc::new(Readiness::default()),
@@ -196,17 +204,14 @@ impl App {
     }
 
     /// Name and address of each port.
-    pub fn addresses(&self) -> [(&'static str, SocketAddr); 3] {
-        let Listeners {
-            otlp_grpc,
-            otlp_http,
-            http,
-        } = &self.listeners;
-        [
-            ("otlp-grpc", otlp_grpc.address()),
-            ("otlp-http", otlp_http.address()),
-            ("http", http.address()),
-        ]
+    pub fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let settings = &self.common.settings;
+        let fixed = settings.listen.addresses().map(|(_, name, address)| (name, address));
+        let optional = settings
+            .optional_ports()
+            .into_iter()
+            .map(|(port, address)| (port.name(), address));
+        fixed.into_iter().chain(optional).collect()
     }
 
     /// Serves until `stop` is cancelled, then lets requests in flight end, for at most the grace period, and closes the
@@ -231,6 +236,7 @@ impl App {
         let Self {
             common,
             listeners,
+            optional_ports,
             tls,
             limits,
             readiness,
@@ -267,6 +273,7 @@ impl App {
         );
         let api = Arc::new(api.with_span_counters(Arc::clone(&common.span_counters)));
         let tasks = TaskTracker::new();
+        optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
         let Listeners {
             otlp_grpc,
             otlp_http,

@@ -54,7 +54,7 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
             };
             if args.check_config {
-                if let Some(exposure) = Exposure::of(&settings.listen, settings.access.as_ref()) {
+                if let Some(exposure) = Exposure::of(&settings, settings.access.as_ref()) {
                     eprintln!("{exposure}");
                 }
                 return Ok(writeln!(out, "settings are valid")?);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use model::TenantId;
 use parking_lot::Mutex;
@@ -37,6 +38,13 @@ pub struct RequestLabels {
 pub struct ReceiverLabels {
     pub transport: &'static str,
     pub tenant: String,
+}
+
+/// Labels of dropped datagrams.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct DatagramLabels {
+    pub transport: &'static str,
+    pub reason: &'static str,
 }
 
 /// Labels of refused requests.
@@ -102,6 +110,7 @@ pub struct Metrics {
     pub access_open: Gauge,
     pub access_stale: Gauge,
     pub certificates_stale: Family<CertificateLabels, Gauge>,
+    pub dropped_datagrams: Family<DatagramLabels, Count>,
     pub refused_connections: Count,
     pub open_connections: Gauge,
     pub in_flight_bytes: Gauge,
@@ -134,6 +143,7 @@ impl Metrics {
             access_open: Gauge::default(),
             access_stale: Gauge::default(),
             certificates_stale: Family::default(),
+            dropped_datagrams: Family::default(),
             refused_connections: Count::default(),
             open_connections: Gauge::default(),
             in_flight_bytes: Gauge::default(),
@@ -173,6 +183,11 @@ impl Metrics {
                 "receiver_refused_requests",
                 "Ingest requests not acknowledged, by reason",
                 metrics.refused_requests.clone(),
+            );
+            registry.register(
+                "receiver_dropped_datagrams",
+                "UDP datagrams whose spans were not stored, by transport and reason",
+                metrics.dropped_datagrams.clone(),
             );
             registry.register(
                 "access_requests",
@@ -263,7 +278,17 @@ impl Metrics {
         self.received_spans
             .get_or_create(&labels)
             .inc_by(outcome.accepted_spans);
-        for (counted, family) in [(&outcome.reasons, &self.discarded_spans), (&outcome.cut, &self.cut)] {
+        self.count_left_out(tenant, &outcome.reasons, &outcome.cut);
+    }
+
+    /// Counts spans, and parts of spans, that were not stored, by reason.
+    pub(crate) fn count_left_out(
+        &self,
+        tenant: &TenantId,
+        spans: &[(&'static str, u64)],
+        parts: &[(&'static str, u64)],
+    ) {
+        for (counted, family) in [(spans, &self.discarded_spans), (parts, &self.cut)] {
             for (reason, count) in counted {
                 let labels = DiscardLabels {
                     reason,
@@ -272,6 +297,29 @@ impl Metrics {
                 family.get_or_create(&labels).inc_by(*count);
             }
         }
+    }
+
+    /// Records the duration of a request. A gRPC answer is labelled as such, with the status in its head or else 0.
+    pub(crate) fn observe<B>(
+        &self,
+        route: &'static str,
+        method: &'static str,
+        answer: &http::Response<B>,
+        begun: Instant,
+    ) {
+        let grpc_status = || answer.headers().get("grpc-status")?.to_str().ok()?.parse().ok();
+        let (method, status_code) = match crate::receiver::grpc::is_call(answer.headers()) {
+            true => ("gRPC", grpc_status().unwrap_or(0)),
+            false => (method, answer.status().as_u16()),
+        };
+        let labels = RequestLabels {
+            route,
+            method,
+            status_code,
+        };
+        self.request_duration
+            .get_or_create(&labels)
+            .observe(begun.elapsed().as_secs_f64());
     }
 
     pub(crate) fn count_refused(&self, kind: Kind) {

@@ -43,7 +43,7 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use bind::bind;
+pub(crate) use bind::{bind, bind_udp};
 use heads::{HeaderTimeoutSocket, Requests, ResponseBody, too_large};
 pub use lingering::Received;
 use lingering::{UnreadBody, is_read_to_its_end};

@@ -66,12 +66,17 @@ impl Ports {
 
     /// What a request for `wanted` is told at the port that is for `here`.
     pub(crate) fn refuse(self, here: Purpose, wanted: Purpose) -> ApiError {
+        self.refuse_at(here.name(), wanted)
+    }
+
+    /// As [`Ports::refuse`], at a port whose purpose is given in words.
+    pub(crate) fn refuse_at(self, here: &str, wanted: Purpose) -> ApiError {
         let port = match wanted {
             Purpose::OtlpGrpc => self.otlp_grpc,
             Purpose::OtlpHttp => self.otlp_http,
             Purpose::Queries => self.queries,
         };
-        let (here, wanted) = (here.name(), wanted.name());
+        let wanted = wanted.name();
         ApiError::new(
             Kind::Misdirected,
             format!("this port is for {here}: send {wanted} to port {port}"),

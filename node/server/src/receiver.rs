@@ -1,16 +1,22 @@
-//! OTLP over gRPC and HTTP: from a request on the wire to [`Ingest::ingest`].
+//! Receivers: from a request on the wire to [`Ingest::ingest`].
 //!
 //! Owns [`Receiver`], the steps that both transports share: whose, how large, how encoded, how fast. The transports
-//! differ in framing and in how they say no ([`grpc`], [`http`]). Nothing here looks into spans.
+//! differ in framing and in how they say no ([`grpc`], [`http`]). Nothing here looks into spans. Zipkin and Jaeger
+//! are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
 //!
 //! Order of the checks: cheapest first, so that what will be refused costs little. Credential and tenant, admission, size while it
 //! arrives, size while it inflates, rate.
 
+mod converted;
 pub(crate) mod cors;
+pub mod datagram;
 pub mod grpc;
 pub mod http;
+pub(crate) mod jaeger;
 pub(crate) mod rpc_status;
+pub mod sampling;
 mod signals;
+pub(crate) mod zipkin;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,6 +24,7 @@ use std::sync::atomic::Ordering;
 use ::http::HeaderMap;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use compat::Converted;
 use model::{Clock, TenantId};
 use settings::memory::Budgets;
 use settings::{ByteSize, LimitSettings, NodeSettings, Role};
@@ -130,6 +137,17 @@ impl Receiver {
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<TenantId, ApiError> {
+        self.tenant_by(&self.cors, port, headers, client).await
+    }
+
+    /// As [`Receiver::tenant`], for a port with allowed origins of its own.
+    async fn tenant_by(
+        &self,
+        cors: &cors::Cors,
+        port: &'static str,
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Result<TenantId, ApiError> {
         let asked = AccessRequest {
             roles: &[Role::Write],
             port,
@@ -138,7 +156,7 @@ impl Receiver {
         };
         let (tenant, is_by_browser) = self.access.writer(&self.tenancy, asked).await?;
         if is_by_browser {
-            self.cors.check_named(headers)?;
+            cors.check_named(headers)?;
         }
         Ok(tenant)
     }
@@ -158,8 +176,35 @@ impl Receiver {
         permit
             .grow(message.len().saturating_sub(sent))
             .inspect_err(|refusal| self.count_shed(refusal))?;
+        Ok(self.store(transport, tenant, message).await?.with_note(note))
+    }
+
+    /// Stores the spans of another protocol. `permit` grows by their size as OTLP.
+    pub(crate) async fn take_converted(
+        &self,
+        transport: &'static str,
+        tenant: TenantId,
+        converted: Converted,
+        permit: &mut Permit,
+    ) -> Result<IngestOutcome, ApiError> {
+        let Converted { request, cut, skipped } = converted;
+        permit
+            .grow(request.len())
+            .inspect_err(|refusal| self.count_shed(refusal))?;
+        let outcome = self.store(transport, tenant.clone(), request.into()).await?;
+        self.metrics.count_left_out(&tenant, &skipped, &cut);
+        Ok(outcome)
+    }
+
+    /// Applies the tenant's rate limit to an OTLP request, stores it and counts it.
+    async fn store(
+        &self,
+        transport: &'static str,
+        tenant: TenantId,
+        message: Bytes,
+    ) -> Result<IngestOutcome, ApiError> {
         if message.is_empty() {
-            return Ok(IngestOutcome::default().with_note(note));
+            return Ok(IngestOutcome::default());
         }
         let bytes = message.len();
         let (rate, burst) = {
@@ -177,7 +222,7 @@ impl Receiver {
         self.metrics.count_acknowledged(transport, &tenant, bytes, &outcome);
         let arrivals = &self.metrics.arrivals;
         arrivals.take(transport, &tenant, bytes, &outcome, self.unix_ms());
-        Ok(outcome.with_note(note))
+        Ok(outcome)
     }
 
     /// Counts a request that is not acknowledged, and remembers why, for the tenant if it is known whose it was.

@@ -54,7 +54,7 @@ pub fn reload(path: &Path, common: &NodeContext) -> Reload {
     let policy = common.access.configure(&settings);
     common.access.set_stale(policy.err());
     if common.access.is_open() != was_open
-        && let Some(exposure) = Exposure::of(&common.settings.listen, settings.access.as_ref())
+        && let Some(exposure) = Exposure::of(&common.settings, settings.access.as_ref())
     {
         exposure.log();
     }

@@ -1,9 +1,9 @@
 //! What the settings leave open to other machines. Pure.
 
 use std::fmt;
+use std::net::SocketAddr;
 
-use settings::listen::ListenSettings;
-use settings::{AccessMode, AccessSettings};
+use settings::{AccessMode, AccessSettings, NodeSettings};
 
 /// Ports that other machines reach, and what everybody can do there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,21 +12,39 @@ pub struct Exposure {
     warning: &'static str,
 }
 
+/// The client ports that other machines reach, and whether each is UDP.
+pub(super) fn exposed(settings: &NodeSettings) -> impl Iterator<Item = (SocketAddr, bool)> {
+    let fixed = settings.listen.addresses().map(|(.., address)| (address, false));
+    let optional = settings
+        .optional_ports()
+        .into_iter()
+        .map(|(port, address)| (address, port.is_udp()));
+    fixed
+        .into_iter()
+        .chain(optional)
+        .filter(|(address, _)| !address.ip().is_loopback())
+}
+
 impl Exposure {
     /// `None`: all is well.
-    pub fn of(listen: &ListenSettings, access: Option<&AccessSettings>) -> Option<Self> {
-        let addresses = listen.addresses().map(|(.., address)| address);
-        let exposed = addresses.iter().filter(|address| !address.ip().is_loopback());
-        let exposed: Vec<String> = exposed.map(ToString::to_string).collect();
+    pub fn of(settings: &NodeSettings, access: Option<&AccessSettings>) -> Option<Self> {
+        let mut exposed: Vec<_> = exposed(settings).collect();
         let is_open = access.is_none_or(|access| access.mode == AccessMode::Open);
         let warning = if is_open {
             "listening beyond this machine without authentication: whoever reaches these ports reads and writes everything. \
              `vivace token` prints a token and the `access` settings that ask for it"
-        } else if listen.tls.is_none() {
-            "listening beyond this machine without TLS: tokens can be read on their way"
+        } else if settings.listen.tls.is_none() && exposed.iter().any(|(_, is_udp)| !is_udp) {
+            match exposed.iter().any(|(_, is_udp)| *is_udp) {
+                true => {
+                    "listening beyond this machine without TLS: tokens can be read on their way, and UDP needs none"
+                }
+                false => "listening beyond this machine without TLS: tokens can be read on their way",
+            }
         } else {
-            return None;
+            exposed.retain(|(_, is_udp)| *is_udp);
+            "listening beyond this machine on UDP: anyone who reaches these ports can write spans without a token"
         };
+        let exposed: Vec<_> = exposed.iter().map(|(address, _)| address.to_string()).collect();
         (!exposed.is_empty()).then(|| Self {
             addresses: exposed.join(", "),
             warning,
@@ -65,7 +83,7 @@ mod tests {
             ("", ", access: {mode: required}", None),
         ] {
             let settings = settings::parse(&format!("{{listen: {{{listen}}}{access}}}")).unwrap();
-            let said = Exposure::of(&settings.listen, settings.access.as_ref()).map(|exposure| exposure.to_string());
+            let said = Exposure::of(&settings, settings.access.as_ref()).map(|exposure| exposure.to_string());
             match expected {
                 None => assert_eq!(said, None, "{listen} {access}"),
                 Some(expected) => {

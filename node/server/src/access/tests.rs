@@ -86,7 +86,7 @@ impl Node {
         let mut headers = headers(token, tenant);
         now(self
             .access
-            .enter(&self.tenancy, (&[Role::Read], &Client::default()), &mut headers))
+            .enter("http", &self.tenancy, (&[Role::Read], &Client::default()), &mut headers))
         .and_then(|_| self.tenancy.of_read(&headers))
         .map(|tenants| tenants.iter().map(ToString::to_string).collect())
         .map_err(told)
@@ -96,7 +96,7 @@ impl Node {
         let mut headers = headers(token, "");
         let entered = now(self
             .access
-            .enter(&self.tenancy, (&[role], &Client::default()), &mut headers));
+            .enter("http", &self.tenancy, (&[role], &Client::default()), &mut headers));
         entered.map(drop).map_err(|refusal| refusal.kind)
     }
 
@@ -466,7 +466,7 @@ fn a_scraper_reads_metrics_from_spans_of_its_tenants() {
         let roles = [Role::Read, Role::Metrics];
         let entered = now(node
             .access
-            .enter(&node.tenancy, (&roles, &Client::default()), &mut headers));
+            .enter("http", &node.tenancy, (&roles, &Client::default()), &mut headers));
         entered
             .map_err(told)
             .map(|_| headers[TENANT_HEADER].to_str().unwrap().to_owned())

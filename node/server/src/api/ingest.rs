@@ -16,11 +16,13 @@ impl Api {
         let tenants = self.tenancy.of_read(headers)?;
         let arrived = self.metrics.arrivals.of(&tenants);
         let listen = &self.settings.listen;
-        let receivers =
-            [("otlp_grpc", listen.otlp_grpc), ("otlp_http", listen.otlp_http)].map(|(transport, address)| {
-                let spans = arrived.spans.get(transport).copied().unwrap_or(0);
-                json!({"transport": transport, "address": address.to_string(), "spans": spans})
-            });
+        let optional = self.settings.optional_ports().into_iter();
+        let optional = optional.filter_map(|(port, address)| Some((port.transport()?, address)));
+        let otlp = [("otlp_grpc", listen.otlp_grpc), ("otlp_http", listen.otlp_http)];
+        let receivers = otlp.into_iter().chain(optional).map(|(transport, address)| {
+            let spans = arrived.spans.get(transport).copied().unwrap_or(0);
+            json!({"transport": transport, "address": address.to_string(), "spans": spans})
+        });
         // They are about the node, and may name buckets and other tenants: `/status` has them for whoever runs it.
         let notices = (!self.tenancy.is_multitenant()).then(|| self.notices.lines());
         Ok(json_page(&json!({
@@ -28,7 +30,7 @@ impl Api {
             "version": crate::VERSION,
             "ready": self.readiness.is_ready(),
             "now_unix_ms": self.clock.unix_nanos() / 1_000_000,
-            "receivers": receivers,
+            "receivers": Vec::from_iter(receivers),
             "received": {
                 "requests": arrived.requests,
                 "spans": arrived.spans.values().sum::<u64>(),

@@ -3,13 +3,18 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UdpSocket};
 
 /// Binds an address.
 ///
 /// Errors: those of the address that was written.
 pub(crate) async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     or_ipv4(address, TcpListener::bind(address).await, TcpListener::bind).await
+}
+
+/// As [`bind`], for datagrams.
+pub(crate) async fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    or_ipv4(address, UdpSocket::bind(address).await, UdpSocket::bind).await
 }
 
 /// What was bound, or the same port of IPv4 where `[::]` could not be. A port that is taken is taken in both.

@@ -30,11 +30,18 @@ const ORIGIN_BYTES_MAX: usize = 300;
 pub(crate) struct Cors {
     /// In lower case, as browsers send origins.
     patterns: Vec<String>,
+    /// The setting that holds them, for refusals.
+    setting: &'static str,
 }
 
 impl Cors {
     pub(crate) fn new(patterns: &[String]) -> Self {
+        Self::of_setting("listen.allowed_origins", patterns)
+    }
+
+    pub(crate) fn of_setting(setting: &'static str, patterns: &[String]) -> Self {
         Self {
+            setting,
             patterns: patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect(),
         }
     }
@@ -45,20 +52,12 @@ impl Cors {
         method: &Method,
         headers: &HeaderMap,
     ) -> Option<Result<Response<Full<Bytes>>, ApiError>> {
-        let origin = headers.get(ORIGIN)?;
+        headers.get(ORIGIN)?;
         if method != Method::OPTIONS || !headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
             return None;
         }
-        if !self.allows(origin) {
-            let origin = String::from_utf8_lossy(origin.as_bytes());
-            let origin: String = origin.chars().take(ORIGIN_BYTES_MAX).collect();
-            tracing::info!(
-                origin,
-                "a web page may not send spans: listen.allowed_origins does not name it"
-            );
-            let message =
-                format!("pages of {origin} may not send spans here: listen.allowed_origins does not name them");
-            return Some(Err(ApiError::new(Kind::Forbidden, message)));
+        if let Err(refusal) = self.check_allowed(headers) {
+            return Some(Err(refusal));
         }
         let mut answer = Response::new(Full::default());
         *answer.status_mut() = StatusCode::NO_CONTENT;
@@ -71,6 +70,18 @@ impl Cors {
         }
         answer_headers.append(VARY, HeaderValue::from_static("Access-Control-Request-Headers"));
         Some(Ok(answer))
+    }
+
+    /// Refuses a request from a page whose origin is not allowed.
+    pub(super) fn check_allowed(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        let Some(origin) = headers.get(ORIGIN).filter(|origin| !self.allows(origin)) else {
+            return Ok(());
+        };
+        let (origin, setting) = (String::from_utf8_lossy(origin.as_bytes()), self.setting);
+        let origin: String = origin.chars().take(ORIGIN_BYTES_MAX).collect();
+        tracing::info!(origin, "a web page may not send spans: {setting} does not name it");
+        let message = format!("pages of {origin} may not send spans here: {setting} does not name them");
+        Err(ApiError::new(Kind::Forbidden, message))
     }
 
     /// Lets a page of `origin`, which is what the request's header says, read the answer.
@@ -91,8 +102,11 @@ impl Cors {
         match headers.get(ORIGIN) {
             Some(origin) if self.allows(origin) && !self.allows_by(origin, names_host) => Err(ApiError::new(
                 Kind::Forbidden,
-                "pages of this origin may not send with a password or certificate that their browser adds: name the origin in \
-                 listen.allowed_origins, * is not enough",
+                format!(
+                    "pages of this origin may not send with a password or certificate that their browser adds: name the \
+                     origin in {}, * is not enough",
+                    self.setting
+                ),
             )),
             _ => Ok(()),
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
@@ -24,7 +24,7 @@ use super::rpc_status::{ExportResponse, Status};
 use super::{BodyFormat, Receiver, http as over_http, signals};
 use crate::api_error::{ApiError, Kind};
 use crate::body::collect;
-use crate::framing::{self, ACCEPTED, PREFIX_BYTES};
+use crate::framing::{self, ACCEPTED};
 use crate::metrics::RequestLabels;
 use crate::net::Received;
 use crate::ports::Purpose;
@@ -45,7 +45,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     let result = export(&receiver, request, &mut tenant).await;
     let code = result.as_ref().map_or_else(|refusal| refusal.kind.grpc_code(), |_| 0);
     let answer = match result {
-        Ok(response) => success(&response),
+        Ok(response) => reply(&response.encode_to_vec()),
         Err(refusal) => {
             receiver.note_refused(tenant.as_ref(), &refusal);
             match form {
@@ -131,16 +131,17 @@ fn is_protobuf(headers: &HeaderMap) -> bool {
     })
 }
 
-fn success(response: &ExportResponse) -> Response<Reply> {
-    let length = response.encoded_len();
-    let mut message = BytesMut::with_capacity(PREFIX_BYTES + length);
-    message.put_u8(0);
-    message.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    message.put_slice(&response.encode_to_vec());
+/// The successful answer of a unary call.
+pub(super) fn reply(message: &[u8]) -> Response<Reply> {
+    stream(compat::jaeger::grpc::frame(message).into())
+}
+
+/// A successful answer of any number of messages, each with its prefix.
+pub(crate) fn stream(messages: Bytes) -> Response<Reply> {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
     let mut answer = Response::new(Reply {
-        message: Some(message.freeze()),
+        message: Some(messages),
         trailers: Some(trailers),
     });
     answer

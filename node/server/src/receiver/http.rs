@@ -125,7 +125,7 @@ pub(crate) fn form(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
     }
 }
 
-fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
+pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
     let mut values = headers.get_all(CONTENT_ENCODING).iter();
     let value = values.next();
     if values.next().is_some() {

@@ -20,10 +20,10 @@ use wire::tempopb;
 use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, open};
 
 // Their digests stand below: printf %s TOKEN | sha256sum
-const WRITE: &str = "vvt_planted0writer0000000000000000000000000000w";
+pub(crate) const WRITE: &str = "vvt_planted0writer0000000000000000000000000000w";
 pub(crate) const READ: &str = "vvt_planted0reader0000000000000000000000000000r";
 const WRONG: &str = "vvt_planted0nobody0000000000000000000000000000n";
-const WRITE_SHA256: &str = "728e867e47c9d9b02e91b72aac81f8d15b74bc31a5a0ba1b7a533ae11c93ecd0";
+pub(crate) const WRITE_SHA256: &str = "728e867e47c9d9b02e91b72aac81f8d15b74bc31a5a0ba1b7a533ae11c93ecd0";
 pub(crate) const READ_SHA256: &str = "c3c1e1c404f04f4dd67f6496c2aa50881b2ad472046ce155b5a0bad82f14c7cb";
 
 async fn protected(mode: &str) -> TestServer {

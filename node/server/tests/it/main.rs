@@ -39,3 +39,4 @@ mod strict;
 mod test_server;
 mod tls;
 mod whole;
+mod zipkin_jaeger;

@@ -26,6 +26,8 @@ pub(crate) struct Running {
     pub(crate) otlp_grpc: SocketAddr,
     pub(crate) otlp_http: SocketAddr,
     pub(crate) http: SocketAddr,
+    /// All ports, by the names under which they are announced.
+    pub(crate) addresses: HashMap<&'static str, SocketAddr>,
     stop: CancellationToken,
     task: JoinHandle<anyhow::Result<Vec<u8>>>,
 }
@@ -62,6 +64,7 @@ listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'
         otlp_grpc: addresses["otlp-grpc"],
         otlp_http: addresses["otlp-http"],
         http: addresses["http"],
+        addresses,
         stop,
         task,
     }

@@ -34,6 +34,17 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     method(path)?;
+    let message = read_message(headers, body).await?;
+    check(path, &message)?;
+    Ok(message)
+}
+
+/// As [`read`], for a method of any service.
+pub(crate) async fn read_message<B>(headers: &HeaderMap, body: B) -> Result<Bytes, ApiError>
+where
+    B: Body<Data = Bytes> + Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
     let declared = framing::declared(headers)?;
     let mut body = read_posted(body).await?;
     let encoding = framing::open(&mut body, declared)?;
@@ -41,9 +52,7 @@ where
         bytes_max: POSTED_BYTES_MAX,
         ..InflateLimits::default()
     };
-    let message = inflate(encoding, body, &limits)?;
-    check(path, &message)?;
-    Ok(message)
+    Ok(inflate(encoding, body, &limits)?)
 }
 
 /// How a method looks at the bytes of its message.

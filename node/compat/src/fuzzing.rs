@@ -1,0 +1,79 @@
+//! The bodies of the fuzz targets, shared with the test that replays their corpus. Each panics only on a bug.
+
+use model::ShardId;
+use wire::ingest::{IngestLimits, scan};
+
+use crate::plan::{HOUR, Plan, Request};
+use crate::{Converter, jaeger, zipkin};
+
+const BYTES_MAX: usize = 1 << 20;
+const NOW: u64 = 1_700_000_000_000_000_000;
+
+/// The output of a converter is deterministic, within its bound, and a request that ingest reads.
+fn check(convert: Converter, bytes: &[u8]) {
+    let converted = convert(bytes, BYTES_MAX);
+    assert_eq!(converted, convert(bytes, BYTES_MAX));
+    if let Ok(converted) = converted {
+        assert!(converted.request.len() <= BYTES_MAX);
+        scan(&converted.request, &IngestLimits::default(), |_| ShardId(0)).expect("well-formed OTLP");
+    }
+}
+
+pub fn zipkin_json(bytes: &[u8]) {
+    check(zipkin::from_json, bytes);
+    check(zipkin::from_json_v1, bytes);
+}
+
+pub fn zipkin_protobuf(bytes: &[u8]) {
+    check(zipkin::from_protobuf, bytes);
+}
+
+pub fn zipkin_thrift(bytes: &[u8]) {
+    check(zipkin::from_thrift_v1, bytes);
+}
+
+pub fn jaeger_thrift(bytes: &[u8]) {
+    check(jaeger::from_thrift, bytes);
+    check(jaeger::from_datagram, bytes);
+}
+
+pub fn jaeger_protobuf(bytes: &[u8]) {
+    check(jaeger::from_protobuf, bytes);
+}
+
+pub fn jaeger_strategies(bytes: &[u8]) {
+    if let Ok(strategies) = jaeger::sampling::Strategies::parse(bytes, 0.5) {
+        assert!(strategies.to_json("shop").contains("strategyType"));
+        assert!(strategies.to_protobuf(b"\x0a\x04shop").is_ok());
+    }
+}
+
+/// A path, `?`, and a query string, a gRPC message or a body.
+pub fn compat_queries(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let body = bytes.splitn(2, |byte| *byte == b'?').nth(1).unwrap_or_default();
+    let request = request(&text);
+    let plans = [
+        zipkin::api::plan(&request, HOUR, &[]),
+        jaeger::http_v1::plan(&request),
+        jaeger::http_v3::plan(&request),
+        jaeger::grpc::plan(text.split('?').next().unwrap_or_default(), body, NOW),
+    ];
+    for text in plans.iter().flatten().flat_map(Plan::queries) {
+        drop(query::parse(text));
+    }
+    if let Ok(json) = jaeger::http_v1::transform(body, BYTES_MAX) {
+        serde_json::from_slice::<serde::de::IgnoredAny>(&json).expect("valid JSON");
+    }
+}
+
+/// The request of a URL without percent escapes.
+pub fn request(url: &str) -> Request {
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    Request {
+        path: path.split('/').skip(1).map(str::to_owned).collect(),
+        parameters: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        now_unix_nanos: NOW,
+    }
+}

@@ -1,0 +1,159 @@
+//! Remote sampling: Jaeger's strategies file, and the answers to SDKs over HTTP and gRPC.
+//!
+//! As in Jaeger, the operations of the default strategy apply to every service that does not name them itself, and a
+//! rate-limiting strategy of an operation is ignored. Adaptive sampling is not implemented.
+
+use std::collections::HashSet;
+
+use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::otlp::write_message;
+use crate::{Error, Result, protobuf};
+
+/// The strategies of all services.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+pub struct Strategies {
+    service_strategies: Option<Vec<Strategy>>,
+    default_strategy: Option<Strategy>,
+    /// The probability where the file gives none.
+    #[serde(skip)]
+    rate: f64,
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+struct Strategy {
+    #[serde(default)]
+    service: String,
+    #[serde(default)]
+    operation: String,
+    #[serde(rename = "type")]
+    sampler: Sampler,
+    #[serde(default)]
+    param: f64,
+    operation_strategies: Option<Vec<Strategy>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Sampler {
+    Probabilistic,
+    RateLimiting,
+}
+
+/// The strategy of one service.
+struct Answer<'a> {
+    sampler: Sampler,
+    param: f64,
+    operations: Vec<&'a Strategy>,
+    /// The probability of operations that are not listed.
+    other_operations: f64,
+}
+
+impl Strategy {
+    fn operations(&self) -> impl Iterator<Item = &Self> {
+        self.operation_strategies.iter().flatten()
+    }
+
+    fn probability(&self) -> Option<f64> {
+        (self.sampler == Sampler::Probabilistic).then_some(self.param)
+    }
+
+    fn is_valid(&self) -> bool {
+        self.param >= 0.0 && self.probability().is_none_or(|rate| rate <= 1.0) && self.operations().all(Self::is_valid)
+    }
+}
+
+impl Strategies {
+    /// One probability for all services.
+    pub fn uniform(rate: f64) -> Self {
+        Self {
+            rate,
+            ..Self::default()
+        }
+    }
+
+    /// Reads a strategies file; `rate` applies where it gives no probability.
+    pub fn parse(file: &[u8], rate: f64) -> Result<Self> {
+        let read: Self = serde_json::from_slice(file)?;
+        let mut all = read.service_strategies.iter().flatten().chain(&read.default_strategy);
+        if !all.all(Strategy::is_valid) {
+            return Err(Error::malformed("a param is negative, or a probability is above 1"));
+        }
+        Ok(Self { rate, ..read })
+    }
+
+    fn answer(&self, service: &str) -> Answer<'_> {
+        let default = self.default_strategy.as_ref();
+        let own = self
+            .service_strategies
+            .iter()
+            .flatten()
+            .rfind(|one| one.service == service);
+        let mut seen = HashSet::new();
+        let operations = own.into_iter().chain(default).flat_map(Strategy::operations);
+        let operations = operations.filter(|one| one.probability().is_some() && seen.insert(one.operation.as_str()));
+        let inherited = default.filter(|_| own.is_none_or(|own| own.operations().next().is_none()));
+        let probability = own.into_iter().chain(inherited).find_map(Strategy::probability);
+        Answer {
+            sampler: own.or(default).map_or(Sampler::Probabilistic, |one| one.sampler),
+            param: own.or(default).map_or(self.rate, |one| one.param),
+            operations: operations.collect(),
+            other_operations: probability.unwrap_or(self.rate),
+        }
+    }
+
+    /// The answer to `GET /sampling?service=`.
+    pub fn to_json(&self, service: &str) -> String {
+        let answer = self.answer(service);
+        let mut json = match answer.sampler {
+            Sampler::Probabilistic => {
+                json!({"strategyType": "PROBABILISTIC", "probabilisticSampling": {"samplingRate": answer.param}})
+            }
+            Sampler::RateLimiting => {
+                let limit = json!({"maxTracesPerSecond": answer.param as i32});
+                json!({"strategyType": "RATE_LIMITING", "rateLimitingSampling": limit})
+            }
+        };
+        if !answer.operations.is_empty() {
+            let operation = |one: &Strategy| json!({"operation": one.operation, "probabilisticSampling": {"samplingRate": one.param}});
+            json["operationSampling"] = json!({
+                "defaultSamplingProbability": answer.other_operations,
+                "defaultLowerBoundTracesPerSecond": 0,
+                "perOperationStrategies": Vec::from_iter(answer.operations.into_iter().map(operation)),
+            });
+        }
+        json.to_string()
+    }
+
+    /// Answers `SamplingStrategyParameters` with a `SamplingStrategyResponse`.
+    pub fn to_protobuf(&self, request: &[u8]) -> Result<Vec<u8>> {
+        let answer = self.answer(&protobuf::text(request, 1)?);
+        let probabilistic = |out: &mut Vec<u8>, rate: f64| {
+            write_message(out, 2, |out| write_fixed64(out, 1, rate.to_bits()));
+        };
+        let mut out = Vec::new();
+        match answer.sampler {
+            Sampler::Probabilistic => probabilistic(&mut out, answer.param),
+            Sampler::RateLimiting => {
+                write_varint_field(&mut out, 1, 1);
+                write_message(&mut out, 3, |out| {
+                    write_varint_field(out, 1, answer.param as i32 as u64)
+                });
+            }
+        }
+        if !answer.operations.is_empty() {
+            write_message(&mut out, 4, |out| {
+                write_fixed64(out, 1, answer.other_operations.to_bits());
+                for one in answer.operations {
+                    write_message(out, 3, |out| {
+                        write_bytes(out, 1, one.operation.as_bytes());
+                        probabilistic(out, one.param);
+                    });
+                }
+            });
+        }
+        Ok(out)
+    }
+}

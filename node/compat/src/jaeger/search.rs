@@ -1,0 +1,108 @@
+//! The questions that all of Jaeger's query APIs share: services, operations and searches.
+
+use query::field::PRECEDENCE;
+
+use crate::Result;
+use crate::otlp::{SpanKind, kind_of};
+use crate::plan::{HOUR, Plan, Search, invalid, window};
+use crate::traceql::{self, all, any, string};
+
+/// Jaeger's defaults.
+const LIMIT: u32 = 100;
+const LOOKBACK: u64 = 48 * HOUR;
+pub(super) const DEPENDENCIES_LOOKBACK: u64 = 24 * HOUR;
+const TAGS_MAX: usize = 32;
+
+/// A search; one span has to meet all criteria. Times are in nanoseconds. Empty text and zero mean "any".
+#[derive(Debug, Default)]
+pub(super) struct Criteria {
+    pub(super) service: String,
+    pub(super) operation: String,
+    pub(super) tags: Vec<(String, String)>,
+    pub(super) start: Option<u64>,
+    pub(super) end: Option<u64>,
+    pub(super) duration_min: Option<u64>,
+    pub(super) duration_max: Option<u64>,
+    pub(super) limit: Option<u32>,
+}
+
+impl Criteria {
+    pub(super) fn search(self, now_unix_nanos: u64) -> Result<Search> {
+        traceql::check_tag_count(self.tags.len(), TAGS_MAX)?;
+        let given = |number: Option<u64>| number.filter(|number| *number != 0);
+        let mut conditions = Vec::new();
+        conditions.extend((!self.service.is_empty()).then(|| service_is(&self.service)));
+        conditions.extend((!self.operation.is_empty()).then(|| format!("name = {}", string(&self.operation))));
+        conditions.extend(traceql::durations(given(self.duration_min), given(self.duration_max))?);
+        conditions.extend(self.tags.iter().map(|(key, value)| tag(key, value)));
+        Ok(Search {
+            query: all(conditions),
+            window: window(self.start, given(self.end).unwrap_or(now_unix_nanos), LOOKBACK)?,
+            limit: self.limit.filter(|limit| *limit != 0).unwrap_or(LIMIT),
+        })
+    }
+}
+
+pub(super) fn service_is(name: &str) -> String {
+    format!("{} = {}", traceql::service(), string(name))
+}
+
+/// Finds a tag where the receivers have put it.
+fn tag(key: &str, value: &str) -> String {
+    let attribute = traceql::tag(&PRECEDENCE, key, value);
+    match (key, value, kind_of(value.as_bytes())) {
+        ("error", "true", _) => "status = error".to_owned(),
+        ("error", "false", _) => "status != error".to_owned(),
+        ("span.kind", _, Some(kind)) => format!("kind = {}", kind.word()),
+        ("event", ..) => any([format!("event:name = {}", string(value)), attribute]),
+        ("hostname", ..) => any([format!("resource.host.name = {}", string(value)), attribute]),
+        _ => attribute,
+    }
+}
+
+/// A JSON object of tags, as both HTTP APIs take it.
+pub(super) fn parse_tags(json: &str) -> Option<Vec<(String, String)>> {
+    let tags: serde_json::Map<_, _> = serde_json::from_str(json).ok()?;
+    let text = |value: serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    Some(tags.into_iter().map(|(key, value)| (key, text(value))).collect())
+}
+
+pub(super) fn services(encode: fn(Vec<String>) -> Vec<u8>) -> Plan {
+    Plan::values(vec![(traceql::service(), all([]))], encode)
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Operation {
+    pub(super) name: String,
+    pub(super) span_kind: &'static str,
+}
+
+/// The operations of one kind, or of all if `kind` is empty. Spans without a kind count as internal.
+pub(super) fn operations(service: &str, kind: &str, encode: fn(Vec<Operation>) -> Vec<u8>) -> Result<Plan> {
+    let kinds = match kind {
+        "" => SpanKind::ALL[1..].to_vec(),
+        name => vec![kind_of(name.as_bytes()).ok_or_else(|| invalid("spanKind"))?],
+    };
+    let lookup = |kind: &SpanKind| {
+        let condition = match kind {
+            SpanKind::Internal => "(kind = internal || kind = unspecified)".to_owned(),
+            kind => format!("kind = {}", kind.word()),
+        };
+        (traceql::span_name(), all([service_is(service), condition]))
+    };
+    Ok(Plan::Values {
+        lookups: kinds.iter().map(lookup).collect(),
+        encode: Box::new(move |lists| {
+            let mut operations = Vec::new();
+            for (kind, names) in kinds.iter().zip(lists) {
+                operations.extend(names.into_iter().map(|name| Operation {
+                    name,
+                    span_kind: kind.word(),
+                }));
+            }
+            operations.sort();
+            Ok(encode(operations))
+        }),
+    })
+}

@@ -1,0 +1,168 @@
+//! A stored trace as the encoders of answers see it: a flat list of spans, and attribute values as text or JSON.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message as _;
+use serde_json::json;
+use wire::tempopb::Trace;
+use wire::tempopb::common::v1::any_value::Value;
+use wire::tempopb::common::v1::{AnyValue, InstrumentationScope, KeyValue};
+use wire::tempopb::trace::v1::Span;
+
+use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
+use crate::{Error, Result};
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredSpan<'a> {
+    /// The position of its resource in the trace.
+    pub(crate) resource_index: usize,
+    pub(crate) service: &'a str,
+    resource: &'a [KeyValue],
+    scope: Option<&'a InstrumentationScope>,
+    pub(crate) span: &'a Span,
+}
+
+pub(crate) fn decode(trace: &[u8]) -> Result<Trace> {
+    Trace::decode(trace).map_err(|error| Error::Malformed(format!("cannot read the trace: {error}")))
+}
+
+pub(crate) fn spans(trace: &Trace) -> Vec<StoredSpan<'_>> {
+    let mut all = Vec::new();
+    for (resource_index, group) in trace.resource_spans.iter().enumerate() {
+        let resource = group.resource.as_ref().map_or(&[][..], |resource| &resource.attributes);
+        let service = find_string(resource, "service.name").unwrap_or("unknown_service");
+        for scoped in &group.scope_spans {
+            let scope = scoped.scope.as_ref();
+            all.extend(scoped.spans.iter().map(|span| StoredSpan {
+                resource_index,
+                service,
+                resource,
+                scope,
+                span,
+            }));
+        }
+    }
+    all
+}
+
+impl<'a> StoredSpan<'a> {
+    pub(crate) fn kind(&self) -> SpanKind {
+        let known = usize::try_from(self.span.kind)
+            .ok()
+            .and_then(|kind| SpanKind::ALL.get(kind));
+        known.copied().unwrap_or(SpanKind::Unspecified)
+    }
+
+    pub(crate) fn status(&self) -> (Status, &'a str) {
+        let status = self.span.status.as_ref();
+        status.map_or((Status::Unset, ""), |status| {
+            (Status::from_code(status.code.into()), &status.message)
+        })
+    }
+
+    pub(crate) fn duration_nanos(&self) -> u64 {
+        self.span
+            .end_time_unix_nano
+            .saturating_sub(self.span.start_time_unix_nano)
+    }
+
+    pub(crate) fn has_parent(&self) -> bool {
+        !span_id_of(&self.span.parent_span_id).is_zero()
+    }
+
+    /// Without `service.name`.
+    pub(crate) fn resource_attributes(&self) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+        self.resource.iter().filter(|attribute| attribute.key != "service.name")
+    }
+
+    pub(crate) fn scope_attributes(&self) -> &'a [KeyValue] {
+        self.scope.map_or(&[], |scope| &scope.attributes)
+    }
+
+    /// Name and version of the scope; either may be empty.
+    pub(crate) fn scope_tags(&self) -> [(&'static str, &'a str); 2] {
+        let (name, version) = self.scope.map_or(("", ""), |scope| (&scope.name, &scope.version));
+        [("otel.scope.name", name), ("otel.scope.version", version)]
+    }
+}
+
+pub(crate) fn value(attribute: &KeyValue) -> Option<&Value> {
+    attribute.value.as_ref()?.value.as_ref()
+}
+
+pub(crate) fn find_string<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a str> {
+    match value(attributes.iter().find(|attribute| attribute.key == key)?)? {
+        Value::StringValue(text) => Some(text),
+        _ => None,
+    }
+}
+
+/// Strings as they are, bytes in base64, arrays and maps as JSON.
+pub(crate) fn text(attribute: &KeyValue) -> Cow<'_, str> {
+    match value(attribute) {
+        None => "".into(),
+        Some(Value::StringValue(text)) => text.into(),
+        Some(Value::DoubleValue(double)) => double.to_string().into(),
+        Some(Value::BytesValue(bytes)) => STANDARD.encode(bytes).into(),
+        other => to_json(other).to_string().into(),
+    }
+}
+
+pub(crate) fn json_object(attributes: &[KeyValue]) -> serde_json::Value {
+    let member = |attribute: &KeyValue| (attribute.key.clone(), to_json(value(attribute)));
+    attributes.iter().map(member).collect()
+}
+
+fn to_json(value: Option<&Value>) -> serde_json::Value {
+    match value {
+        None => json!(null),
+        Some(Value::StringValue(text)) => json!(text),
+        Some(Value::BoolValue(flag)) => json!(flag),
+        Some(Value::IntValue(int)) => json!(int),
+        Some(Value::DoubleValue(double)) => json!(double),
+        Some(Value::BytesValue(bytes)) => json!(STANDARD.encode(bytes)),
+        Some(Value::ArrayValue(list)) => list
+            .values
+            .iter()
+            .map(|AnyValue { value }| to_json(value.as_ref()))
+            .collect(),
+        Some(Value::KvlistValue(map)) => json_object(&map.values),
+    }
+}
+
+/// 16 digits while the upper half is zero, as both systems write trace ids.
+pub(crate) fn trace_id_text(id: &[u8]) -> String {
+    match trace_id_of(id).to_u128() {
+        short if short >> 64 == 0 => format!("{short:016x}"),
+        long => format!("{long:032x}"),
+    }
+}
+
+pub(crate) fn span_id_text(id: &[u8]) -> String {
+    format!("{:016x}", u64::from_be_bytes(span_id_of(id).0))
+}
+
+pub(crate) fn check_size(out: &[u8], bytes_max: usize) -> Result<()> {
+    match out.len() > bytes_max {
+        true => Err(Error::TooLarge { limit: bytes_max }),
+        false => Ok(()),
+    }
+}
+
+/// Appends a JSON array. The size is checked after each element, because resources and scopes are repeated in every span.
+pub(crate) fn write_array(
+    out: &mut Vec<u8>,
+    elements: impl Iterator<Item = impl serde::Serialize>,
+    bytes_max: usize,
+) -> Result<()> {
+    out.push(b'[');
+    for (at, element) in elements.enumerate() {
+        out.extend((at > 0).then_some(b','));
+        serde_json::to_writer(&mut *out, &element)?;
+        check_size(out, bytes_max)?;
+    }
+    out.push(b']');
+    Ok(())
+}

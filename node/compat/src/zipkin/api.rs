@@ -1,0 +1,135 @@
+//! Zipkin's query API, as Lens and Grafana's Zipkin data source call it.
+//!
+//! Zipkin stores names in lower case and Vivace as sent, so names are listed in lower case and matched in any case.
+
+use std::collections::BTreeSet;
+
+use model::Scope;
+use query::field::Field;
+use serde_json::json;
+
+use super::encode::{PEER_SERVICE, to_json};
+use crate::plan::{Found, MICROSECOND, Plan, Request, Search, Selection, invalid, no_route, parse_ids, to_bytes};
+use crate::stored::trace_id_text;
+use crate::traceql::{self, all, any, string};
+use crate::{Error, Result, dependencies};
+
+/// The scopes whose attributes are a span's tags.
+const TAG_SCOPES: [Scope; 3] = [Scope::Span, Scope::Resource, Scope::Instrumentation];
+const LIMIT: u32 = 10;
+/// Terms of an `annotationQuery`. Each repeats the service's pattern, and a query may have 16 patterns.
+const TERMS_MAX: usize = 10;
+
+/// Plans a GET. `lookback_nanos` applies to a request that names no time range.
+pub fn plan(request: &Request, lookback_nanos: u64, autocomplete_keys: &[String]) -> Result<Plan> {
+    let of_service = |fields: &[Field]| -> Result<Plan> {
+        let filter = all([any_case(&traceql::service(), request.required("serviceName")?)]);
+        Ok(Plan::values(
+            fields.iter().map(|field| (field.clone(), filter.clone())).collect(),
+            names,
+        ))
+    };
+    let list = |found: Found| Ok(found.json("[", "]"));
+    Ok(match request.segments()[..] {
+        ["config.json"] => Plan::Ready(to_bytes(&json!({
+            "environment": "",
+            "queryLimit": LIMIT,
+            "defaultLookback": 900_000,
+            "searchEnabled": true,
+            "dependency": {"enabled": true, "lowErrorRate": 0.5, "highErrorRate": 0.75},
+        }))),
+        ["api", "v2", "services"] => Plan::values(vec![(traceql::service(), all([]))], names),
+        ["api", "v2", "spans"] => of_service(&[traceql::span_name()])?,
+        ["api", "v2", "remoteServices"] => of_service(&peer_fields())?,
+        ["api", "v2", "traces"] => Plan::traces(Selection::Search(search(request, lookback_nanos)?), to_json, list),
+        ["api", "v2", "trace", id] => Plan::traces(Selection::Ids(parse_ids([id])?), to_json, |found| {
+            let id = found.absent.first().copied().unwrap_or_default();
+            Ok(found
+                .or_not_found(&format!("{} not found", trace_id_text(&id.0)))?
+                .json("", ""))
+        }),
+        ["api", "v2", "traceMany"] => {
+            let ids = parse_ids(request.required("traceIds")?.split(','))?;
+            if ids.len() < 2 {
+                return Err(Error::malformed("use /api/v2/trace/{traceId} for a single trace"));
+            }
+            Plan::traces(Selection::Ids(ids), to_json, list)
+        }
+        ["api", "v2", "dependencies"] => dependencies::zipkin(request.lookback(lookback_nanos)?),
+        ["api", "v2", "autocompleteKeys"] => Plan::Ready(to_bytes(&json!(autocomplete_keys))),
+        ["api", "v2", "autocompleteValues"] => {
+            let key = request.required("key")?;
+            let named = autocomplete_keys.iter().find(|named| *named == key);
+            let lookups = named.map(|key| (Field::attribute(None, key), all([])));
+            Plan::values(Vec::from_iter(lookups), |values| {
+                to_bytes(&json!(BTreeSet::from_iter(values)))
+            })
+        }
+        _ => return Err(no_route()),
+    })
+}
+
+fn names(values: Vec<String>) -> Vec<u8> {
+    to_bytes(&json!(BTreeSet::from_iter(
+        values.iter().map(|name| name.to_lowercase())
+    )))
+}
+
+fn peer_fields() -> [Field; 2] {
+    PEER_SERVICE.map(|key| Field::attribute(Some(Scope::Span), key))
+}
+
+fn any_case(field: &Field, name: &str) -> String {
+    format!("{field} =~ {}", string(&format!("(?i:{})", regex_syntax::escape(name))))
+}
+
+/// Each criterion may be met by a different span of the service.
+fn search(request: &Request, lookback_nanos: u64) -> Result<Search> {
+    let name = |parameter| request.get(parameter).filter(|name| !name.eq_ignore_ascii_case("all"));
+    let mut criteria = Vec::new();
+    criteria.extend(name("spanName").map(|name| any_case(&traceql::span_name(), name)));
+    criteria.extend(name("remoteServiceName").map(|name| any(peer_fields().map(|field| any_case(&field, name)))));
+    let terms = request.get("annotationQuery").unwrap_or_default().split(" and ");
+    traceql::check_tag_count(terms.clone().count(), TERMS_MAX)?;
+    criteria.extend(terms.map(str::trim).filter(|term| !term.is_empty()).map(annotation));
+    match (
+        request.nanos("minDuration", MICROSECOND)?,
+        request.nanos("maxDuration", MICROSECOND)?,
+    ) {
+        (None, None) => {}
+        (None, Some(_)) => return Err(Error::malformed("maxDuration is only valid with minDuration")),
+        (min, max) => criteria.push(traceql::durations(min, max)?.join(" && ")),
+    }
+    let service = name("serviceName").map(|name| any_case(&traceql::service(), name));
+    let filters: Vec<_> = criteria
+        .into_iter()
+        .map(|one| all(service.clone().into_iter().chain([one])))
+        .collect();
+    Ok(Search {
+        query: if filters.is_empty() {
+            all(service)
+        } else {
+            filters.join(" && ")
+        },
+        window: request.lookback(lookback_nanos)?,
+        limit: match request.parse("limit")? {
+            Some(0) => return Err(invalid("limit")),
+            limit => limit.unwrap_or(LIMIT),
+        },
+    })
+}
+
+/// `key=value` is a tag; a word alone is an annotation or a tag with any value.
+fn annotation(term: &str) -> String {
+    let (key, value) = term.split_once('=').unwrap_or((term, ""));
+    match (key.trim(), value.trim()) {
+        ("error", "") => r#"(status = error || event:name = "error")"#.to_owned(),
+        ("error", "true") => "status = error".to_owned(),
+        ("error", message) => format!("status = error && statusMessage = {}", string(message)),
+        (key, "") => {
+            let tags = TAG_SCOPES.map(|scope| format!("{} != nil", Field::attribute(Some(scope), key)));
+            any(tags.into_iter().chain([format!("event:name = {}", string(key))]))
+        }
+        (key, value) => traceql::tag(&TAG_SCOPES, key, value),
+    }
+}

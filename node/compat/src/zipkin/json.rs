@@ -1,0 +1,296 @@
+//! Decodes Zipkin's JSON, v1 and v2, one span at a time.
+//!
+//! Both versions are read into one struct, so that a list sent to the other version's path is told the right one. Values are
+//! read leniently, since hand-written reporters send numbers as tags, fractions as times and half an emoji at a cut.
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use model::{SpanId, TraceId};
+use serde::Deserialize;
+use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::v1::{Annotation, BinaryAnnotation, SpanV1};
+use super::{Endpoint, Span, Text};
+use crate::otlp::{RequestBuilder, kind_of};
+use crate::{Converted, Error, ITEMS_MAX, Result};
+
+/// Converts a list of v2 spans.
+pub fn from_json(body: &[u8], bytes_max: usize) -> Result<Converted> {
+    convert(body, bytes_max, |mut json, builder| {
+        let base = json.base(builder);
+        let annotations = items(json.annotations)?;
+        let has_v1_endpoints = json.local_endpoint.is_none() && annotations.iter().any(|one| one.endpoint.is_some());
+        if json.binary_annotations.is_some() || has_v1_endpoints {
+            return Err(Error::malformed(
+                "these are Zipkin v1 spans: send them to /api/v1/spans",
+            ));
+        }
+        let span = Span {
+            kind: kind_of(&json.kind.0),
+            local: json.local_endpoint.unwrap_or_default().into(),
+            remote: json.remote_endpoint.unwrap_or_default().into(),
+            annotations: annotations
+                .into_iter()
+                .map(|one| (one.timestamp.0, one.value.0))
+                .collect(),
+            tags: items(json.tags.map(|tags| tags.0))?,
+            shared: json.shared.unwrap_or(false),
+            ..base
+        };
+        span.push_to(builder)
+    })
+}
+
+/// Converts a list of v1 spans.
+pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
+    convert(body, bytes_max, |mut json, builder| {
+        if json.local_endpoint.is_some() || json.remote_endpoint.is_some() || json.tags.is_some() {
+            return Err(Error::malformed(
+                "these are Zipkin v2 spans: send them to /api/v2/spans",
+            ));
+        }
+        let base = json.base(builder);
+        let annotations = items(json.annotations)?.into_iter().map(|one| Annotation {
+            timestamp: one.timestamp.0,
+            value: one.value.0,
+            endpoint: one.endpoint.map(Into::into),
+        });
+        let tags = items(json.binary_annotations)?.into_iter().map(|one| BinaryAnnotation {
+            key: one.key.0,
+            value: one.value.0,
+            endpoint: one.endpoint.map(Into::into),
+        });
+        let span = SpanV1 {
+            base,
+            annotations: annotations.collect(),
+            binary_annotations: tags.collect(),
+        };
+        span.push_to(builder)
+    })
+}
+
+fn convert(
+    body: &[u8],
+    bytes_max: usize,
+    push: fn(JsonSpan<'_>, &mut RequestBuilder) -> Result<()>,
+) -> Result<Converted> {
+    let mut builder = RequestBuilder::new(bytes_max);
+    let text = str::from_utf8(body).map(Into::into).unwrap_or_else(|_| {
+        builder.count_cut("invalid_utf8");
+        String::from_utf8_lossy(body)
+    });
+    let (mut json, mut pushed) = (serde_json::Deserializer::from_str(&text), Ok(()));
+    let each = |span| {
+        pushed = push(span, &mut builder);
+        pushed.is_ok()
+    };
+    let read = json.deserialize_seq(Elements(each, PhantomData));
+    pushed?;
+    read.and_then(|()| json.end())?;
+    Ok(builder.finish())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    rename_all = "camelCase",
+    expecting = "a span",
+    bound(deserialize = "'de: 'a")
+)]
+struct JsonSpan<'a> {
+    trace_id: Scalar<'a>,
+    id: Scalar<'a>,
+    parent_id: Scalar<'a>,
+    kind: Scalar<'a>,
+    name: Scalar<'a>,
+    timestamp: Number,
+    duration: Number,
+    local_endpoint: Option<JsonEndpoint<'a>>,
+    remote_endpoint: Option<JsonEndpoint<'a>>,
+    annotations: Option<List<JsonAnnotation<'a>>>,
+    binary_annotations: Option<List<JsonAnnotation<'a>>>,
+    tags: Option<Tags<'a>>,
+    debug: Option<bool>,
+    shared: Option<bool>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    rename_all = "camelCase",
+    expecting = "an endpoint",
+    bound(deserialize = "'de: 'a")
+)]
+struct JsonEndpoint<'a> {
+    service_name: Scalar<'a>,
+    ipv4: Scalar<'a>,
+    ipv6: Scalar<'a>,
+    port: Number,
+}
+
+/// An annotation or a binary annotation.
+#[derive(Default, Deserialize)]
+#[serde(default, expecting = "an annotation", bound(deserialize = "'de: 'a"))]
+struct JsonAnnotation<'a> {
+    timestamp: Number,
+    key: Scalar<'a>,
+    value: Scalar<'a>,
+    endpoint: Option<JsonEndpoint<'a>>,
+}
+
+impl<'a> JsonSpan<'a> {
+    /// Takes the fields that both versions have. An id that is not hexadecimal becomes zero, so ingest rejects that span alone.
+    fn base(&mut self, builder: &mut RequestBuilder) -> Span<'a> {
+        let parent_id = SpanId::parse_hex(self.parent_id.as_str());
+        if parent_id.is_none() && !self.parent_id.0.is_empty() {
+            builder.count_cut("invalid_parent_id");
+        }
+        Span {
+            trace_id: TraceId::parse_hex(self.trace_id.as_str()).unwrap_or_default(),
+            id: SpanId::parse_hex(self.id.as_str()).unwrap_or_default(),
+            parent_id: parent_id.unwrap_or_default(),
+            name: std::mem::take(&mut self.name.0),
+            timestamp: self.timestamp.0,
+            duration: self.duration.0,
+            debug: self.debug.unwrap_or(false),
+            ..Span::default()
+        }
+    }
+}
+
+impl<'a> From<JsonEndpoint<'a>> for Endpoint<'a> {
+    fn from(json: JsonEndpoint<'a>) -> Self {
+        Self {
+            service_name: json.service_name.0,
+            ipv4: json.ipv4.0,
+            ipv6: json.ipv6.0,
+            port: json.port.0.try_into().unwrap_or(0),
+        }
+    }
+}
+
+/// The content of a string, nothing for `null`, and the JSON text of any other value.
+#[derive(Default)]
+struct Scalar<'a>(Text<'a>);
+
+impl Scalar<'_> {
+    fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).unwrap_or_default()
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for Scalar<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let raw = <&RawValue>::deserialize(deserializer)?.get();
+        Ok(Self(match raw.as_bytes() {
+            b"null" => Text::default(),
+            [b'"', text @ .., b'"'] if !text.contains(&b'\\') => text.into(),
+            [b'"', ..] => {
+                let unescaped = serde_json::Deserializer::from_str(raw).deserialize_bytes(Unescaped);
+                unescaped.map_err(de::Error::custom)?.into()
+            }
+            other => other.into(),
+        }))
+    }
+}
+
+/// Reads a string as bytes: only then does `serde_json` accept a lone surrogate.
+struct Unescaped;
+
+impl Visitor<'_> for Unescaped {
+    type Value = Vec<u8>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+        Ok(bytes.to_vec())
+    }
+}
+
+/// A number, also in quotes. A fraction is cut off; a negative number is 0.
+#[derive(Default)]
+struct Number(u64);
+
+impl<'de> Deserialize<'de> for Number {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let number = match Scalar::deserialize(deserializer)?.as_str() {
+            "" => Ok(0),
+            text => text.parse().or_else(|_| text.parse().map(|float: f64| float as u64)),
+        };
+        number.map(Self).map_err(|_| de::Error::custom("expected a number"))
+    }
+}
+
+/// Hands each element of a list to a function, until that returns false.
+struct Elements<T, F>(F, PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>, F: FnMut(T) -> bool> Visitor<'de> for Elements<T, F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
+        while list.next_element()?.is_some_and(&mut self.0) {}
+        Ok(())
+    }
+}
+
+/// A list that stops growing one item beyond [`ITEMS_MAX`].
+struct List<T>(Vec<T>);
+
+impl<T> List<T> {
+    fn push(&mut self, item: T) {
+        if self.0.len() <= ITEMS_MAX {
+            self.0.push(item);
+        }
+    }
+}
+
+fn items<T>(list: Option<List<T>>) -> Result<Vec<T>> {
+    let items = list.map(|list| list.0).unwrap_or_default();
+    (items.len() <= ITEMS_MAX).then_some(items).ok_or(Error::TooManyItems)
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for List<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut list = Self(Vec::new());
+        let each = |item| {
+            list.push(item);
+            true
+        };
+        deserializer.deserialize_seq(Elements(each, PhantomData))?;
+        Ok(list)
+    }
+}
+
+/// The members of an object in the order sent, without those that are `null`.
+struct Tags<'a>(List<(Text<'a>, Text<'a>)>);
+
+impl<'de: 'a, 'a> Deserialize<'de> for Tags<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(List(Vec::new())))
+    }
+}
+
+impl<'de: 'a, 'a> Visitor<'de> for Tags<'a> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object of tags")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((Scalar(key), value)) = map.next_entry()? {
+            if let Some(Scalar(value)) = value {
+                self.0.push((key, value));
+            }
+        }
+        Ok(self)
+    }
+}

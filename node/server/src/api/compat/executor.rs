@@ -1,0 +1,320 @@
+//! Runs the plan of a Zipkin or Jaeger query.
+//!
+//! Each query of a plan takes the path of one to Tempo's API, with its turn in the queue and the tenant's limits. The plan as a
+//! whole ends at the tenant's `query_time_max`.
+
+use compat::plan::{Counts, Found, Plan, Search, Selection, TraceEncoder};
+use futures::StreamExt as _;
+use http::HeaderMap;
+use model::TraceId;
+use query::field::Field;
+use query::metrics::Series;
+use query::source::TimeRange;
+use query::value::Static;
+use settings::Period;
+
+use crate::api::answer::{self, EncodedAnswer};
+use crate::api::params::{self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, refuse, text_of_nanos};
+use crate::api::queries::Caller;
+use crate::api::{Api, full};
+use crate::api_error::{ApiError, Kind};
+use crate::querier::HeldMemory;
+
+/// Traces that are read at once. Each holds up to four times `trace_bytes_max` of the tenant's `queries_memory_max`.
+const LOOKUPS_AT_ONCE: usize = 4;
+/// Distinct reasons that an incomplete answer names.
+const MISSING_MAX: usize = 16;
+/// Room in `response_bytes_max` for the text around the traces.
+const ENVELOPE_BYTES: usize = 16 << 10;
+/// JSON of one point of a series, at most.
+const POINT_BYTES: usize = 100;
+
+struct Executor<'a> {
+    api: &'a Api,
+    caller: &'a Caller,
+    missing: &'a mut Vec<String>,
+    /// The budget of the first query, which also counts the encoded answer.
+    held: Option<HeldMemory>,
+}
+
+/// Adds to `missing` the reasons why the answer, or the absence of one, is incomplete.
+pub(super) async fn run(
+    api: &Api,
+    headers: &HeaderMap,
+    plan: Plan,
+    missing: &mut Vec<String>,
+) -> Result<EncodedAnswer, ApiError> {
+    if let Plan::Ready(body) = plan {
+        return Ok(EncodedAnswer {
+            body,
+            ..EncodedAnswer::default()
+        });
+    }
+    let caller = api.caller(headers)?;
+    let time_max = caller.limits.query_time_max.duration();
+    let mut executor = Executor {
+        api,
+        caller: &caller,
+        missing,
+        held: None,
+    };
+    let body = tokio::time::timeout(time_max, Box::pin(executor.run(plan))).await;
+    Ok(EncodedAnswer {
+        body: body
+            .map_err(|_| ApiError::new(Kind::TimedOut, format!("query exceeds query_time_max: {time_max:?}")))??,
+        headers: HeaderMap::new(),
+        held: executor.held.unwrap_or_default(),
+    })
+}
+
+/// Runs an encoder off the threads that receive spans.
+pub(super) async fn encode(
+    api: &Api,
+    work: impl FnOnce() -> compat::Result<Vec<u8>> + Send + 'static,
+) -> Result<Vec<u8>, ApiError> {
+    api.spelling.run(work).await?.map_err(|error| match error {
+        compat::Error::TooLarge { .. } => answer::too_large(api.settings.query.response_bytes_max),
+        error => error.into(),
+    })
+}
+
+pub(super) fn nanos(period: Period) -> u64 {
+    period.duration().as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+impl Executor<'_> {
+    async fn run(&mut self, plan: Plan) -> Result<Vec<u8>, ApiError> {
+        let work: Box<dyn FnOnce() -> compat::Result<Vec<u8>> + Send> = match plan {
+            Plan::Ready(body) => return Ok(body),
+            Plan::Values { lookups, encode } => {
+                let lists = self.values(lookups).await?;
+                Box::new(|| encode(lists))
+            }
+            Plan::Counts {
+                queries,
+                window,
+                encode,
+            } => {
+                let mut results = Vec::new();
+                for query in &queries {
+                    results.push(self.counts(query, window).await?);
+                }
+                Box::new(|| encode(results))
+            }
+            Plan::Series {
+                queries,
+                window,
+                step_nanos,
+                encode,
+            } => {
+                let mut results = Vec::new();
+                for query in &queries {
+                    results.push(self.series(query, window, Some(step_nanos)).await?);
+                }
+                Box::new(|| encode(results))
+            }
+            Plan::TraceIds { search, encode } => {
+                let found = self.search(search).await?;
+                Box::new(|| encode(found))
+            }
+            Plan::Traces { selection, each, join } => {
+                let ids = match selection {
+                    Selection::Ids(ids) => ids,
+                    Selection::Search(search) => self.search(search).await?.into_iter().map(|(id, _)| id).collect(),
+                };
+                let found = self.traces(ids, each).await?;
+                Box::new(move || join(found))
+            }
+        };
+        encode(self.api, work).await
+    }
+
+    fn note(&mut self, reasons: impl IntoIterator<Item = String>) {
+        for reason in reasons {
+            if self.missing.len() < MISSING_MAX && !self.missing.contains(&reason) {
+                self.missing.push(reason);
+            }
+        }
+    }
+
+    /// The lookups run side by side, so together they take `query.tag_timeout` at most.
+    async fn values(&mut self, lookups: Vec<(Field, String)>) -> Result<Vec<Vec<String>>, ApiError> {
+        let mut running = Vec::new();
+        for (field, query) in lookups {
+            // A window would hide services that have been quiet.
+            let params = ValuesParams {
+                query,
+                window: Some(TimeRange::ALWAYS),
+                values_max: NAMES_UNLIMITED,
+            };
+            running.push(self.api.run_values(self.caller, field, params, None));
+        }
+        let mut lists = Vec::new();
+        for answer in futures::future::try_join_all(running).await? {
+            self.note(answer.stats.missing);
+            self.note(
+                answer
+                    .is_cut
+                    .then(|| "the list exceeds tag_values_bytes_max".to_owned()),
+            );
+            let texts = answer.values.iter().filter(|(_, text)| !text.is_empty());
+            lists.push(
+                texts
+                    .map(|(_, text)| String::from_utf8_lossy(text).into_owned())
+                    .collect(),
+            );
+        }
+        Ok(lists)
+    }
+
+    fn check_range(&self, window: TimeRange) -> Result<(), ApiError> {
+        let range_max = self.caller.limits.search_range_max;
+        // Some callers take start and end from two readings of their clock.
+        if window.end_unix_nanos - window.start_unix_nanos > nanos(range_max).saturating_add(nanos(Period::secs(1))) {
+            return Err(refuse(format!(
+                "the time range exceeds search_range_max, which is {range_max}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Jaeger's UI asks for a week of dependencies, so the window is counted in slices of `metrics_range_max`.
+    async fn counts(&mut self, query: &str, window: TimeRange) -> Result<Counts, ApiError> {
+        self.check_range(window)?;
+        let (mut counts, mut end_unix_nanos) = (Counts::new(), window.end_unix_nanos);
+        // A start of 0 would mean "not given".
+        let (first, slice) = (
+            window.start_unix_nanos.max(1),
+            nanos(self.caller.limits.metrics_range_max).max(1),
+        );
+        while end_unix_nanos > first {
+            let start_unix_nanos = end_unix_nanos.saturating_sub(slice).max(first);
+            for series in self
+                .series(
+                    query,
+                    TimeRange {
+                        start_unix_nanos,
+                        end_unix_nanos,
+                    },
+                    None,
+                )
+                .await?
+            {
+                let labels = series.labels.iter().map(|(_, value)| match value {
+                    Static::Str(text) => text.to_string(),
+                    other => other.to_string(),
+                });
+                let count: f64 = series.samples.iter().map(|(_, count)| count).sum();
+                *counts.entry(labels.collect()).or_default() += count.round() as u64;
+            }
+            end_unix_nanos = start_unix_nanos;
+        }
+        Ok(counts)
+    }
+
+    /// A range query, or without a step an instant one.
+    async fn series(
+        &mut self,
+        query: &str,
+        window: TimeRange,
+        step_nanos: Option<u64>,
+    ) -> Result<Vec<Series>, ApiError> {
+        let (api, caller) = (self.api, self.caller);
+        let pairs = Params::from_pairs(vec![
+            ("q", query.to_owned()),
+            ("start", text_of_nanos(window.start_unix_nanos)),
+            ("end", text_of_nanos(window.end_unix_nanos)),
+            ("step", step_nanos.map(|step| format!("{step}ns")).unwrap_or_default()),
+            ("exemplars", "false".to_owned()),
+        ]);
+        let shape = step_nanos.map_or(Shape::Instant, |_| Shape::Range);
+        let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
+        let answer = api
+            .run_metrics(caller, api.plan_metrics(&params)?, params.series_max, None)
+            .await?;
+        self.note(answer.stats.missing);
+        self.note(
+            answer
+                .is_cut
+                .then(|| "the answer exceeds metrics_series_max".to_owned()),
+        );
+        let bytes = POINT_BYTES * answer.series.iter().map(|series| series.samples.len()).sum::<usize>();
+        let bytes_max = api.settings.query.response_bytes_max;
+        if bytes > bytes_max.as_usize() {
+            return Err(answer::too_large(bytes_max));
+        }
+        self.held.get_or_insert(answer.held).grow(bytes)?;
+        Ok(answer.series)
+    }
+
+    async fn search(&mut self, search: Search) -> Result<Vec<(TraceId, TimeRange)>, ApiError> {
+        let (api, caller) = (self.api, self.caller);
+        self.check_range(search.window)?;
+        let pairs = vec![
+            ("q", search.query),
+            ("limit", search.limit.to_string()),
+            ("spss", "1".to_owned()),
+        ];
+        let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(&caller.limits))?;
+        params.window = search.window;
+        let answer = api.run_search(caller, api.plan_search(&params)?, None).await?;
+        self.note(answer.stats.missing);
+        self.held = Some(answer.held);
+        let found = answer.traces.iter().map(|trace| {
+            let start_unix_nanos = trace.start_unix_nanos;
+            let end_unix_nanos = start_unix_nanos.saturating_add(trace.duration_nanos);
+            (
+                trace.trace_id,
+                TimeRange {
+                    start_unix_nanos,
+                    end_unix_nanos,
+                },
+            )
+        });
+        Ok(found.collect())
+    }
+
+    /// Reads and encodes traces in order, until the answer is full.
+    async fn traces(&mut self, ids: Vec<TraceId>, each: TraceEncoder) -> Result<Found, ApiError> {
+        let (api, caller, wanted) = (self.api, self.caller, ids.len());
+        let bytes_max = api.settings.query.response_bytes_max;
+        let lookup = |id| async move { (id, api.run_trace(caller, id, TraceParams::anywhere()).await) };
+        let mut lookups = futures::stream::iter(ids).map(lookup).buffered(LOOKUPS_AT_ONCE).boxed();
+        let (mut found, mut room) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
+        while let Some((id, answer)) = lookups.next().await {
+            let answer = answer?;
+            self.note(answer.stats.missing);
+            self.note(
+                answer
+                    .is_cut
+                    .then(|| full::too_large(caller.limits.trace_bytes_max.bytes())),
+            );
+            if answer.trace.is_empty() {
+                found.absent.push(id);
+                continue;
+            }
+            let trace = answer.trace;
+            match api.spelling.run(move || each(&trace, room)).await? {
+                Ok(encoded) if encoded.len() < room => {
+                    room -= encoded.len() + 1;
+                    // Once as it is, and once in the joined answer.
+                    self.held.get_or_insert(answer.held).grow(2 * encoded.len())?;
+                    found.traces.push(encoded);
+                }
+                Ok(_) | Err(compat::Error::TooLarge { .. }) => {
+                    let fitting = found.traces.len();
+                    if fitting == 0 {
+                        return Err(answer::too_large(bytes_max));
+                    }
+                    self.missing.push(format!(
+                        "{fitting} of {wanted} traces fit into query.response_bytes_max, which is {bytes_max}"
+                    ));
+                    break;
+                }
+                Err(error) => return Err(ApiError::new(Kind::Internal, error.to_string())),
+            }
+        }
+        found.warnings.clone_from(self.missing);
+        Ok(found)
+    }
+}

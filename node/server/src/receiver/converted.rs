@@ -1,0 +1,162 @@
+//! The steps that Zipkin's and Jaeger's receivers share, over HTTP and gRPC: authorise, read, convert to OTLP, store, answer.
+//!
+//! These protocols have no partial success. A request succeeds if any span was stored or it held none; spans rejected beside
+//! stored ones show only in the metrics and at `/api/status/ingest`.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use compat::{Converted, Converter};
+use http::header::{ALLOW, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use model::TenantId;
+use settings::ByteSize;
+use settings::receivers::Port;
+use wire::inflate::{Encoding, inflate};
+
+use super::cors::Cors;
+use super::grpc::{self, Reply};
+use super::{INLINE_BYTES_MAX, Receiver, refuse};
+use crate::api_error::{ApiError, Kind};
+use crate::body::collect;
+use crate::framing;
+use crate::net::Received;
+use crate::ports::Purpose;
+
+/// The path pattern of a request, for metrics, and the converter of its body.
+pub(super) type Route = Result<(&'static str, Converter), ApiError>;
+
+impl From<compat::Error> for ApiError {
+    fn from(error: compat::Error) -> Self {
+        let kind = match error {
+            compat::Error::Malformed(_) => Kind::Rejected,
+            compat::Error::Unsupported(_) => Kind::UnknownEncoding,
+            compat::Error::NotFound(_) => Kind::NotFound,
+            compat::Error::TooManyItems => Kind::TooLarge,
+            compat::Error::TooLarge { limit } => {
+                let setting = ("listen.request_bytes_max", ByteSize(limit as u64));
+                return Self::over_limit(Kind::TooLarge, error, setting, "send smaller batches");
+            }
+        };
+        Self::new(kind, error.to_string())
+    }
+}
+
+impl Receiver {
+    /// Serves a request that carries spans.
+    pub(super) async fn serve_converted(
+        &self,
+        port: Port,
+        route: Route,
+        cors: &Cors,
+        request: Request<Received>,
+    ) -> Response<Reply> {
+        let (begun, is_call) = (Instant::now(), grpc::is_call(request.headers()));
+        let pattern = route.as_ref().map_or("other", |(pattern, _)| *pattern);
+        let mut tenant = self.named(request.headers());
+        let result = async {
+            let (_, convert) = route?;
+            if request.method() != Method::POST {
+                return Err(ApiError::new(Kind::WrongMethod, "use POST"));
+            }
+            let judged = self
+                .tenant_by(cors, port.name(), request.headers(), &request.body().client())
+                .await?;
+            tenant = Some(judged.clone());
+            self.receive(port, convert, judged, request).await
+        };
+        let answer = match result.await {
+            Ok(()) if is_call => grpc::reply(&[]),
+            Ok(()) => text(StatusCode::ACCEPTED, String::new()),
+            Err(refusal) => {
+                self.note_refused(tenant.as_ref(), &refusal);
+                failure(&refusal, is_call)
+            }
+        };
+        self.metrics.observe(pattern, "POST", &answer, begun);
+        answer
+    }
+
+    async fn receive(
+        &self,
+        port: Port,
+        convert: Converter,
+        tenant: TenantId,
+        request: Request<Received>,
+    ) -> Result<(), ApiError> {
+        let is_call = grpc::is_call(request.headers());
+        let mut encoding = match is_call {
+            true => framing::declared(request.headers())?,
+            false => super::http::encoding(request.headers())?,
+        };
+        let mut permit = self.in_flight.permit();
+        let mut body = collect(request.into_body(), &self.body_limits, &mut permit).await?;
+        if is_call {
+            encoding = framing::open(&mut body, encoding)?;
+        }
+        if body.is_empty() {
+            return Ok(());
+        }
+        let (is_small, limits) = (
+            encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX,
+            self.inflate_limits,
+        );
+        let work = move || -> Result<Converted, ApiError> {
+            match &*inflate(encoding, body, &limits).map_err(refuse)? {
+                [] => Ok(Converted::default()),
+                body => Ok(convert(body, limits.bytes_max)?),
+            }
+        };
+        let converted = if is_small { work()? } else { self.cpu.run(work).await?? };
+        // The body as sent is gone; from here on the converted bytes count.
+        permit = self.in_flight.permit();
+        let transport = port.transport().unwrap_or_default();
+        let outcome = self.take_converted(transport, tenant, converted, &mut permit).await?;
+        if outcome.accepted_spans == 0 && outcome.rejected_spans > 0 {
+            return Err(ApiError::new(Kind::Rejected, outcome.message));
+        }
+        Ok(())
+    }
+
+    /// The refusal of a path that a port does not have. OTLP exporters are told their port.
+    pub(super) fn unknown_path(&self, request: &Request<Received>, here: &str) -> ApiError {
+        let path = request.uri().path();
+        let (wanted, kind) = match grpc::is_call(request.headers()) {
+            true => (Purpose::of_call(path), Kind::WrongMethod),
+            false => (Purpose::of_request(path), Kind::NotFound),
+        };
+        match wanted {
+            Some(wanted) => self.ports.refuse_at(here, wanted),
+            None => ApiError::new(kind, format!("this port is for {here}")),
+        }
+    }
+}
+
+/// The content type in lower case, without parameters.
+pub(super) fn media_type(headers: &HeaderMap) -> String {
+    let value = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let essence = value.and_then(|value| value.split(';').next());
+    essence.unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+pub(super) fn text(status: StatusCode, body: String) -> Response<Reply> {
+    let mut answer = Response::new(Bytes::from(body).into());
+    *answer.status_mut() = status;
+    answer
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    answer
+}
+
+/// One line of text, or a gRPC status.
+pub(super) fn failure(refusal: &ApiError, is_call: bool) -> Response<Reply> {
+    if is_call {
+        return grpc::failure(refusal);
+    }
+    let mut answer = text(refusal.kind.otlp_http_status(), format!("{}\n", refusal.message));
+    refusal.write_headers(answer.headers_mut());
+    if refusal.kind == Kind::WrongMethod {
+        answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+    }
+    answer
+}
