@@ -31,6 +31,15 @@ pub enum Command {
         /// Of the same tenant.
         records: Vec<BlockRecord>,
     },
+    /// An import: a block whose spans were in no log. Needs feature level 1.
+    Adopt {
+        /// Revision of the catalog whose blocks were checked for duplicates; must be the current one.
+        revision: u64,
+        /// The uploaded object.
+        object: ObjectRecord,
+        /// Its only block.
+        record: Box<BlockRecord>,
+    },
     /// Blocks that are no longer wanted. Those that are gone already are ignored.
     Delete {
         /// Which.
@@ -115,6 +124,9 @@ pub enum CatalogError {
     /// A block to be replaced is gone: another compaction or retention was faster.
     #[error("block {id} is not there")]
     NoSuchBlock { id: BlockId },
+    /// The catalog has changed since an imported block was checked against it.
+    #[error("the catalog has changed since revision {revision}")]
+    Stale { revision: u64 },
     /// A replacement of nothing.
     #[error("nothing to replace")]
     NothingToReplace,

@@ -61,6 +61,15 @@ impl Command {
                 put_ids(out, 1, ids);
                 write_varint_field(out, 2, reason_number(*reason));
             }),
+            Self::Adopt {
+                revision,
+                object,
+                record,
+            } => write_message(&mut out, 15, |out| {
+                write_varint_field(out, 1, *revision);
+                write_message(out, 2, |out| put_object(out, object));
+                write_message(out, 3, |out| put_block(out, record));
+            }),
             Self::ForgetObject { object } => write_message(&mut out, 4, |out| put_id(out, 1, object.0)),
             Self::Announce { object } => write_message(&mut out, 6, |out| put_id(out, 1, object.0)),
             Self::Withdraw { objects } => write_message(&mut out, 7, |out| {
@@ -94,6 +103,7 @@ impl Command {
                     object: get_object_id(entry.bytes()?)?,
                 }),
                 7 => Some(get_withdraw(entry.bytes()?)?),
+                15 => Some(get_adopt(entry.bytes()?)?),
                 _ => return Ok(()),
             };
             Ok(())
@@ -143,6 +153,24 @@ fn get_replace(bytes: &[u8]) -> Result<Command> {
         Ok(())
     })?;
     Ok(Command::Replace { old, objects, records })
+}
+
+fn get_adopt(bytes: &[u8]) -> Result<Command> {
+    let (mut revision, mut object, mut record) = (0, None, None);
+    each_field(bytes, |entry| {
+        match entry.number {
+            1 => revision = entry.varint()?,
+            2 => object = Some(get_object(entry.bytes()?)?),
+            3 => record = Some(Box::new(get_block(entry.bytes()?)?)),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(Command::Adopt {
+        revision,
+        object: object.ok_or(DecodeError::Missing("object"))?,
+        record: record.ok_or(DecodeError::Missing("block"))?,
+    })
 }
 
 fn get_delete(bytes: &[u8]) -> Result<Command> {

@@ -22,6 +22,7 @@
 //! Out of scope: generations and their seals (the ring, which calls [`Catalog::open_group`] and [`Catalog::retire_group`]),
 //! what is in a block (`block`), which blocks to merge or to delete (compaction, retention).
 
+mod adopt;
 mod command;
 mod encoding;
 mod record;
@@ -137,6 +138,11 @@ impl Catalog {
                 records,
             } => self.add_block(LogRange { group, from, to }, object, records, now),
             Command::Replace { old, objects, records } => self.replace(&old, objects, records, now),
+            Command::Adopt {
+                revision,
+                object,
+                record,
+            } => self.adopt(revision, object, *record, now),
             Command::Delete { ids, reason: _ } => Ok(self.delete(&ids, now)),
             Command::PutTraceIndex { tenant, old, new } => self.put_trace_index(&tenant, &old, new, now),
             Command::Announce { object } => self.announce(object, now),

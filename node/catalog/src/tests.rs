@@ -131,6 +131,26 @@ fn ids(catalog: &Catalog, of: u8) -> Vec<u128> {
 }
 
 #[test]
+fn of_two_imports_checked_against_one_revision_only_the_first_is_adopted() {
+    let mut catalog = Catalog::new();
+    catalog.open_group(group(0, 1));
+    let adopt = |n, revision| Command::Adopt {
+        revision,
+        object: object(object_id(n)),
+        record: Box::new(block(n, 1, object_id(n))),
+    };
+    let (revision, now) = (catalog.view().revision(), at(START_NANOS));
+    assert_eq!(Command::decode(&adopt(1, revision).encode()), Ok(adopt(1, revision)));
+    assert_eq!(catalog.apply(adopt(1, revision), now).unwrap().added, 1);
+    assert_eq!(
+        catalog.apply(adopt(2, revision), now),
+        Err(CatalogError::Stale { revision })
+    );
+    assert_eq!(catalog.apply(adopt(2, revision + 1), now).unwrap().added, 1);
+    assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
+}
+
+#[test]
 fn a_flush_moves_the_watermark_and_shows_its_blocks() {
     let mut catalog = opened();
     let before = catalog.view().clone();
