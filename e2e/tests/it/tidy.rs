@@ -32,6 +32,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["block", "catalog", "model", "seeded-bugs", "settings", "wire"],
     ),
     ("vivace-search", &["block", "catalog", "model", "query", "shard"]),
+    // A client of nodes and of other tracing systems.
+    ("vivace-migrate", &["model", "wire"]),
     // Raft replicates the catalog and knows nothing of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
     (
@@ -41,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "catalog",
             "compat",
             "consensus",
+            "migrate",
             "model",
             "query",
             "search",

@@ -37,6 +37,11 @@ pub enum Command {
     Fsck(crate::catalog::FsckArgs),
     /// Send the spans that only the log in a data directory has to a cluster that runs.
     Salvage(crate::salvage::SalvageArgs),
+    /// Copy the history of another tracing system into a running cluster.
+    #[command(subcommand)]
+    Import(crate::migration::ImportCommand),
+    /// Write the traces of a time range to files in OTLP format.
+    Export(crate::migration::ExportArgs),
     /// Delete everything under the bucket's prefix, after the last node has ended for good.
     Purge(crate::purge::PurgeArgs),
     /// Make a token, and the settings by which a node asks for it.

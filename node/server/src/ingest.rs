@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use migrate::receipt::Receipt;
 use model::TenantId;
 
-use crate::api_error::ApiError;
+use crate::api_error::{ApiError, Kind};
 
 /// What became of a request that was acknowledged: everything accepted is durable.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,6 +44,12 @@ pub trait Ingest: Send + Sync + 'static {
     /// Errors: a [`ApiError`] says that nothing of the request may be counted on; a retry is recognised and stored once.
     /// Cancel: a dropped future leaves the request stored or not, as a crash would.
     fn ingest(&self, tenant: TenantId, body: Bytes) -> BoxFuture<'_, Result<IngestOutcome, ApiError>>;
+
+    /// Stores the same message as a block of its own, without the spans that blocks hold already. Resolves when the catalog
+    /// names the block; may be repeated at any time.
+    fn import(&self, _tenant: TenantId, _body: Bytes) -> BoxFuture<'_, Result<Receipt, ApiError>> {
+        Box::pin(async { Err(ApiError::new(Kind::NotFound, "this server stores no blocks")) })
+    }
 
     /// Nodes that take requests in, this one among them: each allows a tenant its part of what the cluster does. At least 1.
     fn gateways(&self) -> usize;

@@ -36,6 +36,7 @@ pub mod ingest_stats;
 pub mod load;
 pub mod memory;
 pub mod metrics;
+pub mod migration;
 pub mod net;
 pub mod node;
 pub mod notice;

@@ -42,6 +42,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Catalog(args) => runtime()?.block_on(server::catalog::command(args, out)),
         Command::Fsck(args) => runtime()?.block_on(server::catalog::fsck(args, out)),
         Command::Salvage(args) => runtime()?.block_on(server::salvage::command(args, out)),
+        Command::Import(args) => runtime()?.block_on(server::migration::import(args, out)),
+        Command::Export(args) => runtime()?.block_on(server::migration::export(args, out)),
         Command::Purge(args) => runtime()?.block_on(server::purge::command(args, out)),
         Command::Load(args) => runtime()?.block_on(server::load::command(args, out)),
         Command::Standalone(args) => {

@@ -66,8 +66,8 @@ use read::ReadPath;
 use storage::Storage;
 use write::WritePath;
 
-/// The newest feature level this program understands.
-pub const FEATURE_LEVEL: u32 = 0;
+/// The newest feature level this program understands. Level 1 adds the catalog command `Adopt`.
+pub const FEATURE_LEVEL: u32 = 1;
 /// How long leaderships may take to be taken over when the node stops.
 const RESIGN_WITHIN: Duration = Duration::from_secs(2);
 /// How long what was proposed here may take to be applied here when the node stops: metrics from spans count it nowhere else.

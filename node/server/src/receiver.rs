@@ -12,6 +12,7 @@ pub(crate) mod cors;
 pub mod datagram;
 pub mod grpc;
 pub mod http;
+mod import;
 pub(crate) mod jaeger;
 pub(crate) mod rpc_status;
 pub mod sampling;

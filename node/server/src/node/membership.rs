@@ -6,6 +6,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod bootstrap_mode;
 pub(crate) mod clocks;
 pub(crate) mod disk_watchdog;
+mod feature_level;
 pub(crate) mod identity;
 pub(crate) mod members;
 pub(crate) mod peer_service;

@@ -1,5 +1,6 @@
 //! Spans on their way in: from a request's bytes to committed log entries.
 
+pub(crate) mod importer;
 pub(crate) mod proposal_batcher;
 pub(crate) mod router;
 pub(crate) mod state_machine;
@@ -8,6 +9,7 @@ pub(crate) mod writer;
 
 use std::sync::Arc;
 
+use self::importer::Importer;
 use self::router::Router;
 use self::trace_limits::TraceLimiter;
 use self::writer::Writer;
@@ -37,6 +39,7 @@ impl WritePath {
             ring: Arc::clone(ring),
             shards: Arc::clone(shards),
             router: Arc::clone(&router),
+            importer: Importer::new(common, ring, storage),
             heads_max,
         });
         Self { router, writer }

@@ -28,6 +28,9 @@ const JSON: &str = "application/json";
 
 /// Serves one request of the OTLP/HTTP port.
 pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Full<Bytes>> {
+    if request.uri().path() == migrate::receipt::PATH {
+        return Box::pin(super::import::serve(&receiver, request)).await;
+    }
     let begun = Instant::now();
     let is_known = request.uri().path() == PATH;
     let is_call = grpc::is_call(request.headers());

@@ -19,6 +19,7 @@ mod load;
 mod mcp;
 mod metrics_api;
 mod metrics_from_spans;
+mod migration;
 mod otlp_browsers;
 mod otlp_grpc;
 mod otlp_http;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::ring::{HashRange, NodeState};
 use futures::future::{BoxFuture, try_join_all};
+use migrate::receipt::Receipt;
 use model::{ShardId, TenantId};
 use settings::limits::Oversize;
 use settings::{ByteSize, Limits};
@@ -12,6 +13,7 @@ use shard::catalog_client::CatalogClient as _;
 use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, Outcome, Routed, scan};
 
+use super::importer::Importer;
 use super::router::Router;
 use crate::api_error::{ApiError, Kind};
 use crate::app::NodeContext;
@@ -28,12 +30,17 @@ pub(crate) struct Writer {
     pub(crate) ring: Arc<RingClient>,
     pub(crate) shards: Arc<Shards>,
     pub(crate) router: Arc<Router>,
+    pub(crate) importer: Importer,
     pub(crate) heads_max: usize,
 }
 
 impl Ingest for Writer {
     fn ingest(&self, tenant: TenantId, body: Bytes) -> BoxFuture<'_, Result<IngestOutcome, ApiError>> {
         Box::pin(self.write(tenant, body))
+    }
+
+    fn import(&self, tenant: TenantId, body: Bytes) -> BoxFuture<'_, Result<Receipt, ApiError>> {
+        Box::pin(self.importer.import(tenant, body))
     }
 
     fn gateways(&self) -> usize {

@@ -1,0 +1,171 @@
+//! HTTP requests with retries, to a node or to another tracing system. Every request that this crate makes is idempotent.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use bytes::Bytes;
+use model::TraceId;
+use model::proto::Fields;
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use crate::receipt::{self, Receipt};
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: usize = 1 << 30;
+const MESSAGE_CHARS_MAX: usize = 500;
+
+#[derive(Debug, Clone)]
+pub struct Endpoint {
+    /// Carries the credential as a default header.
+    pub client: Client,
+    pub url: Url,
+    /// Sent as `X-Scope-OrgID`.
+    pub tenant: Option<String>,
+    /// Time after which a failing request is given up. A throttled request (429) is retried without limit.
+    pub retry_for: Duration,
+}
+
+/// A trace as a node answers it.
+pub(crate) struct Trace {
+    /// OTLP `TracesData`; empty if the trace is not there.
+    pub(crate) message: Bytes,
+    /// The node's explanation, if spans are missing.
+    pub(crate) incomplete: Option<String>,
+}
+
+enum Failure {
+    Throttled,
+    Transient,
+    Permanent,
+}
+
+impl Endpoint {
+    /// The URL without credentials, for messages.
+    pub fn name(&self) -> String {
+        format!(
+            "{}{}",
+            self.url.origin().ascii_serialization(),
+            self.url.path().trim_end_matches('/')
+        )
+    }
+
+    pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T> {
+        let body = self.get(path, query).await?;
+        serde_json::from_slice(&body).with_context(|| format!("unexpected answer from {}{path}", self.name()))
+    }
+
+    pub(crate) async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Bytes> {
+        let mut url = self.url_of(path);
+        url.query_pairs_mut().extend_pairs(query);
+        self.send(path, || self.client.get(url.clone())).await
+    }
+
+    pub(crate) async fn import(&self, request: Bytes) -> Result<Receipt> {
+        let post = || {
+            self.client
+                .post(self.url_of(receipt::PATH))
+                .header(CONTENT_TYPE, "application/x-protobuf")
+                .body(request.clone())
+        };
+        let body = self.send(receipt::PATH, post).await?;
+        serde_json::from_slice(&body).with_context(|| format!("{} is not the OTLP/HTTP port of a node", self.name()))
+    }
+
+    pub(crate) async fn trace(&self, id: TraceId) -> Result<Trace> {
+        let path = format!("/api/v2/traces/{id}");
+        let body = self
+            .send(&path, || {
+                self.client
+                    .get(self.url_of(&path))
+                    .header(ACCEPT, "application/protobuf")
+            })
+            .await?;
+        let mut trace = Trace {
+            message: Bytes::new(),
+            incomplete: None,
+        };
+        // `TraceByIDResponse`, read by field so that the spans keep their bytes.
+        let mut fields = Fields::new(&body);
+        while let Some(field) = fields.next_field()? {
+            match field.number {
+                1 => trace.message = body.slice_ref(field.bytes()?),
+                4 => trace.incomplete = Some(message(field.bytes()?)),
+                _ => {}
+            }
+        }
+        Ok(trace)
+    }
+
+    fn url_of(&self, path: &str) -> Url {
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
+        url
+    }
+
+    async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<Bytes> {
+        let (mut since, mut pause) = (Instant::now(), PAUSE_MIN);
+        loop {
+            let (failure, error) = match self.attempt(request()).await {
+                Ok(body) => return Ok(body),
+                Err((failure, error)) => (failure, error.context(format!("{}{path}", self.name()))),
+            };
+            match failure {
+                Failure::Throttled => since = Instant::now(),
+                Failure::Transient => ensure!(since.elapsed() < self.retry_for, error),
+                Failure::Permanent => return Err(error),
+            }
+            if pause >= Duration::from_secs(1) {
+                eprintln!("{error:#}; retrying");
+            }
+            tokio::time::sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    async fn attempt(&self, mut request: RequestBuilder) -> Result<Bytes, (Failure, anyhow::Error)> {
+        if let Some(tenant) = &self.tenant {
+            request = request.header("x-scope-orgid", tenant);
+        }
+        let broken = |error: reqwest::Error| match error.is_builder() {
+            true => (Failure::Permanent, error.without_url().into()),
+            false => (Failure::Transient, error.without_url().into()),
+        };
+        let mut response = request.send().await.map_err(broken)?;
+        if let Some(missing) = response.headers().get("x-vivace-partial") {
+            return Err((
+                Failure::Transient,
+                anyhow!("incomplete answer: {}", message(missing.as_bytes())),
+            ));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(broken)? {
+            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return Err((Failure::Permanent, anyhow!("the answer is larger than 1 GiB")));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let failure = match response.status() {
+            status if status.is_success() => return Ok(body.into()),
+            StatusCode::TOO_MANY_REQUESTS => Failure::Throttled,
+            status if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => Failure::Transient,
+            _ => Failure::Permanent,
+        };
+        Err((failure, anyhow!("{}: {}", response.status(), message(&body))))
+    }
+}
+
+/// The `message` of a JSON error, or else the text itself, fit for a terminal.
+fn message(body: &[u8]) -> String {
+    let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let text = json["message"]
+        .as_str()
+        .map_or_else(|| String::from_utf8_lossy(body), Into::into);
+    text.chars()
+        .filter(|c| !c.is_control())
+        .take(MESSAGE_CHARS_MAX)
+        .collect()
+}

@@ -1,0 +1,227 @@
+//! Exports whole traces through a node's query API into OTLP files, one per hour.
+//!
+//! Hours are searched oldest first. A search that reaches its limit is repeated for both halves of its window; every match is
+//! then fetched by id.
+//!
+//! Invariants:
+//! - A trace is written once, into the first hour in which it matches. Only the ids of traces that last into the next window
+//!   are remembered for that.
+//! - A file appears under its name when it is complete. [`Progress`] is saved after it, so a repeated run redoes at most one hour.
+//! - An answer that lacks data is retried and then fails the command. A trace that the node truncates is written and named.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::{TenantId, TraceId};
+use object_store::buffered::BufWriter;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt as _};
+use serde::{Deserialize, Serialize};
+use tokio::io::AsyncWriteExt as _;
+use wire::json::{self, Dialect};
+use wire::tempopb::table;
+
+use crate::endpoint::Endpoint;
+use crate::import::spans;
+use crate::window::{Window, timestamp};
+
+/// Below the default of `queries_concurrent_max`, so that the tenant's other queries still run.
+const TRACES_IN_FLIGHT: usize = 8;
+/// S3 takes 10,000 parts, so a file may have 320 GiB.
+const PART_BYTES: usize = 32 << 20;
+const PROGRESS_FILE: &str = "export.progress";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    /// One line of OTLP/JSON per trace.
+    Json,
+    /// One `TracesData` per trace, after its length as four big-endian bytes.
+    Proto,
+}
+
+/// One run of `vivace export`.
+#[derive(Debug)]
+pub struct Export {
+    pub api: Endpoint,
+    /// A TraceQL search.
+    pub query: String,
+    pub window: Window,
+    /// Traces per search.
+    pub limit: u32,
+    pub format: Format,
+    pub store: Arc<dyn ObjectStore>,
+    pub prefix: Path,
+}
+
+/// The state of an export, stored beside its files.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Progress {
+    query: String,
+    format: Format,
+    start_unix_nanos: u64,
+    finished_unix_nanos: u64,
+    /// Written traces that a later window may find again, with the end of their last span.
+    continuing: BTreeMap<String, u64>,
+}
+
+#[derive(Deserialize)]
+struct SearchAnswer {
+    #[serde(default)]
+    traces: Vec<Match>,
+}
+
+#[derive(Deserialize)]
+struct Match {
+    #[serde(rename = "traceID")]
+    id: String,
+}
+
+#[derive(Default)]
+struct Counts {
+    traces: usize,
+    spans: usize,
+    truncated: Vec<String>,
+}
+
+impl Export {
+    /// Writes the hours that no earlier run has finished, and reports on `out`.
+    pub async fn run(&self, out: &mut (dyn Write + Send)) -> Result<()> {
+        let mut progress = self.load_progress().await?;
+        if progress.finished_unix_nanos != self.window.start {
+            writeln!(out, "continuing from {}", timestamp(progress.finished_unix_nanos))?;
+        }
+        let (mut traces, mut spans, mut truncated) = (0, 0, 0);
+        let remaining = Window {
+            start: progress.finished_unix_nanos,
+            ..self.window
+        };
+        for hour in remaining.hours() {
+            let path = self.path(&self.format.file_name(hour))?;
+            let mut file =
+                BufWriter::with_capacity(Arc::clone(&self.store), path.clone(), PART_BYTES).with_max_concurrency(2);
+            let counts = match self.write_hour(hour, &mut progress, &mut file).await {
+                Ok(counts) => counts,
+                Err(error) => {
+                    // The first error is the one to report; an upload that stays behind is not visible.
+                    let _ = file.abort().await;
+                    return Err(error);
+                }
+            };
+            if counts.traces > 0 {
+                file.shutdown().await?;
+                writeln!(out, "{path}: {} traces, {} spans", counts.traces, counts.spans)?;
+            }
+            counts.truncated.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            traces += counts.traces;
+            spans += counts.spans;
+            truncated += counts.truncated.len();
+            progress.finished_unix_nanos = hour.end;
+            self.store
+                .put(&self.path(PROGRESS_FILE)?, serde_json::to_vec(&progress)?.into())
+                .await?;
+        }
+        writeln!(out, "exported {traces} traces with {spans} spans")?;
+        ensure!(truncated == 0, "{truncated} traces are incomplete");
+        Ok(())
+    }
+
+    fn path(&self, file: &str) -> Result<Path> {
+        let tenant = self.api.tenant.as_deref().map(TenantId::new).transpose()?;
+        let folder = tenant.map(|tenant| tenant.path_segment() + "/").unwrap_or_default();
+        Ok(Path::parse(format!("{}/{folder}{file}", self.prefix))?)
+    }
+
+    async fn load_progress(&self) -> Result<Progress> {
+        let path = self.path(PROGRESS_FILE)?;
+        let saved: Progress = match self.store.get(&path).await {
+            Err(object_store::Error::NotFound { .. }) => Progress {
+                query: self.query.clone(),
+                format: self.format,
+                start_unix_nanos: self.window.start,
+                finished_unix_nanos: self.window.start,
+                continuing: BTreeMap::new(),
+            },
+            found => serde_json::from_slice(&found?.bytes().await?).with_context(|| format!("cannot read {path}"))?,
+        };
+        // A later start is the same export: a relative `--start` moves with every run.
+        ensure!(
+            saved.query == self.query && saved.format == self.format && saved.start_unix_nanos <= self.window.start,
+            "{path} belongs to an export with another query, format or start: choose another --to"
+        );
+        Ok(saved)
+    }
+
+    async fn write_hour(&self, hour: Window, progress: &mut Progress, file: &mut BufWriter) -> Result<Counts> {
+        let (mut windows, mut counts) = (vec![hour], Counts::default());
+        while let Some(window) = windows.pop() {
+            let mut matches = self.search(window).await?;
+            if matches.len() >= self.limit as usize {
+                let [older, newer] = window
+                    .halves()
+                    .with_context(|| format!("{} traces or more match from {window}: raise --limit", self.limit))?;
+                windows.extend([newer, older]);
+                continue;
+            }
+            matches.retain(|found| !progress.continuing.contains_key(&found.id));
+            let fetch = |Match { id }| async move {
+                let trace = self
+                    .api
+                    .trace(TraceId::parse_hex(&id).context("invalid trace id in a search answer")?)
+                    .await?;
+                anyhow::Ok((id, trace))
+            };
+            let mut traces = stream::iter(matches.into_iter().rev())
+                .map(fetch)
+                .buffered(TRACES_IN_FLIGHT);
+            while let Some((id, trace)) = traces.try_next().await? {
+                counts
+                    .truncated
+                    .extend(trace.incomplete.map(|why| format!("trace {id} is incomplete: {why}")));
+                let ends: Vec<u64> = spans(&trace.message)
+                    .map(|span| span.end_unix_nanos.max(span.start_unix_nanos))
+                    .collect();
+                // Retention may have deleted the trace since the search.
+                let Some(end) = ends.iter().max() else { continue };
+                progress.continuing.insert(id, *end);
+                counts.traces += 1;
+                counts.spans += ends.len();
+                file.put(self.format.encode(&trace.message)?.into()).await?;
+            }
+            progress.continuing.retain(|_, end| *end >= window.end);
+        }
+        Ok(counts)
+    }
+
+    async fn search(&self, window: Window) -> Result<Vec<Match>> {
+        let query = [
+            ("q", self.query.clone()),
+            ("start", timestamp(window.start).to_string()),
+            ("end", timestamp(window.end).to_string()),
+            ("limit", self.limit.to_string()),
+            ("spss", "1".to_owned()),
+        ];
+        Ok(self.api.json::<SearchAnswer>("/api/search", &query).await?.traces)
+    }
+}
+
+impl Format {
+    fn file_name(self, hour: Window) -> String {
+        let extension = if self == Self::Json { "jsonl" } else { "binpb" };
+        format!("{}.{extension}", timestamp(hour.start).strftime("%Y%m%dT%H%M%S%.fZ"))
+    }
+
+    fn encode(self, trace: &[u8]) -> Result<Vec<u8>> {
+        if self == Self::Proto {
+            return Ok([&u32::try_from(trace.len())?.to_be_bytes(), trace].concat());
+        }
+        let mut line = Vec::new();
+        json::write(&table::TRACE, trace, Dialect::Otlp, &mut line)?;
+        line.push(b'\n');
+        Ok(line)
+    }
+}

@@ -1,0 +1,13 @@
+//! Entry points of the fuzz targets. They panic only on a bug.
+
+use bytes::Bytes;
+
+/// `bytes` are a block's `data.parquet`.
+pub fn tempo_block(bytes: &[u8]) {
+    let meta = r#"{"format": "vParquet5", "startTime": "2023-11-14T22:13:20Z", "endTime": "2023-11-14T22:13:21Z",
+        "dedicatedColumns": [{"n": "text"}, {"n": "number", "t": "int"}]}"#;
+    let meta = serde_json::from_str(meta).expect("valid meta.json");
+    for trace in crate::tempo::read_file(&Bytes::copy_from_slice(bytes), &meta).unwrap_or_default() {
+        assert!(model::otlp::spans(&trace).all(|span| span.is_ok()));
+    }
+}

@@ -1,0 +1,19 @@
+//! Moves stored traces between a cluster and other systems: the work behind `vivace import` and `vivace export`.
+//!
+//! ```text
+//! Tempo's bucket ─► tempo ─► OTLP ─► import ─► POST /v1/import ─► one block per request
+//! query API ─► export ─► OTLP files, one per hour
+//! ```
+//! Invariants: sources are only read. Every command may be interrupted and repeated. Whatever was left behind is named.
+//!
+//! Out of scope: command lines, credentials and clocks (`server::migration`); building blocks and recognising duplicates (the node).
+
+pub mod checkpoint;
+pub mod endpoint;
+pub mod export;
+#[doc(hidden)]
+pub mod fuzzing;
+pub mod import;
+pub mod receipt;
+pub mod tempo;
+pub mod window;

@@ -1,0 +1,38 @@
+//! Raises the cluster's feature level when a feature that needs it is first used. Older programs cannot join afterwards.
+
+use consensus::ring::{Body, NodeRecord};
+
+use super::ring::RingClient;
+use crate::api_error::{ApiError, Kind};
+use crate::node::FEATURE_LEVEL;
+
+impl RingClient {
+    /// Errors: [`Kind::Rejected`] while a member runs a program that does not know `level`.
+    pub(crate) async fn require_feature_level(&self, level: u32) -> Result<(), ApiError> {
+        let view = self.ring_view();
+        if view.state.feature_level >= level {
+            return Ok(());
+        }
+        // A node without peers does not update its record when it is upgraded.
+        let outdated = view
+            .state
+            .nodes
+            .get(&self.node())
+            .filter(|own| own.feature_level < level)
+            .cloned();
+        let update = outdated.map(|own| {
+            Body::PutNode(NodeRecord {
+                feature_level: FEATURE_LEVEL,
+                ..own
+            })
+        });
+        for body in update.into_iter().chain([Body::RaiseFeatureLevel(level)]) {
+            let answer = self
+                .command(body)
+                .await
+                .map_err(|error| ApiError::new(Kind::Unavailable, error.to_string()))?;
+            answer.map_err(|error| ApiError::new(Kind::Rejected, format!("upgrade all nodes first: {error}")))?;
+        }
+        Ok(())
+    }
+}

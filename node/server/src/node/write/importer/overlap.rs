@@ -1,0 +1,170 @@
+//! Finds the spans and traces of an import request that stored blocks hold already.
+//!
+//! A span is identified by trace id, span id and kind. Its content cannot serve: a copy that went through another system has
+//! lost flags, attribute order or nanoseconds. The kind separates Zipkin's client and server spans, which share an id.
+//!
+//! Catalog records select the blocks within an hour of the request, trace filters select their row groups, and three columns of
+//! those row groups are read. Memory is proportional to the request, not to the blocks.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use block::{Columns, Field, RowGroup};
+use catalog::{BlockRecord, CatalogView};
+use futures::stream::{self, StreamExt as _};
+use model::column::OwnedValues;
+use model::proto::Malformed;
+use model::table::read_owner;
+use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
+use shard::blocks::Blocks;
+use shard::blocks::shared_traces::{FoundShared, neighbours};
+use shard::spool::SectionTraces;
+
+const BLOCKS_IN_FLIGHT: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct SpanKey(TraceId, [u8; 8], i64);
+
+impl SpanKey {
+    /// Zipkin and Jaeger do not distinguish the kinds "unspecified" (0) and "internal" (1).
+    fn new(trace: TraceId, span: [u8; 8], kind: i64) -> Self {
+        Self(trace, span, kind.max(1))
+    }
+
+    fn of_row(table: &SpanTable, row: usize) -> Self {
+        Self::new(
+            table.traces()[table.trace()[row] as usize],
+            table.span_id()[row],
+            table.kind()[row].into(),
+        )
+    }
+}
+
+pub(super) struct Overlap {
+    tenant: TenantId,
+    traces: SectionTraces,
+    /// Spans of the request that no checked block holds.
+    new: HashSet<SpanKey>,
+    /// Traces of the request that checked blocks hold, with the times of those blocks.
+    shared: HashMap<TraceId, TimeCoverage>,
+    checked: HashSet<BlockId>,
+}
+
+/// The spans and traces of the request that one block holds.
+#[derive(Default)]
+struct Found {
+    spans: Vec<SpanKey>,
+    traces: Vec<TraceId>,
+}
+
+impl Overlap {
+    pub(super) fn new(tenant: &TenantId, table: &SpanTable) -> Self {
+        Self {
+            tenant: tenant.clone(),
+            traces: SectionTraces::of(tenant, &[table]),
+            new: (0..table.len()).map(|row| SpanKey::of_row(table, row)).collect(),
+            shared: HashMap::new(),
+            checked: HashSet::new(),
+        }
+    }
+
+    pub(super) fn new_spans(&self) -> usize {
+        self.new.len()
+    }
+
+    /// Compares the request with the blocks of `view` that no earlier call has seen.
+    pub(super) async fn check(&mut self, blocks: &Blocks, view: &CatalogView) -> shard::Result<()> {
+        let mut records = neighbours(view, &self.tenant, &self.traces.joined_times, self.traces.hashes);
+        records.retain(|record| self.checked.insert(record.id));
+        let this = &*self;
+        let find = |record: Arc<BlockRecord>| async move { (this.find_in(blocks, view, &record).await, record) };
+        let results: Vec<_> = stream::iter(records)
+            .map(find)
+            .buffer_unordered(BLOCKS_IN_FLIGHT)
+            .collect()
+            .await;
+        for (found, record) in results {
+            let (found, times) = (found?, record.times());
+            for span in &found.spans {
+                self.new.remove(span);
+            }
+            for trace in found.traces {
+                self.shared.entry(trace).or_default().add_all(&times);
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_in(&self, blocks: &Blocks, view: &CatalogView, record: &BlockRecord) -> shard::Result<Found> {
+        let (ids, mut found) = (&self.traces.ids, Found::default());
+        let ids =
+            &ids[ids.partition_point(|id| *id < record.min_trace)..ids.partition_point(|id| *id <= record.max_trace)];
+        if ids.is_empty() {
+            return Ok(found);
+        }
+        let filter = blocks.trace_filter(view, record).await?;
+        let candidates: Vec<_> = ids.iter().filter(|id| filter.may_contain((*id).into())).collect();
+        if candidates.is_empty() {
+            return Ok(found);
+        }
+        let open = blocks.open(view, record).await?;
+        let groups: BTreeSet<usize> = candidates
+            .into_iter()
+            .flat_map(|id| open.index().groups_of_trace(id))
+            .collect();
+        let columns = [Field::TraceId, Field::SpanId, Field::Kind].map(Field::ordinal);
+        for group in groups {
+            let spans = open
+                .block()
+                .read_row_group(group, Columns::Some(&columns), span_keys)
+                .await?;
+            for trace in spans.chunk_by(|one, next| one.0 == next.0) {
+                if ids.binary_search(&trace[0].0).is_ok() {
+                    found.traces.push(trace[0].0);
+                    found.spans.extend(trace.iter().filter(|span| self.new.contains(span)));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// The request's table without the spans that are stored already.
+    pub(super) fn retain_new(&self, table: SpanTable) -> Result<SpanTable, Malformed> {
+        if self.shared.is_empty() {
+            return Ok(table);
+        }
+        let (mut kept, mut span) = (SpanTable::new(), Vec::new());
+        for row in (0..table.len()).filter(|row| self.new.contains(&SpanKey::of_row(&table, *row))) {
+            let (message, schema_url) = read_owner(table.resources().get(table.resource()[row]))?;
+            let resource = kept.intern_resource(message, schema_url);
+            let (message, schema_url) = read_owner(table.scopes().get(table.scope()[row]))?;
+            let scope = kept.intern_scope(message, schema_url);
+            span.clear();
+            table.write_span(row as u32, &mut span);
+            kept.append(resource, scope, &span)?;
+        }
+        Ok(kept)
+    }
+
+    /// The `traces` of the new block that continue in other blocks, so that queries join them.
+    pub(super) fn shared(&self, traces: &[TraceId]) -> FoundShared {
+        let mut shared = FoundShared::default();
+        for (trace, times) in traces.iter().filter_map(|trace| self.shared.get_key_value(trace)) {
+            shared.add([*trace], times);
+        }
+        shared
+    }
+}
+
+fn span_keys(rows: &RowGroup) -> block::Result<Vec<SpanKey>> {
+    let (trace_of_row, traces) = rows.traces()?;
+    let (OwnedValues::Fixed8(ids), OwnedValues::Int(kinds)) =
+        (rows.field(Field::SpanId)?.values, rows.field(Field::Kind)?.values)
+    else {
+        unreachable!("the block schema fixes the types of span ids and kinds");
+    };
+    let rows = trace_of_row.into_iter().zip(ids).zip(kinds);
+    Ok(rows
+        .map(|((trace, id), kind)| SpanKey::new(traces[trace as usize], id, kind))
+        .collect())
+}

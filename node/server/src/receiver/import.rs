@@ -1,0 +1,46 @@
+//! `POST /v1/import` on the OTLP/HTTP port: uncompressed OTLP protobuf in, a [`Receipt`] as JSON out.
+
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{HeaderValue, Method, Request, Response};
+use http_body_util::Full;
+use migrate::receipt::Receipt;
+
+use super::http::{failure, form};
+use super::{BodyFormat, Receiver};
+use crate::api_error::{ApiError, Kind};
+use crate::body::collect;
+use crate::net::Received;
+
+pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Full<Bytes>> {
+    match import(receiver, request).await {
+        Ok(receipt) => {
+            let mut response = Response::new(Full::from(serde_json::json!(receipt).to_string()));
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            response
+        }
+        Err(error) => failure(&error, BodyFormat::Json),
+    }
+}
+
+async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Receipt, ApiError> {
+    if request.method() != Method::POST {
+        return Err(ApiError::new(Kind::WrongMethod, "use POST"));
+    }
+    let (head, body) = request.into_parts();
+    let headers = &head.headers;
+    if form(headers) != Ok(BodyFormat::Protobuf) || headers.contains_key(CONTENT_ENCODING) {
+        return Err(ApiError::new(
+            Kind::UnknownEncoding,
+            "an import is uncompressed application/x-protobuf",
+        ));
+    }
+    let tenant = receiver.tenant("otlp-http", headers, &body.client()).await?;
+    let mut permit = receiver.in_flight.permit();
+    let body = collect(body, &receiver.body_limits, &mut permit).await?;
+    // The importer holds one request at most; the budget goes back to live traffic.
+    drop(permit);
+    receiver.ingest.import(tenant, body).await
+}

@@ -1,0 +1,246 @@
+//! `vivace import` and `vivace export` against a whole node.
+
+use std::path::Path;
+
+use clap::Parser as _;
+use serde_json::{Value, json};
+use server::cli::{Cli, Command};
+
+use crate::access::{READ, READ_SHA256};
+use crate::live_limits::now_unix_nanos;
+use crate::strict;
+use crate::whole::{Running, count_by_trace, start_with};
+
+const SECOND: u128 = 1_000_000_000;
+const HOUR: u128 = 3_600 * SECOND;
+/// The blocks of [`tempo_bucket`] are from 2023.
+const LONG_RETENTION: &str = "limits: {defaults: {retention: 36500d}}";
+
+/// The output of a command line, followed by its error if it fails.
+pub(crate) async fn vivace(line: &str) -> Result<String, String> {
+    let mut out = Vec::new();
+    let result = match Cli::try_parse_from(format!("vivace {line}").split_whitespace())
+        .unwrap()
+        .command
+    {
+        Command::Import(command) => server::migration::import(command, &mut out).await,
+        Command::Export(args) => server::migration::export(args, &mut out).await,
+        other => panic!("{other:?}"),
+    };
+    let out = String::from_utf8(out).unwrap();
+    result.map_err(|error| format!("{out}{error:#}")).map(|()| out)
+}
+
+#[track_caller]
+pub(crate) fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+/// Three blocks, one of each format, that hold the same four spans in two row groups.
+fn tempo_bucket(bucket: &Path, tenant: &str) {
+    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../migrate/fuzz/corpus/tempo_block");
+    for format in [3, 4, 5] {
+        let block = bucket.join(format!("{tenant}/block-{format}"));
+        std::fs::create_dir_all(&block).unwrap();
+        std::fs::copy(seeds.join(format!("seed-{}", format - 3)), block.join("data.parquet")).unwrap();
+        let meta = json!({"format": format!("vParquet{format}"), "startTime": "2023-11-14T22:13:20Z", "endTime": "2023-11-14T22:13:21Z"});
+        std::fs::write(block.join("meta.json"), meta.to_string()).unwrap();
+    }
+}
+
+/// Span `id` is named after its id and is the child of span `id - 1`.
+pub(crate) fn span(trace: u128, id: u128, start: u128) -> Value {
+    json!({"traceId": format!("{trace:032x}"), "spanId": format!("{id:016x}"), "parentSpanId": format!("{:016x}", id - 1),
+        "name": format!("s{id}"), "startTimeUnixNano": start.to_string(), "endTimeUnixNano": (start + 1_000).to_string()})
+}
+
+pub(crate) async fn post(node: &Running, path: &str, spans: &[Value]) -> Vec<u8> {
+    let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}]});
+    let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]});
+    let post = reqwest::Client::new().post(format!("http://{}{path}", node.otlp_http));
+    let body = wire::json::export_request(request.to_string().as_bytes()).unwrap();
+    let answer = strict::send(post.header("content-type", "application/x-protobuf").body(body))
+        .await
+        .unwrap();
+    assert_eq!(answer.status(), 200, "{}", answer.text().await.unwrap());
+    answer.bytes().await.unwrap().to_vec()
+}
+
+#[tokio::test]
+async fn a_tempo_bucket_is_stored_once_however_often_it_is_imported() {
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, data) = (folder.path().display(), folder.path().join("data"));
+    tempo_bucket(&folder.path().join("tempo"), "shop");
+    let line = |node: &Running| {
+        format!(
+            "import tempo --from {dir}/tempo --to http://{} --read-back http://{}",
+            node.otlp_http, node.http
+        )
+    };
+
+    let node = start_with(&data, "").await;
+    assert_contains(&vivace(&line(&node)).await.unwrap(), "3 past the retention");
+    node.stop().await;
+
+    let node = start_with(&data, LONG_RETENTION).await;
+    assert_contains(
+        &vivace(&format!("{} --since 1d --skip-block block-3", line(&node)))
+            .await
+            .unwrap(),
+        "2 outside",
+    );
+    let resumable = format!("{} --checkpoint {dir}/checkpoint --batch-bytes 1B", line(&node));
+    let out = vivace(&resumable).await.unwrap();
+    assert_contains(
+        &out,
+        "read 12 traces with 12 spans; stored 4, already there 8, rejected 0",
+    );
+    assert_contains(&out, "read back 6 of 6");
+    // As if the command had been killed while it recorded the last row group.
+    let checkpoint = folder.path().join("checkpoint");
+    std::fs::write(&checkpoint, std::fs::read_to_string(&checkpoint).unwrap().trim_end()).unwrap();
+    assert_contains(
+        &vivace(&resumable).await.unwrap(),
+        "read 2 traces with 2 spans; stored 0",
+    );
+    assert_contains(&vivace(&resumable).await.unwrap(), "3 finished by an earlier run");
+    assert_contains(
+        &vivace(&resumable.replace("/tempo", "/data")).await.unwrap_err(),
+        "is not a checkpoint of",
+    );
+    node.stop().await;
+
+    let node = start_with(&data, LONG_RETENTION).await;
+    assert_contains(&vivace(&line(&node)).await.unwrap(), "stored 0, already there 12");
+    let found = node
+        .json("/api/search?q=%7Bstatus%3Derror%7D&start=1699999000&end=1700001000")
+        .await;
+    assert_eq!(found["traces"].as_array().unwrap().len(), 4, "{found}");
+    tempo_bucket(&folder.path().join("tempo"), "bank");
+    assert_contains(&vivace(&line(&node)).await.unwrap_err(), "enable multitenancy");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_completes_a_stored_trace_and_counts_every_span() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "compaction: {enabled: false}").await;
+    let start = now_unix_nanos() - HOUR;
+    post(&node, "/v1/import", &[span(1, 1, start)]).await;
+    let mut server_side = span(1, 1, start);
+    server_side["kind"] = json!(2);
+    let spans = [
+        span(1, 1, start + 1),
+        server_side,
+        span(1, 2, start),
+        span(1, 2, start),
+        span(0, 1, start),
+        span(2, 1, SECOND),
+    ];
+    let receipt: Value = serde_json::from_slice(&post(&node, "/v1/import", &spans).await).unwrap();
+    assert_eq!(
+        (&receipt["stored"], &receipt["duplicates"]),
+        (&json!(2), &json!(2)),
+        "{receipt}"
+    );
+    assert_eq!(
+        receipt["rejected"].as_object().unwrap().values().collect::<Vec<_>>(),
+        [1, 1]
+    );
+    assert_eq!(node.counted().await, 3.0);
+    // Only a query that joins both blocks sees three spans.
+    let found = node.json("/api/search?q=%7B%7D%7Ccount()%3D3&since=2h").await;
+    assert_eq!(found["traces"].as_array().map(Vec::len), Some(1), "{found}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_needs_the_role_write_for_its_tenant() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().display();
+    tempo_bucket(&folder.path().join("tempo"), "shop");
+    std::fs::write(folder.path().join("token"), READ).unwrap();
+    for (roles, is_allowed) in [("read, admin", false), ("write", true)] {
+        let settings = format!(
+            "{LONG_RETENTION}\ntenancy: {{multitenancy_enabled: true}}\n\
+             access: {{grants: [{{name: a, token_sha256: [{READ_SHA256}], tenants: [shop], roles: [{roles}]}}]}}"
+        );
+        let node = start_with(&folder.path().join("data"), &settings).await;
+        let line = format!("import tempo --from {dir}/tempo --to http://{}", node.otlp_http);
+        assert_contains(&vivace(&line).await.unwrap_err(), "401 Unauthorized");
+        let line = format!("{line} --token-file {dir}/token");
+        assert_contains(
+            &vivace(&format!("{line} --to-tenant bank")).await.unwrap_err(),
+            "403 Forbidden",
+        );
+        match is_allowed {
+            true => assert_contains(&vivace(&line).await.unwrap(), "stored 4"),
+            false => assert_contains(&vivace(&line).await.unwrap_err(), "403 Forbidden"),
+        }
+        node.stop().await;
+    }
+}
+
+fn exported(folder: &Path, extension: &str) -> Vec<Vec<u8>> {
+    let mut paths: Vec<_> = folder.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|found| found == extension));
+    paths.sort();
+    paths.iter().map(|path| std::fs::read(path).unwrap()).collect()
+}
+
+#[tokio::test]
+async fn an_export_has_every_trace_once_and_whole_across_searches_hours_and_runs() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(&folder.path().join("data"), "").await;
+    let start = (now_unix_nanos() / HOUR - 3) * HOUR;
+    // A trace every five minutes whose second span is five minutes later, so that spans lie on the edges of windows.
+    let spans = |id: u128| {
+        (0..20)
+            .map(|n| span(n + 1, id, start + (n + id - 1) * 300 * SECOND))
+            .collect::<Vec<_>>()
+    };
+    post(&node, "/v1/import", &spans(1)).await;
+    post(&node, "/v1/traces", &spans(2)).await;
+    let line = format!(
+        "export --url http://{} --start {} --limit 5 --to {}",
+        node.http,
+        start / SECOND,
+        folder.path().display()
+    );
+
+    vivace(&format!("{line}/json --end {}", (start + HOUR) / SECOND))
+        .await
+        .unwrap();
+    assert_contains(&vivace(&format!("{line}/json")).await.unwrap(), "continuing from");
+    let files = exported(&folder.path().join("json"), "jsonl");
+    let text = String::from_utf8(files.concat()).unwrap();
+    let otlp: Vec<u8> = text
+        .lines()
+        .flat_map(|line| wire::json::export_request(line.as_bytes()).unwrap())
+        .collect();
+    assert_eq!((files.len(), text.lines().count()), (2, 20));
+    assert_eq!(count_by_trace(&otlp).into_values().collect::<Vec<_>>(), [2; 20]);
+
+    let one = format!("--format proto --query {{trace:id=\"{:032x}\"&&name=\"s2\"}}", 12);
+    assert_contains(
+        &vivace(&format!("{line}/json {one}")).await.unwrap_err(),
+        "another query",
+    );
+    assert_contains(
+        &vivace(&format!("{line}/proto {one}")).await.unwrap(),
+        "exported 1 traces with 2 spans",
+    );
+    let file = exported(&folder.path().join("proto"), "binpb").concat();
+    assert_eq!(file[..4], u32::try_from(file.len() - 4).unwrap().to_be_bytes());
+    assert_eq!(count_by_trace(&file[4..]).into_values().collect::<Vec<_>>(), [2]);
+
+    post(
+        &node,
+        "/v1/traces",
+        &(21..26).map(|trace| span(trace, 1, start)).collect::<Vec<_>>(),
+    )
+    .await;
+    assert_contains(&vivace(&format!("{line}/crowded")).await.unwrap_err(), "raise --limit");
+    assert!(exported(&folder.path().join("crowded"), "jsonl").is_empty());
+    node.stop().await;
+}
