@@ -412,6 +412,8 @@ data:
         }
       ]
     }
+    
+
 ---
 # Source: vivace/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -2415,6 +2417,30 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+              query:
+                description: Query APIs beside Tempo's.
+                properties:
+                  jaeger:
+                    description: 'Jaeger''s API: on ports 16686 and 16685, and below
+                      /jaeger on 3200.'
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'Whether the nodes answer it. Default: false.
+                          Change: rolling restart.'
+                        type: boolean
+                    type: object
+                  zipkin:
+                    description: 'Zipkin''s API: below /zipkin on port 3200, and on
+                      9411 if its receiver is enabled.'
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'Whether the nodes answer it. Default: false.
+                          Change: rolling restart.'
+                        type: boolean
+                    type: object
+                type: object
               raft:
                 description: The group that agrees on membership.
                 properties:
@@ -2435,6 +2461,28 @@ spec:
               receivers:
                 description: Which protocols the Services offer.
                 properties:
+                  jaeger:
+                    description: Jaeger's protocols.
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'Opens gRPC (14250), Thrift over HTTP (14268)
+                          and remote sampling (5778). Default: false. Change: rolling
+                          restart.'
+                        type: boolean
+                      tenant:
+                        description: 'Tenant of the spans that arrive over UDP. Required
+                          for udp with auth.mode Header. Change: rolling restart.'
+                        maxLength: 150
+                        minLength: 1
+                        type: string
+                      udp:
+                        default: false
+                        description: 'Also opens the agent''s UDP ports (6831, 6832),
+                          which authenticate nobody. Default: false. Change: rolling
+                          restart.'
+                        type: boolean
+                    type: object
                   otlp:
                     description: OpenTelemetry's own protocol.
                     properties:
@@ -2502,6 +2550,30 @@ spec:
                         : 4317) && (has(self.http) && has(self.http.port) ? self.http.port
                         : 4318) != 3200 && (has(self.grpc) && has(self.grpc.port)
                         ? self.grpc.port : 4317) != 3200'
+                  xray:
+                    description: The protocols of AWS X-Ray.
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'Opens port 2000 for TCP and for UDP, which authenticates
+                          nobody. Default: false. Change: rolling restart.'
+                        type: boolean
+                      tenant:
+                        description: 'Tenant of the segments. Required with auth.mode
+                          Header. Change: rolling restart.'
+                        maxLength: 150
+                        minLength: 1
+                        type: string
+                    type: object
+                  zipkin:
+                    description: Zipkin's protocols.
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'Opens port 9411. Default: false. Change: rolling
+                          restart.'
+                        type: boolean
+                    type: object
                 type: object
               replicas:
                 description: 'Number of nodes in all zones together. Default: by size
@@ -4840,6 +4912,7 @@ spec:
     storage: true
     subresources:
       status: {}
+
 ---
 # Source: vivace/templates/rbac.yaml
 # What has no namespace, to read only.
@@ -4992,6 +5065,7 @@ rules:
   - apiGroups: [tracing.vivace.dev]
     resources: [tracingclusters, tracingclusters/scale]
     verbs: [create, update, patch, delete, deletecollection]
+
 ---
 # Source: vivace/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -12,6 +12,7 @@ pub mod grafana;
 pub mod observability;
 pub mod placement;
 pub mod policy;
+pub mod protocols;
 pub mod security;
 pub mod span_metrics;
 pub mod status;
@@ -176,6 +177,10 @@ pub struct TracingClusterSpec {
     /// Which protocols the Services offer.
     #[serde(default)]
     pub receivers: Receivers,
+
+    /// Query APIs beside Tempo's.
+    #[serde(default)]
+    pub query: protocols::QueryApis,
 
     /// Certificates between nodes, and between operator and nodes.
     #[serde(default)]

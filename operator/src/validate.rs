@@ -8,6 +8,7 @@
 
 pub mod adoption;
 pub mod prefix_conflict;
+pub(crate) mod protocols;
 pub mod span_metrics;
 pub mod tenants;
 

@@ -6,6 +6,7 @@ use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPee
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::protocols::{JaegerReceiver, XrayReceiver, ZipkinReceiver};
 use crate::rule::{INVALID, REQUIRED, rule, rules, value};
 use crate::section::section;
 
@@ -14,6 +15,12 @@ section! {
     pub struct Receivers {
         /// OpenTelemetry's own protocol.
         otlp: Otlp = Otlp::default(),
+        /// Jaeger's protocols.
+        jaeger: JaegerReceiver = JaegerReceiver::default(),
+        /// Zipkin's protocols.
+        zipkin: ZipkinReceiver = ZipkinReceiver::default(),
+        /// The protocols of AWS X-Ray.
+        xray: XrayReceiver = XrayReceiver::default(),
     }
 }
 

@@ -28,7 +28,7 @@ use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map};
 use crate::names;
 use crate::validate::span_metrics::SECRETS as SPAN_METRICS;
-use crate::validate::{CREDENTIALS, Cluster, DATA, Group, TLS};
+use crate::validate::{CREDENTIALS, Cluster, DATA, Group, TLS, protocols};
 
 /// Group of the node's process in its image, to which its volume and its Secrets are given.
 const GROUP: i64 = 10_001;
@@ -209,6 +209,10 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
         ports.push(port("raft", names::PEER));
         ports.push(port("http-admin", names::ADMIN));
     }
+    ports.extend(protocols::all_ports(cluster).into_iter().map(|other| ContainerPort {
+        protocol: protocols::transport(other),
+        ..port(other.name(), other.standard().into())
+    }));
     Container {
         name: names::CONTAINER.to_owned(),
         image: Some(cluster.image.clone()),

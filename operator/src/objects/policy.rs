@@ -13,11 +13,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
+use settings::receivers::Port;
 
 use super::{DiscoveredKinds, ObjectInputs, dynamic, metadata};
 use crate::names;
 use crate::observe::store_pods::{StorePods, endpoint};
-use crate::validate::Cluster;
+use crate::validate::{Cluster, protocols};
 
 /// Where pods listen that answer for DNS: behind port 53, OpenShift's have 5353.
 const DNS: [i32; 2] = [53, 5353];
@@ -81,14 +82,24 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
     if let Some(peers) = &mut query_from {
         peers.extend([own.clone(), operator.clone()]);
     }
+    let ports = |own: &[i32], others: Vec<Port>| {
+        let others = others.into_iter().map(|other| NetworkPolicyPort {
+            protocol: protocols::transport(other),
+            ..port(other.standard().into())
+        });
+        Some(own.iter().copied().map(port).chain(others).collect())
+    };
     let ingress = vec![
         NetworkPolicyIngressRule {
             from: from(&wanted.ingest_from),
-            ports: Some(vec![port(names::OTLP_GRPC), port(names::OTLP_HTTP)]),
+            ports: ports(
+                &[names::OTLP_GRPC, names::OTLP_HTTP],
+                protocols::receiver_ports(cluster),
+            ),
         },
         NetworkPolicyIngressRule {
             from: query_from,
-            ports: Some(vec![port(names::QUERY)]),
+            ports: ports(&[names::QUERY], protocols::query_ports(cluster)),
         },
         NetworkPolicyIngressRule {
             from: Some(vec![own.clone()]),

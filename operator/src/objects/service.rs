@@ -11,10 +11,11 @@ use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::exposure::ServiceType;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use settings::receivers::Port;
 
 use super::{client_tls, metadata};
 use crate::names;
-use crate::validate::Cluster;
+use crate::validate::{Cluster, protocols};
 
 /// Has OpenShift put a certificate for the Service into a Secret.
 const SERVING_CERTIFICATE: &str = "service.beta.openshift.io/serving-cert-secret-name";
@@ -65,6 +66,24 @@ fn query_ports(cluster: &Cluster) -> [ServicePort; 2] {
     [detected, declared]
 }
 
+/// Appends ports of Jaeger, Zipkin and X-Ray.
+fn with_protocols(cluster: &Cluster, mut ports: Vec<ServicePort>, others: Vec<Port>) -> Vec<ServicePort> {
+    for other in others {
+        let app_protocol = match other {
+            Port::JaegerGrpc | Port::JaegerQueryGrpc => Some(H2C),
+            Port::JaegerHttp | Port::JaegerSampling | Port::XrayTcp => Some("http"),
+            // The first two take both HTTP/1.1 and gRPC.
+            Port::Zipkin | Port::JaegerQuery | Port::JaegerCompact | Port::JaegerBinary | Port::XrayUdp => None,
+        };
+        ports.push(ServicePort {
+            protocol: protocols::transport(other),
+            app_protocol: app_protocol.map(|plain| declared(cluster, plain).to_owned()),
+            ..port(other.name(), other.standard().into(), "")
+        });
+    }
+    ports
+}
+
 pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let exposed = &cluster.spec.exposure.service;
     let mut both = ingest_ports(cluster);
@@ -72,6 +91,9 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let is_free = |port: &ServicePort| both.iter().all(|other| other.port != port.port);
     let queries: Vec<ServicePort> = query_ports(cluster).into_iter().filter(is_free).collect();
     both.extend(queries);
+    // This Service may be a load balancer: some refuse mixed protocols, and UDP authenticates nobody.
+    let tcp = protocols::all_ports(cluster).into_iter().filter(|port| !port.is_udp());
+    let both = with_protocols(cluster, both, tcp.collect());
     let mut clients = service(cluster, &cluster.name, both);
     let mut annotations = exposed.annotations.clone();
     if cluster.spec.client_tls.mode == ClientTlsMode::OpenShift {
@@ -101,10 +123,12 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
         // A learner must be found before it is ready.
         spec.publish_not_ready_addresses = Some(true);
     }
+    let ingest = with_protocols(cluster, ingest_ports(cluster), protocols::receiver_ports(cluster));
+    let query = with_protocols(cluster, query_ports(cluster).into(), protocols::query_ports(cluster));
     vec![
         clients,
-        service(cluster, &names::ingest(&cluster.name), ingest_ports(cluster)),
-        service(cluster, &names::query(&cluster.name), query_ports(cluster).into()),
+        service(cluster, &names::ingest(&cluster.name), ingest),
+        service(cluster, &names::query(&cluster.name), query),
         peers,
     ]
 }

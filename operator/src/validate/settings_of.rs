@@ -15,7 +15,7 @@ use settings::memory::Budgets;
 use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
 use settings::{ByteSize, NodeSettings};
 
-use super::{Cluster, Problem, period};
+use super::{Cluster, Problem, period, protocols};
 use crate::names;
 use crate::objects::client_tls;
 
@@ -27,7 +27,7 @@ pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 /// Folder of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// Every address of both families; a node without IPv6 takes those of IPv4.
-const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 /// Nodes that an empty one asks, at least: one more than may be away.
 const SEEDS: u32 = 3;
 
@@ -80,6 +80,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     let origins = &spec.receivers.otlp.http.allowed_origins;
     settings.listen.allowed_origins.clone_from(origins);
     settings.listen.tls = client_tls::settings(cluster);
+    protocols::configure(&mut settings, cluster);
     if !cluster.is_single {
         peers(&mut settings, cluster);
         if !cluster.has_certificates() {
@@ -119,6 +120,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     };
 
     let settings = overlaid(settings, &spec.config, &mut problems);
+    protocols::check(&settings, cluster, &mut problems);
     // The node would take the same shares; nodes of an earlier version do not know how.
     let settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
     if let Err(error) = settings.validate() {
@@ -175,6 +177,8 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
 fn said_in(field: &str) -> String {
     let known = [
         ("listen.allowed_origins", "spec.receivers.otlp.http.allowedOrigins"),
+        ("receivers.jaeger.tenant", "spec.receivers.jaeger.tenant"),
+        ("receivers.xray.tenant", "spec.receivers.xray.tenant"),
         ("limits.defaults.retention", "spec.retention.default"),
         ("limits.defaults.search_range_max", "spec.limits.maxSearchRange"),
         ("retention.delete_grace", "spec.retention.deleteGrace"),

@@ -16,6 +16,7 @@ mod mistakes;
 mod objects;
 mod ownership;
 mod platforms;
+mod protocols;
 mod recreated;
 mod sim;
 mod span_metrics;

@@ -1723,6 +1723,26 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+              query:
+                description: Query APIs beside Tempo's.
+                properties:
+                  jaeger:
+                    description: "Jaeger's API: on ports 16686 and 16685, and below /jaeger on 3200."
+                    properties:
+                      enabled:
+                        default: false
+                        description: "Whether the nodes answer it. Default: false. Change: rolling restart."
+                        type: boolean
+                    type: object
+                  zipkin:
+                    description: "Zipkin's API: below /zipkin on port 3200, and on 9411 if its receiver is enabled."
+                    properties:
+                      enabled:
+                        default: false
+                        description: "Whether the nodes answer it. Default: false. Change: rolling restart."
+                        type: boolean
+                    type: object
+                type: object
               raft:
                 description: The group that agrees on membership.
                 properties:
@@ -1741,6 +1761,23 @@ spec:
               receivers:
                 description: Which protocols the Services offer.
                 properties:
+                  jaeger:
+                    description: Jaeger's protocols.
+                    properties:
+                      enabled:
+                        default: false
+                        description: "Opens gRPC (14250), Thrift over HTTP (14268) and remote sampling (5778). Default: false. Change: rolling restart."
+                        type: boolean
+                      tenant:
+                        description: "Tenant of the spans that arrive over UDP. Required for udp with auth.mode Header. Change: rolling restart."
+                        maxLength: 150
+                        minLength: 1
+                        type: string
+                      udp:
+                        default: false
+                        description: "Also opens the agent's UDP ports (6831, 6832), which authenticate nobody. Default: false. Change: rolling restart."
+                        type: boolean
+                    type: object
                   otlp:
                     description: OpenTelemetry's own protocol.
                     properties:
@@ -1793,6 +1830,27 @@ spec:
                       message: grpc and http need ports of their own, and 3200 is the query port
                       reason: FieldValueInvalid
                       rule: "(has(self.http) && has(self.http.port) ? self.http.port : 4318) != (has(self.grpc) && has(self.grpc.port) ? self.grpc.port : 4317) && (has(self.http) && has(self.http.port) ? self.http.port : 4318) != 3200 && (has(self.grpc) && has(self.grpc.port) ? self.grpc.port : 4317) != 3200"
+                  xray:
+                    description: The protocols of AWS X-Ray.
+                    properties:
+                      enabled:
+                        default: false
+                        description: "Opens port 2000 for TCP and for UDP, which authenticates nobody. Default: false. Change: rolling restart."
+                        type: boolean
+                      tenant:
+                        description: "Tenant of the segments. Required with auth.mode Header. Change: rolling restart."
+                        maxLength: 150
+                        minLength: 1
+                        type: string
+                    type: object
+                  zipkin:
+                    description: Zipkin's protocols.
+                    properties:
+                      enabled:
+                        default: false
+                        description: "Opens port 9411. Default: false. Change: rolling restart."
+                        type: boolean
+                    type: object
                 type: object
               replicas:
                 description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource. Change: live, one node at a time; nodes hand over their data before they go."
