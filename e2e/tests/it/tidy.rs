@@ -33,7 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("vivace-search", &["block", "catalog", "model", "query", "shard"]),
     // A client of nodes and of other tracing systems.
-    ("vivace-migrate", &["model", "wire"]),
+    ("vivace-migrate", &["compat", "model", "wire"]),
     // Raft replicates the catalog and knows nothing of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
     (

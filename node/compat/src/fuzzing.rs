@@ -4,7 +4,7 @@ use model::ShardId;
 use wire::ingest::{IngestLimits, scan};
 
 use crate::plan::{HOUR, Plan, Request};
-use crate::{Converter, jaeger, zipkin};
+use crate::{Converter, jaeger, xray, zipkin};
 
 const BYTES_MAX: usize = 1 << 20;
 const NOW: u64 = 1_700_000_000_000_000_000;
@@ -39,6 +39,15 @@ pub fn jaeger_thrift(bytes: &[u8]) {
 
 pub fn jaeger_protobuf(bytes: &[u8]) {
     check(jaeger::from_protobuf, bytes);
+}
+
+pub fn jaeger_json(bytes: &[u8]) {
+    check(jaeger::from_json_trace, bytes);
+}
+
+pub fn xray_segments(bytes: &[u8]) {
+    check(xray::from_datagram, bytes);
+    check(|body, bytes_max| Ok(xray::from_request(body, bytes_max)?.0), bytes);
 }
 
 pub fn jaeger_strategies(bytes: &[u8]) {

@@ -6,6 +6,7 @@ mod encode;
 pub mod grpc;
 pub mod http_v1;
 pub mod http_v3;
+mod json;
 mod metrics;
 mod protobuf;
 pub mod sampling;
@@ -13,6 +14,7 @@ mod search;
 mod summary;
 mod thrift;
 
+pub use json::from_json_trace;
 use model::proto::write_bytes;
 use model::value::field;
 use model::{SpanId, TraceId};

@@ -24,6 +24,7 @@ mod protobuf;
 mod stored;
 mod thrift;
 mod traceql;
+pub mod xray;
 pub mod zipkin;
 
 use model::proto::Malformed;

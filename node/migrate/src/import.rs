@@ -41,7 +41,7 @@ pub(crate) struct TenantImport<'a> {
     batch: Vec<u8>,
     in_flight: Option<JoinHandle<Result<Receipt>>>,
     pub(crate) totals: Receipt,
-    traces: u64,
+    pub(crate) traces: u64,
     spans: u64,
     /// Whether the current part has left something behind that a later run could bring.
     is_part_incomplete: bool,
@@ -209,10 +209,9 @@ impl<'a> TenantImport<'a> {
 
 impl Sample {
     fn of(trace: &[u8]) -> Option<Self> {
-        let spans: Vec<_> = spans(trace).collect();
         Some(Self {
-            trace: TraceId(spans.first()?.trace_id.try_into().ok()?),
-            span_ids: spans.iter().map(|span| span.span_id.to_vec()).collect(),
+            trace: trace_id(trace)?,
+            span_ids: spans(trace).map(|span| span.span_id.to_vec()).collect(),
         })
     }
 }
@@ -220,6 +219,10 @@ impl Sample {
 /// The spans of an OTLP message, up to the first malformed one.
 pub(crate) fn spans(trace: &[u8]) -> impl Iterator<Item = otlp::SpanView<'_>> {
     otlp::spans(trace).map_while(|span| otlp::read_span(span.ok()?, |_| Ok::<_, Malformed>(())).ok())
+}
+
+pub(crate) fn trace_id(trace: &[u8]) -> Option<TraceId> {
+    spans(trace).next()?.trace_id.try_into().ok().map(TraceId)
 }
 
 /// `5 (span_id 1, too_old 4)`, or `0`.

@@ -1,7 +1,8 @@
 //! Moves stored traces between a cluster and other systems: the work behind `vivace import` and `vivace export`.
 //!
 //! ```text
-//! Tempo's bucket ─► tempo ─► OTLP ─► import ─► POST /v1/import ─► one block per request
+//! Jaeger, Zipkin ─► query_api ─┐
+//! Tempo's bucket ─► tempo ─────┴► OTLP ─► import ─► POST /v1/import ─► one block per request
 //! query API ─► export ─► OTLP files, one per hour
 //! ```
 //! Invariants: sources are only read. Every command may be interrupted and repeated. Whatever was left behind is named.
@@ -14,6 +15,7 @@ pub mod export;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod import;
+pub mod query_api;
 pub mod receipt;
 pub mod tempo;
 pub mod window;

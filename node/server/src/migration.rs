@@ -12,6 +12,7 @@ use migrate::checkpoint::Checkpoint;
 use migrate::endpoint::Endpoint;
 use migrate::export::{Export, Format};
 use migrate::import::Import;
+use migrate::query_api::Protocol;
 use migrate::window::{Window, unix_nanos};
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
@@ -28,6 +29,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 pub enum ImportCommand {
     /// From the bucket of Grafana Tempo (vParquet3, 4 and 5).
     Tempo(TempoArgs),
+    /// From the HTTP query API of Jaeger.
+    Jaeger(QueryApiArgs),
+    /// From the query API of Zipkin.
+    Zipkin(QueryApiArgs),
 }
 
 #[derive(Debug, Clone, Args)]
@@ -47,6 +52,36 @@ pub struct TempoArgs {
     /// Leave out the block with this id; may be repeated
     #[arg(long, value_name = "ID")]
     skip_block: Vec<String>,
+    #[command(flatten)]
+    destination: DestinationArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct QueryApiArgs {
+    /// Address of the query API, such as http://jaeger:16686 or http://zipkin:9411
+    #[arg(long, value_name = "URL")]
+    from: Url,
+    /// File with a bearer token for the source
+    #[arg(long, value_name = "FILE")]
+    from_token_file: Option<PathBuf>,
+    /// PEM: the authority that signed the source's certificate [default: those of this machine]
+    #[arg(long, value_name = "FILE")]
+    from_ca_file: Option<PathBuf>,
+    /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: u64,
+    /// End of the range
+    #[arg(long, default_value = "now", value_name = "TIME", value_parser = parse_time)]
+    until: u64,
+    /// Import the traces that pass through this service; may be repeated [default: all]
+    #[arg(long)]
+    service: Vec<String>,
+    /// Traces per search; a range with more is divided
+    #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(2..))]
+    limit: u32,
+    /// Divide ranges until they bring nothing new. For Cassandra, which may answer with fewer traces than exist
+    #[arg(long)]
+    thorough: bool,
     #[command(flatten)]
     destination: DestinationArgs,
 }
@@ -115,6 +150,8 @@ pub struct ExportArgs {
 pub async fn import(command: ImportCommand, out: &mut (dyn Write + Send)) -> Result<()> {
     match command {
         ImportCommand::Tempo(args) => import_tempo(args, out).await,
+        ImportCommand::Jaeger(args) => import_by_query(Protocol::Jaeger, args, out).await,
+        ImportCommand::Zipkin(args) => import_by_query(Protocol::Zipkin, args, out).await,
     }
 }
 
@@ -128,6 +165,22 @@ async fn import_tempo(args: TempoArgs, out: &mut (dyn Write + Send)) -> Result<(
         window: window(args.since.unwrap_or(0), args.until.unwrap_or(u64::MAX))?,
     };
     Box::pin(source.import(&mut args.destination.open(&args.from)?, out)).await
+}
+
+async fn import_by_query(protocol: Protocol, args: QueryApiArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let connect = ConnectArgs {
+        token_file: args.from_token_file,
+        ca_file: args.from_ca_file,
+    };
+    let source = migrate::query_api::Source {
+        protocol,
+        api: endpoint(&args.from, None, &connect, args.destination.retry_for)?,
+        services: args.service,
+        window: window(args.since, args.until.min(parse_time("now")?))?,
+        limit: args.limit,
+        is_thorough: args.thorough,
+    };
+    Box::pin(source.import(&mut args.destination.open(&source.api.name())?, out)).await
 }
 
 /// Runs `vivace export` and reports on `out`.

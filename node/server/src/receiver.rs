@@ -17,6 +17,7 @@ pub(crate) mod jaeger;
 pub(crate) mod rpc_status;
 pub mod sampling;
 mod signals;
+pub(crate) mod xray;
 pub(crate) mod zipkin;
 
 use std::sync::Arc;

@@ -33,3 +33,13 @@ fn jaeger() {
 fn queries() {
     replay("compat_queries", fuzzing::compat_queries, ROUNDS, Vec::new);
 }
+
+#[test]
+fn jaeger_json() {
+    replay("jaeger_json", fuzzing::jaeger_json, ROUNDS, Vec::new);
+}
+
+#[test]
+fn xray_segments() {
+    replay("xray_segments", fuzzing::xray_segments, ROUNDS, Vec::new);
+}

@@ -9,3 +9,4 @@ mod queries;
 mod replay;
 #[path = "../../benches/senders.rs"]
 mod senders;
+mod xray;

@@ -92,6 +92,7 @@ impl Api {
     ) -> Result<FoundTrace, ApiError> {
         let caller = self.caller(headers)?;
         let trace_id = TraceId::parse_hex(id)
+            .or_else(|| compat::xray::parse_trace_id(id))
             .ok_or_else(|| refuse("trace IDs can only contain hex characters: 1 to 32 of 0-9 and a-f"))?;
         let pairs = Params::parse(query)?;
         let mut params = params::parse_trace(&pairs, self.clock.unix_nanos())?;

@@ -10,7 +10,7 @@ use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use model::TenantId;
 use settings::NodeSettings;
-use settings::receivers::Port;
+use settings::receivers::{Port, XraySettings};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -21,7 +21,7 @@ use crate::net::{ConnectionLimits, Listener, Received, serve};
 use crate::receiver::cors::Cors;
 use crate::receiver::datagram::{self, UdpListener};
 use crate::receiver::sampling::Sampling;
-use crate::receiver::{Receiver, jaeger, zipkin};
+use crate::receiver::{Receiver, jaeger, xray, zipkin};
 
 #[derive(Debug)]
 pub(super) struct OptionalPorts {
@@ -30,6 +30,8 @@ pub(super) struct OptionalPorts {
     sampling: Arc<Sampling>,
     /// The tenant of Jaeger's datagrams.
     jaeger_tenant: TenantId,
+    xray_tenant: TenantId,
+    xray: XraySettings,
 }
 
 /// The handlers behind the TCP ports.
@@ -38,15 +40,12 @@ struct Services {
     api: Arc<Api>,
     sampling: Arc<Sampling>,
     zipkin_cors: Cors,
+    xray: XraySettings,
 }
 
 impl OptionalPorts {
     /// Replaces each port 0 in `settings` with the port that was bound.
     pub(super) async fn bind(settings: &mut NodeSettings, tls: Option<&Arc<ClientTls>>) -> anyhow::Result<Self> {
-        anyhow::ensure!(
-            settings.receivers.xray.is_none(),
-            "receivers.xray: this build has no X-Ray receiver"
-        );
         let (mut tcp, mut udp) = (Vec::new(), Vec::new());
         for (port, address) in settings.optional_ports_mut() {
             let wanted = *address;
@@ -62,10 +61,13 @@ impl OptionalPorts {
             }
         }
         let jaeger = settings.receivers.jaeger.clone().unwrap_or_default();
+        let xray = settings.receivers.xray.clone().unwrap_or_default();
         Ok(Self {
             tcp,
             udp,
             jaeger_tenant: fixed_tenant(settings, jaeger.tenant.as_deref())?,
+            xray_tenant: fixed_tenant(settings, xray.tenant.as_deref())?,
+            xray,
             sampling: Arc::new(Sampling::load(jaeger.sampling)?),
         })
     }
@@ -79,8 +81,11 @@ impl OptionalPorts {
         tasks: &TaskTracker,
     ) {
         for (port, listener) in self.udp {
-            let (transport, tenant) = (port.transport().unwrap_or_default(), self.jaeger_tenant.clone());
-            let convert = compat::jaeger::from_datagram;
+            let transport = port.transport().unwrap_or_default();
+            let (tenant, convert): (_, compat::Converter) = match port {
+                Port::XrayUdp => (self.xray_tenant.clone(), compat::xray::from_datagram),
+                _ => (self.jaeger_tenant.clone(), compat::jaeger::from_datagram),
+            };
             tasks.spawn(datagram::serve(
                 Arc::clone(receiver),
                 listener,
@@ -96,6 +101,7 @@ impl OptionalPorts {
             receiver: Arc::clone(receiver),
             api: Arc::clone(api),
             sampling: self.sampling,
+            xray: self.xray,
             zipkin_cors: Cors::of_setting("receivers.zipkin.allowed_origins", &zipkin.allowed_origins),
         });
         for (port, listener) in self.tcp {
@@ -113,6 +119,7 @@ impl Services {
             api,
             sampling,
             zipkin_cors,
+            xray,
         } = &*self;
         let answer = match port {
             Port::Zipkin if matches!(*request.method(), Method::GET | Method::HEAD) => {
@@ -124,7 +131,8 @@ impl Services {
             Port::Zipkin => zipkin::serve(receiver, zipkin_cors, request).await,
             Port::JaegerGrpc | Port::JaegerHttp => jaeger::serve(receiver, sampling, port, request).await,
             Port::JaegerSampling => sampling.serve(receiver, port, request).await,
-            Port::JaegerCompact | Port::JaegerBinary | Port::XrayUdp | Port::XrayTcp => {
+            Port::XrayTcp => xray::serve(receiver, xray, request).await,
+            Port::JaegerCompact | Port::JaegerBinary | Port::XrayUdp => {
                 unreachable!("{port:?} has no TCP listener")
             }
         };

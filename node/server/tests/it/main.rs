@@ -40,4 +40,5 @@ mod strict;
 mod test_server;
 mod tls;
 mod whole;
+mod xray;
 mod zipkin_jaeger;

@@ -151,6 +151,12 @@ async fn an_import_completes_a_stored_trace_and_counts_every_span() {
     // Only a query that joins both blocks sees three spans.
     let found = node.json("/api/search?q=%7B%7D%7Ccount()%3D3&since=2h").await;
     assert_eq!(found["traces"].as_array().map(Vec::len), Some(1), "{found}");
+    // A larger block has its kinds in a dictionary.
+    let many: Vec<_> = (1..=500).map(|id| span(3, id, start)).collect();
+    for stored in [500, 0] {
+        let receipt: Value = serde_json::from_slice(&post(&node, "/v1/import", &many).await).unwrap();
+        assert_eq!(receipt["stored"], stored);
+    }
     node.stop().await;
 }
 
@@ -242,5 +248,51 @@ async fn an_export_has_every_trace_once_and_whole_across_searches_hours_and_runs
     .await;
     assert_contains(&vivace(&format!("{line}/crowded")).await.unwrap_err(), "raise --limit");
     assert!(exported(&folder.path().join("crowded"), "jsonl").is_empty());
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let source = start_with(
+        &folder.path().join("source"),
+        "query: {jaeger: {address: 0}, zipkin: {}}",
+    )
+    .await;
+    let node = start_with(&folder.path().join("node"), "").await;
+    let start = (now_unix_nanos() / HOUR - 1) * HOUR;
+    let mut spans: Vec<_> = (0..24)
+        .map(|n| span(n / 2 + 1, n % 2 + 1, start + n * 150 * SECOND))
+        .collect();
+    spans[1]["attributes"] = json!([
+        {"key": "big", "value": {"intValue": "9007199254740993"}}, {"key": "ok", "value": {"boolValue": true}},
+        {"key": "ratio", "value": {"doubleValue": 2}}, {"key": "raw", "value": {"bytesValue": "AQI="}}]);
+    spans[1]["events"] = json!([{"name": "retry", "timeUnixNano": start.to_string()}]);
+    post(&source, "/v1/import", &spans).await;
+    let line = |system: &str| {
+        let (from, to, since) = (source.http, node.otlp_http, start / SECOND);
+        format!("import {system} --from http://{from}/{system} --to http://{to} --since {since} --limit 4")
+    };
+
+    let resumable = format!("{} --checkpoint {}/checkpoint", line("jaeger"), folder.path().display());
+    assert_contains(
+        &vivace(&resumable).await.unwrap(),
+        "read 12 traces with 24 spans; stored 24",
+    );
+    assert_eq!(node.json("/api/traces/1").await, source.json("/api/traces/1").await);
+    assert_contains(&vivace(&resumable).await.unwrap(), "read 0 traces");
+    assert_contains(
+        &vivace(&format!("{} --thorough", line("zipkin"))).await.unwrap(),
+        "stored 0, already there 24",
+    );
+
+    post(
+        &source,
+        "/v1/traces",
+        &(21..26).map(|trace| span(trace, 1, start)).collect::<Vec<_>>(),
+    )
+    .await;
+    assert_contains(&vivace(&line("zipkin")).await.unwrap_err(), "raise --limit");
+    source.stop().await;
     node.stop().await;
 }

@@ -9,13 +9,13 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use block::{Columns, Field, RowGroup};
+use block::{Block, Columns, Field, RowGroup};
 use catalog::{BlockRecord, CatalogView};
 use futures::stream::{self, StreamExt as _};
-use model::column::OwnedValues;
+use model::column::{Dict, OwnedValues};
 use model::proto::Malformed;
 use model::table::read_owner;
-use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
+use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, Value};
 use shard::blocks::Blocks;
 use shard::blocks::shared_traces::{FoundShared, neighbours};
 use shard::spool::SectionTraces;
@@ -116,7 +116,7 @@ impl Overlap {
         for group in groups {
             let spans = open
                 .block()
-                .read_row_group(group, Columns::Some(&columns), span_keys)
+                .read_row_group(group, Columns::Some(&columns), |rows| span_keys(open.block(), rows))
                 .await?;
             for trace in spans.chunk_by(|one, next| one.0 == next.0) {
                 if ids.binary_search(&trace[0].0).is_ok() {
@@ -156,15 +156,34 @@ impl Overlap {
     }
 }
 
-fn span_keys(rows: &RowGroup) -> block::Result<Vec<SpanKey>> {
+fn span_keys(block: &Block, rows: &RowGroup) -> block::Result<Vec<SpanKey>> {
     let (trace_of_row, traces) = rows.traces()?;
-    let (OwnedValues::Fixed8(ids), OwnedValues::Int(kinds)) =
-        (rows.field(Field::SpanId)?.values, rows.field(Field::Kind)?.values)
-    else {
-        unreachable!("the block schema fixes the types of span ids and kinds");
+    let (ids, kinds) = (rows.field(Field::SpanId)?, rows.field(Field::Kind)?);
+    let (OwnedValues::Fixed8(ids), Some(kinds)) = (ids.values, integers(kinds.values)) else {
+        return Err(block::Error::Corrupt {
+            object: Arc::clone(block.object()),
+            offset: block.index().fences()[rows.number()].offset,
+            what: "span ids and kinds",
+        });
     };
     let rows = trace_of_row.into_iter().zip(ids).zip(kinds);
     Ok(rows
         .map(|((trace, id), kind)| SpanKey::new(traces[trace as usize], id, kind))
         .collect())
+}
+
+/// The block writer chooses between plain and dictionary encoding.
+fn integers(values: OwnedValues) -> Option<Vec<i64>> {
+    match values {
+        OwnedValues::Int(plain) => Some(plain),
+        OwnedValues::Dict { ids, dict } => {
+            let Dict::Values(values) = &*dict else { return None };
+            let integer = |id: u32| match values.get(id as usize) {
+                Some(Some(Value::Int(integer))) => Some(*integer),
+                _ => None,
+            };
+            ids.into_iter().map(integer).collect()
+        }
+        _ => None,
+    }
 }

@@ -1,0 +1,160 @@
+//! Reads a trace as Jaeger's HTTP API v1 answers it, for `vivace import jaeger`. No receiver takes this format.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use model::{SpanId, TraceId};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{Log, Process, Reference, Span};
+use crate::otlp::{Attribute, RequestBuilder, Value};
+use crate::{Converted, Error, Result};
+
+/// Go writes an empty list as `null`.
+type List<T> = Option<Vec<T>>;
+
+#[derive(Deserialize)]
+struct JsonTrace {
+    spans: List<JsonSpan>,
+    processes: BTreeMap<String, JsonProcess>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonProcess {
+    service_name: String,
+    tags: List<Tag>,
+}
+
+/// `warnings` are not read: Jaeger's query service adds them while it answers.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonSpan {
+    #[serde(rename = "traceID")]
+    trace_id: String,
+    #[serde(rename = "spanID")]
+    span_id: String,
+    #[serde(rename = "processID")]
+    process_id: String,
+    operation_name: String,
+    #[serde(default)]
+    flags: u32,
+    start_time: u64,
+    duration: u64,
+    references: List<JsonReference>,
+    tags: List<Tag>,
+    logs: List<JsonLog>,
+}
+
+#[derive(Deserialize)]
+struct JsonReference {
+    #[serde(rename = "refType")]
+    ref_type: String,
+    #[serde(rename = "traceID")]
+    trace_id: String,
+    #[serde(rename = "spanID")]
+    span_id: String,
+}
+
+#[derive(Deserialize)]
+struct JsonLog {
+    timestamp: u64,
+    fields: List<Tag>,
+}
+
+#[derive(Deserialize)]
+struct JsonTag {
+    key: String,
+    #[serde(default)]
+    r#type: String,
+    value: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(from = "JsonTag")]
+struct Tag {
+    key: String,
+    value: TagValue,
+}
+
+enum TagValue {
+    Text(String),
+    Bytes(Vec<u8>),
+    Scalar(Value<'static>),
+}
+
+impl From<JsonTag> for Tag {
+    /// Integers beyond 2^53 come as strings. A value that is not of its declared type stays text.
+    fn from(tag: JsonTag) -> Self {
+        let text: String = serde_json::from_str(tag.value.get()).unwrap_or_else(|_| tag.value.get().to_owned());
+        let typed = match tag.r#type.as_str() {
+            "bool" => text.parse().ok().map(Value::Bool).map(TagValue::Scalar),
+            "int64" => text.parse().ok().map(Value::Int).map(TagValue::Scalar),
+            "float64" => text.parse().ok().map(Value::Double).map(TagValue::Scalar),
+            "binary" => base64::engine::general_purpose::STANDARD
+                .decode(&text)
+                .ok()
+                .map(TagValue::Bytes),
+            _ => None,
+        };
+        Self {
+            key: tag.key,
+            value: typed.unwrap_or(TagValue::Text(text)),
+        }
+    }
+}
+
+/// Converts one element of an answer's `data`.
+pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
+    let trace: JsonTrace = serde_json::from_slice(text)?;
+    let (mut builder, mut resources) = (RequestBuilder::new(bytes_max), BTreeMap::new());
+    for (id, process) in &trace.processes {
+        let process = Process {
+            service_name: process.service_name.as_bytes(),
+            tags: attributes(&process.tags),
+        };
+        resources.insert(id, process.resource(&mut builder)?);
+    }
+    for span in trace.spans.iter().flatten() {
+        let resource = resources
+            .get(&span.process_id)
+            .ok_or_else(|| Error::malformed("a span has an unknown processID"))?;
+        let references = span.references.iter().flatten().map(|reference| Reference {
+            trace_id: TraceId::parse_hex(&reference.trace_id).unwrap_or_default(),
+            span_id: SpanId::parse_hex(&reference.span_id).unwrap_or_default(),
+            follows_from: reference.ref_type == "FOLLOWS_FROM",
+        });
+        let logs = span.logs.iter().flatten().map(|log| Log {
+            unix_nanos: log.timestamp.saturating_mul(1_000),
+            fields: attributes(&log.fields),
+        });
+        let span = Span {
+            trace_id: TraceId::parse_hex(&span.trace_id).unwrap_or_default(),
+            span_id: SpanId::parse_hex(&span.span_id).unwrap_or_default(),
+            operation_name: span.operation_name.as_bytes(),
+            references: references.collect(),
+            flags: span.flags,
+            start_unix_nanos: span.start_time.saturating_mul(1_000),
+            // Jaeger writes a negative duration as a huge unsigned number.
+            duration_nanos: span.duration.checked_mul(1_000).unwrap_or(0),
+            tags: attributes(&span.tags),
+            logs: logs.collect(),
+            ..Span::default()
+        };
+        builder.push(*resource, &span.to_otlp())?;
+    }
+    Ok(builder.finish())
+}
+
+fn attributes(tags: &List<Tag>) -> Vec<Attribute<'_>> {
+    let attributes = tags.iter().flatten().map(|tag| {
+        let value = match &tag.value {
+            TagValue::Text(text) => Value::Text(text.as_bytes()),
+            TagValue::Bytes(bytes) => Value::Bytes(bytes),
+            TagValue::Scalar(value) => *value,
+        };
+        (tag.key.as_bytes(), value)
+    });
+    attributes.collect()
+}

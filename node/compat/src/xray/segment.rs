@@ -1,0 +1,323 @@
+//! Maps a segment document to spans: one for the segment, and one for each nested subsegment.
+//!
+//! Ids and times must be valid. Other members may have any type, because SDKs differ and users set some of them freely.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use model::{SpanId, TraceId};
+use serde::Deserialize;
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+
+use super::DOCUMENT_BYTES_MAX;
+use crate::otlp::{Attribute, RequestBuilder, ResourceId, Span, SpanKind, Status, Value};
+use crate::{Converted, Error, Result};
+
+const DEPTH_MAX: usize = 64;
+
+/// JSON pointers and the attributes that they become.
+type Names = &'static [(&'static str, &'static str)];
+
+const HTTP: Names = &[
+    ("/request/method", "http.request.method"),
+    ("/request/url", "url.full"),
+    ("/request/user_agent", "user_agent.original"),
+    ("/request/client_ip", "client.address"),
+];
+const HTTP_NUMBERS: Names = &[
+    ("/response/status", "http.response.status_code"),
+    ("/response/content_length", "http.response.body.size"),
+];
+const SQL: Names = &[
+    ("/database_type", "db.system.name"),
+    ("/sanitized_query", "db.query.text"),
+    ("/user", "db.user"),
+];
+const AWS_RESOURCE: Names = &[
+    ("/account_id", "cloud.account.id"),
+    ("/ec2/instance_id", "host.id"),
+    ("/ec2/availability_zone", "cloud.availability_zone"),
+    ("/ecs/container", "container.name"),
+    ("/ecs/container_id", "container.id"),
+    ("/eks/container_id", "container.id"),
+    ("/eks/cluster_name", "k8s.cluster.name"),
+    ("/eks/pod", "k8s.pod.name"),
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Segment<'a> {
+    name: String,
+    id: Json,
+    trace_id: Json,
+    parent_id: Json,
+    r#type: Json,
+    namespace: Json,
+    #[serde(borrow)]
+    start_time: Option<&'a RawValue>,
+    #[serde(borrow)]
+    end_time: Option<&'a RawValue>,
+    in_progress: Json,
+    error: Json,
+    fault: Json,
+    throttle: Json,
+    cause: Json,
+    http: Json,
+    sql: Json,
+    aws: Json,
+    service: Json,
+    origin: Json,
+    user: Json,
+    annotations: Json,
+    links: Json,
+    #[serde(borrow)]
+    metadata: Option<&'a RawValue>,
+    #[serde(borrow)]
+    subsegments: Option<Vec<&'a RawValue>>,
+}
+
+struct Document {
+    builder: RequestBuilder,
+    resource: ResourceId,
+    trace_id: TraceId,
+    in_progress: u64,
+}
+
+/// Parses `1-6553f100-000102030405060708090a0b`.
+pub fn parse_trace_id(text: &str) -> Option<TraceId> {
+    let (time, random) = text.strip_prefix("1-")?.split_once('-')?;
+    TraceId::parse_hex(&[time, random].concat()).filter(|_| time.len() == 8 && random.len() == 24)
+}
+
+fn trace_id(id: &Json) -> Option<TraceId> {
+    parse_trace_id(id.as_str()?).filter(|id| id.to_u128() != 0)
+}
+
+fn span_id(id: &Json) -> Option<SpanId> {
+    SpanId::parse_hex(id.as_str()?).filter(|id| !id.is_zero())
+}
+
+pub(super) fn convert(text: &str, bytes_max: usize) -> Result<Converted> {
+    if text.len() > DOCUMENT_BYTES_MAX {
+        return Err(Error::malformed(format!(
+            "the document is larger than {DOCUMENT_BYTES_MAX} bytes"
+        )));
+    }
+    let mut segment: Segment<'_> = serde_json::from_str(text)?;
+    let mut builder = RequestBuilder::new(bytes_max);
+    let mut document = Document {
+        trace_id: trace_id(&segment.trace_id).ok_or_else(|| Error::malformed("trace_id is missing or invalid"))?,
+        resource: builder.resource(segment.take_resource().iter())?,
+        builder,
+        in_progress: 0,
+    };
+    document.add(&segment, SpanId::default(), 0)?;
+    let mut converted = document.builder.finish();
+    converted
+        .skipped
+        .extend((document.in_progress > 0).then_some(("in_progress", document.in_progress)));
+    Ok(converted)
+}
+
+impl Document {
+    fn add(&mut self, segment: &Segment<'_>, enclosing: SpanId, depth: usize) -> Result<()> {
+        if depth > DEPTH_MAX {
+            return Err(Error::malformed(format!(
+                "subsegments are nested deeper than {DEPTH_MAX}"
+            )));
+        }
+        // The complete document follows under the same id, and a stored span cannot be replaced.
+        if segment.in_progress == true {
+            self.in_progress += 1;
+            return Ok(());
+        }
+        let invalid = |member| Error::malformed(format!("{member} is missing or invalid"));
+        let time =
+            |raw: Option<&RawValue>, member| raw.and_then(|raw| unix_nanos(raw.get())).ok_or_else(|| invalid(member));
+        let mut span = Span::new(self.trace_id, span_id(&segment.id).ok_or_else(|| invalid("id"))?);
+        span.parent_span_id = span_id(&segment.parent_id).unwrap_or(enclosing);
+        span.name = segment.name.as_bytes();
+        span.start_unix_nanos = time(segment.start_time, "start_time")?;
+        span.end_unix_nanos = time(segment.end_time, "end_time")?.max(span.start_unix_nanos);
+        span.kind = match segment.namespace.as_str() {
+            _ if depth == 0 && segment.r#type != "subsegment" => SpanKind::Server,
+            // The SDK for Python gives every other subsegment the namespace "local".
+            None | Some("local" | "") => SpanKind::Internal,
+            Some(_) => SpanKind::Client,
+        };
+        segment.map_failure(&mut span);
+        segment
+            .attributes()
+            .iter()
+            .for_each(|(key, value)| span.attribute(key, value));
+        for link in items(&segment.links) {
+            if let Some((trace, id)) = trace_id(&link["trace_id"]).zip(span_id(&link["id"])) {
+                let mut attributes = Attributes::default();
+                attributes.add_members("", &link["attributes"]);
+                span.link(trace, id, b"", attributes.iter());
+            }
+        }
+        self.builder.push(self.resource, &span)?;
+        for child in segment.subsegments.iter().flatten() {
+            self.add(&serde_json::from_str(child.get())?, span.span_id, depth + 1)?;
+        }
+        Ok(())
+    }
+}
+
+impl Segment<'_> {
+    /// Removes the members of `aws` that describe the process. A subsegment that is sent alone does not name its service.
+    fn take_resource(&mut self) -> Attributes {
+        let mut attributes = Attributes::default();
+        if self.r#type == "subsegment" {
+            return attributes;
+        }
+        attributes.add("service.name", self.name.as_str());
+        attributes.add("service.version", self.service["version"].clone());
+        attributes.add("aws.xray.origin", self.origin.take());
+        attributes.add("cloud.provider", self.aws.is_object().then_some("aws"));
+        for (pointer, key) in AWS_RESOURCE {
+            if attributes.0.iter().all(|(taken, _)| taken != key) {
+                attributes.add(key, self.aws.pointer_mut(pointer).map(Json::take));
+            }
+        }
+        attributes
+    }
+
+    fn map_failure<'s>(&'s self, span: &mut Span<'s>) {
+        for (flag, key) in [
+            (&self.error, "aws.xray.error"),
+            (&self.fault, "aws.xray.fault"),
+            (&self.throttle, "aws.xray.throttle"),
+        ] {
+            if *flag == true {
+                span.status = Status::Error;
+                span.attribute(key.as_bytes(), Value::Bool(true));
+            }
+        }
+        // The SDK for Node.js refers to an exception of a subsegment as `{"id": …}`.
+        if let Some(id) = self.cause.as_str().or(self.cause["id"].as_str()) {
+            span.status = Status::Error;
+            span.attribute(b"aws.xray.cause_id", Value::Text(id.as_bytes()));
+        }
+        let exceptions = &self.cause["exceptions"];
+        span.status_message = text(&exceptions[0]["message"]).as_bytes();
+        for exception in items(exceptions) {
+            let mut stack = String::new();
+            for frame in items(&exception["stack"]) {
+                let line = frame["line"]
+                    .as_i64()
+                    .map(|line| format!(":{line}"))
+                    .unwrap_or_default();
+                let _ = writeln!(stack, "at {} ({}{line})", text(&frame["label"]), text(&frame["path"]));
+            }
+            let mut attributes = Attributes::default();
+            attributes.add_named(
+                exception,
+                &[("/type", "exception.type"), ("/message", "exception.message")],
+            );
+            attributes.add("exception.stacktrace", stack.strip_suffix('\n'));
+            span.status = Status::Error;
+            span.event(span.end_unix_nanos, b"exception", attributes.iter());
+        }
+    }
+
+    fn attributes(&self) -> Attributes {
+        let mut attributes = Attributes::default();
+        attributes.add_named(&self.http, HTTP);
+        for (pointer, key) in HTTP_NUMBERS {
+            let number = self
+                .http
+                .pointer(pointer)
+                .and_then(|value| value.as_i64().or(text(value).parse().ok()));
+            attributes.add(key, number);
+        }
+        attributes.add_named(&self.sql, SQL);
+        attributes.add("server.address", host(text(&self.sql["url"])));
+        attributes.add("enduser.id", self.user.clone());
+        for (name, value) in self.aws.as_object().into_iter().flatten() {
+            match value {
+                // A long name would be repeated in every member's key.
+                Json::Object(_) if name.len() <= 64 => attributes.add_members(&format!("aws.{name}."), value),
+                _ => attributes.add(&format!("aws.{name}"), value.clone()),
+            }
+        }
+        attributes.add_members("", &self.annotations);
+        let metadata: Option<BTreeMap<String, &RawValue>> =
+            self.metadata.and_then(|raw| serde_json::from_str(raw.get()).ok());
+        for (namespace, value) in metadata.into_iter().flatten() {
+            attributes.add(&format!("aws.xray.metadata.{namespace}"), value.get());
+        }
+        attributes
+    }
+}
+
+/// Attributes with scalar values.
+#[derive(Default)]
+struct Attributes(Vec<(String, Json)>);
+
+impl Attributes {
+    /// Null adds nothing; a list or an object becomes JSON text.
+    fn add(&mut self, key: &str, value: impl Into<Json>) {
+        match value.into() {
+            Json::Null => {}
+            nested @ (Json::Array(_) | Json::Object(_)) => self.0.push((key.to_owned(), nested.to_string().into())),
+            scalar => self.0.push((key.to_owned(), scalar)),
+        }
+    }
+
+    fn add_named(&mut self, object: &Json, names: Names) {
+        for (pointer, key) in names {
+            self.add(key, object.pointer(pointer).cloned());
+        }
+    }
+
+    fn add_members(&mut self, prefix: &str, object: &Json) {
+        for (name, value) in object.as_object().into_iter().flatten() {
+            self.add(&format!("{prefix}{name}"), value.clone());
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = Attribute<'_>> {
+        self.0.iter().map(|(key, value)| {
+            let number = value.as_i64().map(Value::Int).or(value.as_f64().map(Value::Double));
+            let typed = number.or(value.as_bool().map(Value::Bool));
+            (key.as_bytes(), typed.unwrap_or(Value::Text(text(value).as_bytes())))
+        })
+    }
+}
+
+fn text(value: &Json) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(list: &Json) -> &[Json] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The host of a connection string such as `jdbc:postgresql://user@db:5432/shop` or `db:5432/shop`.
+fn host(url: &str) -> Option<&str> {
+    let rest = url.split_once("//").map_or(url, |(_, rest)| rest);
+    let address = rest.split(['/', '?', ';']).next()?.rsplit('@').next()?;
+    let host = match address.strip_prefix('[') {
+        Some(bracketed) => bracketed.split(']').next(),
+        None => address.split(':').next(),
+    };
+    host.filter(|host| !host.is_empty())
+}
+
+/// Converts a JSON number of seconds digit by digit: a double would be off by up to 120 ns.
+fn unix_nanos(seconds: &str) -> Option<u64> {
+    let (mantissa, exponent) = seconds.split_once(['e', 'E']).unwrap_or((seconds, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let length = (whole.len() + 9).saturating_add_signed(exponent.parse::<i8>().ok()?.into());
+    let mut digits = whole
+        .chars()
+        .chain(fraction.chars())
+        .chain(std::iter::repeat('0'))
+        .take(length);
+    digits.try_fold(0u64, |nanos, digit| {
+        nanos.checked_mul(10)?.checked_add(digit.to_digit(10)?.into())
+    })
+}

@@ -1,0 +1,170 @@
+//! Segment documents in, spans out.
+
+use compat::xray::{from_datagram, from_request};
+use compat::{Converted, Error, Result};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use wire::json::Dialect;
+use wire::tempopb::table;
+
+const HEADER: &str = "{\"format\":\"json\",\"version\":1}\n";
+const TRACE: &str = "1-6553f100-000102030405060708090a0b";
+
+fn segment(members: Value) -> Value {
+    let mut segment = json!({"name": "shop", "id": "aa", "trace_id": TRACE, "start_time": 1, "end_time": 2});
+    segment
+        .as_object_mut()
+        .unwrap()
+        .extend(members.as_object().unwrap().clone());
+    segment
+}
+
+fn convert(document: impl std::fmt::Display) -> Result<Converted> {
+    from_datagram(format!("{HEADER}{document}").as_bytes(), 1 << 20)
+}
+
+/// The resource's attributes and the spans in OTLP/JSON, with every attribute list as an object.
+fn otlp(document: impl std::fmt::Display) -> (Value, Value) {
+    fn simplify(value: &Value) -> Value {
+        let pair = |pair: &Value| {
+            let (kind, value) = pair["value"].as_object().unwrap().iter().next().unwrap();
+            let value = if kind == "intValue" {
+                value.as_str().unwrap().parse().unwrap()
+            } else {
+                value.clone()
+            };
+            (pair["key"].as_str().unwrap().to_owned(), value)
+        };
+        match value {
+            Value::Array(pairs) if value[0]["key"].is_string() => pairs.iter().map(pair).collect(),
+            Value::Array(items) => items.iter().map(simplify).collect(),
+            Value::Object(members) => members
+                .iter()
+                .map(|(name, value)| (name.clone(), simplify(value)))
+                .collect(),
+            scalar => scalar.clone(),
+        }
+    }
+    let mut text = Vec::new();
+    wire::json::write(
+        &table::TRACE,
+        &convert(document).unwrap().request,
+        Dialect::Otlp,
+        &mut text,
+    )
+    .unwrap();
+    let group = &simplify(&serde_json::from_slice(&text).unwrap())["resourceSpans"][0];
+    (
+        group["resource"]["attributes"].clone(),
+        group["scopeSpans"][0]["spans"].clone(),
+    )
+}
+
+#[test]
+fn a_segment_and_its_subsegment_become_two_spans() {
+    let (resource, spans) = otlp(
+        r#"{"name":"shop","id":"00000000000000aa","trace_id":"1-6553f100-000102030405060708090a0b","start_time":1700000000.000001,
+        "end_time":1.7000000000025E9,"fault":true,"http":{"response":{"status":500}},"annotations":{"n":1},"subsegments":[
+        {"id":"00000000000000bb","name":"db","namespace":"remote","start_time":1700000000.001,"end_time":1700000000.002,
+        "fault":true,"cause":{"exceptions":[{"type":"E","message":"boom"}]}}]}"#,
+    );
+    let trace = "6553f100000102030405060708090a0b";
+    let expected = json!([
+        {"traceId": trace, "spanId": "00000000000000aa", "name": "shop", "kind": 2, "status": {"code": 2},
+         "startTimeUnixNano": "1700000000000001000", "endTimeUnixNano": "1700000000002500000",
+         "attributes": {"aws.xray.fault": true, "http.response.status_code": 500, "n": 1}},
+        {"traceId": trace, "spanId": "00000000000000bb", "parentSpanId": "00000000000000aa", "name": "db", "kind": 3,
+         "startTimeUnixNano": "1700000000001000000", "endTimeUnixNano": "1700000000002000000",
+         "status": {"code": 2, "message": "boom"}, "attributes": {"aws.xray.fault": true},
+         "events": [{"timeUnixNano": "1700000000002000000", "name": "exception",
+                     "attributes": {"exception.type": "E", "exception.message": "boom"}}]},
+    ]);
+    assert_eq!((resource, spans), (json!({"service.name": "shop"}), expected));
+}
+
+#[test]
+fn members_get_the_names_of_the_semantic_conventions() {
+    let (resource, spans) = otlp(segment(json!({
+        "origin": "AWS::EC2::Instance", "user": "u1", "metadata": {"debug": {"a": [1]}}, "unknown": [{}],
+        "aws": {"account_id": "1", "ec2": {"instance_id": "i-1", "ami_id": "ami-1"}, "retries": 2},
+        "http": {"request": {"method": "GET"}, "response": {"content_length": "12"}},
+        "sql": {"url": "jdbc:postgresql://me:secret@db:5432/shop", "sanitized_query": "SELECT ?"},
+        "cause": {"exceptions": [{"stack": [{"label": "f", "path": "a.py", "line": 3}, {"label": "g", "path": "b.py"}]}]},
+        "links": [{"trace_id": TRACE, "id": "cc", "attributes": {"ratio": 0.5}}],
+    })));
+    let expected = json!({"service.name": "shop", "aws.xray.origin": "AWS::EC2::Instance", "cloud.provider": "aws",
+        "cloud.account.id": "1", "host.id": "i-1"});
+    assert_eq!(resource, expected);
+    let expected = json!({"http.request.method": "GET", "http.response.body.size": 12, "db.query.text": "SELECT ?",
+        "server.address": "db", "enduser.id": "u1", "aws.ec2.ami_id": "ami-1", "aws.retries": 2,
+        "aws.xray.metadata.debug": r#"{"a":[1]}"#});
+    assert_eq!(spans[0]["attributes"], expected);
+    assert_eq!(
+        spans[0]["events"][0]["attributes"],
+        json!({"exception.stacktrace": "at f (a.py:3)\nat g (b.py)"})
+    );
+    assert_eq!(spans[0]["links"][0]["attributes"], json!({"ratio": 0.5}));
+}
+
+#[test]
+fn a_subsegment_sent_alone_has_a_parent_and_no_service() {
+    let (resource, spans) = otlp(segment(
+        json!({"type": "subsegment", "parent_id": "1", "namespace": "local"}),
+    ));
+    assert_eq!(
+        json!([resource, spans[0]["kind"], spans[0]["parentSpanId"]]),
+        json!([null, 1, "0000000000000001"])
+    );
+}
+
+#[test]
+fn a_segment_in_progress_is_counted_and_not_stored() {
+    let converted = convert(segment(
+        json!({"in_progress": true, "end_time": null, "subsegments": [segment(json!({}))]}),
+    ))
+    .unwrap();
+    assert_eq!(
+        (converted.request, converted.skipped),
+        (vec![], vec![("in_progress", 1)])
+    );
+}
+
+#[test]
+fn invalid_and_oversized_documents_are_refused() {
+    let nested = |depth| (0..depth).fold(segment(json!({})), |inner, _| segment(json!({"subsegments": [inner]})));
+    assert!(convert(nested(64)).is_ok());
+    for (document, message) in [
+        (nested(65), "deeper than 64"),
+        (segment(json!({"user": "u".repeat(256 << 10)})), "larger than"),
+        (segment(json!({"trace_id": "1-0-1"})), "trace_id is"),
+        (segment(json!({"id": "0"})), "id is"),
+        (segment(json!({"start_time": -1})), "start_time is"),
+        (segment(json!({"end_time": 1e30})), "end_time is"),
+    ] {
+        assert!(
+            convert(document).unwrap_err().to_string().contains(message),
+            "{message}"
+        );
+    }
+    for header in ["", "{\"format\":\"json\",\"version\":2}\n"] {
+        assert!(from_datagram(format!("{header}{}", nested(0)).as_bytes(), 1 << 20).is_err());
+    }
+    let request = |document: String, count| json!({"TraceSegmentDocuments": vec![document; count]}).to_string();
+    let error = from_request(request(String::new(), 10_001).as_bytes(), 1 << 20).unwrap_err();
+    assert!(error.to_string().contains("at most 10000 documents"), "{error}");
+    assert_eq!(
+        from_request(request(nested(0).to_string(), 100).as_bytes(), 1000),
+        Err(Error::TooLarge { limit: 1000 })
+    );
+}
+
+proptest! {
+    #[test]
+    fn times_are_exact_wherever_the_decimal_point_is(nanos in 1_000_000_000_000_000_000..u64::MAX, point in 1..19usize) {
+        let digits = nanos.to_string();
+        let (whole, fraction) = digits.split_at(point);
+        let text = format!("{whole}.{fraction}9E{:+}", fraction.len() as i64 - 9);
+        let (_, spans) = otlp(segment(json!({"start_time": "T"})).to_string().replace("\"T\"", &text));
+        prop_assert_eq!(&spans[0]["startTimeUnixNano"], &json!(digits));
+    }
+}

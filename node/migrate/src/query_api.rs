@@ -1,0 +1,170 @@
+//! Imports from Jaeger or Zipkin through their query APIs, which are stable where their databases' layouts are not.
+//!
+//! Neither API has paging. Every service is searched hour by hour, newest first, one request at a time, and a window whose answer
+//! reaches the limit is halved. An hour is one part of the checkpoint.
+
+use std::collections::HashMap;
+use std::io::Write;
+
+use anyhow::{Result, bail};
+use model::TraceId;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use crate::endpoint::Endpoint;
+use crate::import::{Import, TRACE_BYTES_MAX, TenantImport, ensure_complete, trace_id};
+use crate::window::{MILLI, Window, timestamp};
+
+/// Trace ids remembered within an hour, about 100 MB. A forgotten trace is sent again and dropped by the node.
+const SEEN_MAX: usize = 3_000_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Jaeger,
+    Zipkin,
+}
+
+#[derive(Debug)]
+pub struct Source {
+    pub protocol: Protocol,
+    pub api: Endpoint,
+    /// Empty: all that the source lists.
+    pub services: Vec<String>,
+    pub window: Window,
+    /// Traces per search.
+    pub limit: u32,
+    /// Also halve a window whenever it brought new traces. Cassandra may answer with fewer traces than the limit though more exist.
+    pub is_thorough: bool,
+}
+
+/// The traces sent in this hour, each with the number of the last service whose search found it.
+type Seen = HashMap<TraceId, usize>;
+
+impl Source {
+    /// Imports the window and reports on `out`. Fails at the end if anything was left behind.
+    pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
+        let mut sink = TenantImport::begin(import, None, out).await?;
+        let services: Vec<String> = match self.protocol {
+            _ if !self.services.is_empty() => self.services.clone(),
+            Protocol::Jaeger => self.list("/api/services", &[]).await?,
+            Protocol::Zipkin => self.list("/api/v2/services", &[]).await?,
+        };
+        let start = self.window.start.max(sink.totals.oldest_unix_nanos);
+        if start > self.window.start {
+            writeln!(
+                sink.out,
+                "traces before {:.0} are past the retention (raise it and run again to keep them)",
+                timestamp(start)
+            )?;
+        }
+        for hour in (Window { start, ..self.window }).hours().rev() {
+            let part = format!("{hour} {:?}", self.services);
+            if sink.is_finished(&part) {
+                writeln!(sink.out, "{hour}: finished by an earlier run")?;
+                continue;
+            }
+            let (mut seen, before) = (Seen::new(), sink.traces);
+            for (number, service) in services.iter().enumerate() {
+                self.import_service((number, service), hour, &mut seen, &mut sink)
+                    .await?;
+            }
+            sink.finish_part(&part).await?;
+            writeln!(sink.out, "{hour}: {} traces", sink.traces - before)?;
+        }
+        ensure_complete(sink.finish().await?)
+    }
+
+    async fn import_service(
+        &self,
+        (number, service): (usize, &str),
+        hour: Window,
+        seen: &mut Seen,
+        sink: &mut TenantImport<'_>,
+    ) -> Result<()> {
+        let convert: compat::Converter = match self.protocol {
+            Protocol::Jaeger => compat::jaeger::from_json_trace,
+            Protocol::Zipkin => compat::zipkin::from_json,
+        };
+        let mut windows = vec![hour];
+        while let Some(window) = windows.pop() {
+            if seen.len() >= SEEN_MAX {
+                seen.clear();
+            }
+            let (traces, mut has_new) = (self.search(service, window).await?, false);
+            for trace in &traces {
+                match convert(trace.get().as_bytes(), TRACE_BYTES_MAX) {
+                    Ok(converted) => {
+                        let found_by = seen.insert(trace_id(&converted.request).unwrap_or_default(), number);
+                        has_new |= found_by != Some(number);
+                        if found_by.is_none() {
+                            sink.push(&converted.request).await?;
+                        }
+                    }
+                    Err(error) => sink.report(&format!("a trace of {service:?} from {window}: {error}"))?,
+                }
+            }
+            let is_full = traces.len() >= self.limit as usize;
+            match window.halves() {
+                Some(halves) if is_full || (self.is_thorough && has_new) => windows.extend(halves),
+                // Going on could cost one search for every millisecond of the hour.
+                None if is_full => {
+                    let rest = Window {
+                        end: window.end,
+                        ..hour
+                    };
+                    return sink.report(&format!(
+                        "{service:?} from {rest}: {} traces or more in one millisecond; raise --limit",
+                        self.limit
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn search(&self, service: &str, Window { start, end }: Window) -> Result<Vec<Box<RawValue>>> {
+        let limit = ("limit", self.limit.to_string());
+        match self.protocol {
+            Protocol::Jaeger => {
+                let query = [
+                    ("service", service.to_owned()),
+                    // Backends differ in whether the bounds belong to the window.
+                    ("start", (start / 1_000).saturating_sub(1).to_string()),
+                    ("end", end.div_ceil(1_000).to_string()),
+                    // Without corrections for clock skew and shared span ids, in versions that know the parameter.
+                    ("raw", "true".to_owned()),
+                    limit,
+                ];
+                self.list("/api/traces", &query).await
+            }
+            Protocol::Zipkin => {
+                let end = end.div_ceil(MILLI);
+                let query = [
+                    ("serviceName", service.to_owned()),
+                    ("endTs", end.to_string()),
+                    ("lookback", (end - start / MILLI).to_string()),
+                    limit,
+                ];
+                self.list("/api/v2/traces", &query).await
+            }
+        }
+    }
+
+    async fn list<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<Vec<T>> {
+        #[derive(Deserialize)]
+        struct Envelope<T> {
+            data: Option<Vec<T>>,
+            errors: Option<Vec<serde_json::Value>>,
+        }
+        if self.protocol == Protocol::Zipkin {
+            return self.api.json(path, query).await;
+        }
+        let answer: Envelope<T> = self.api.json(path, query).await?;
+        if let Some(error) = answer.errors.iter().flatten().next() {
+            bail!("{}{path} gave an incomplete answer: {error}", self.api.name());
+        }
+        Ok(answer.data.unwrap_or_default())
+    }
+}

@@ -1,0 +1,91 @@
+//! X-Ray's two ports on a whole node with tenants and tokens.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::access::{READ, READ_SHA256};
+use crate::live_limits::now_unix_nanos;
+use crate::strict;
+use crate::whole::{count_by_trace, start_with};
+
+const TRACE: &str = "1-6553f100-000102030405060708090a0b";
+
+fn segment(id: &str) -> String {
+    let now = now_unix_nanos() / 1_000_000_000;
+    json!({"name": "cart", "id": id, "trace_id": TRACE, "start_time": now, "end_time": now}).to_string()
+}
+
+#[tokio::test]
+async fn segments_of_both_ports_reach_the_configured_tenant() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = format!(
+        "receivers: {{xray: {{udp: 0, tcp: 0, tenant: shop, rate: 0.5}}}}\ntenancy: {{multitenancy_enabled: true}}\n\
+         access: {{grants: [{{name: a, token_sha256: [{READ_SHA256}], tenants: [shop, bank], roles: [read, write]}}]}}"
+    );
+    let node = start_with(folder.path(), &settings).await;
+    let client = reqwest::Client::new();
+    let post = |path: &str, body: &Value| {
+        client
+            .post(format!("http://{}{path}", node.addresses["xray-tcp"]))
+            .json(body)
+    };
+    let call = async |request, status: u16| -> Value {
+        let answer = strict::send(request).await.unwrap();
+        assert_eq!(answer.status(), status);
+        assert_eq!(answer.headers().contains_key("x-amzn-errortype"), status != 200);
+        serde_json::from_str(&answer.text().await.unwrap()).unwrap()
+    };
+
+    let rules = call(post("/GetSamplingRules", &json!({})), 200).await;
+    assert_eq!(rules["SamplingRuleRecords"][0]["SamplingRule"]["FixedRate"], 0.5);
+    let targets = call(post("/SamplingTargets", &json!({})), 200).await;
+    assert_eq!(targets["SamplingTargetDocuments"][0]["ReservoirQuota"], 1);
+
+    let in_progress = json!({"id": "a3", "trace_id": TRACE, "in_progress": true}).to_string();
+    let body = json!({"TraceSegmentDocuments": [segment("wrong"), segment("a1"), in_progress]});
+    call(post("/TraceSegments", &body), 401).await;
+    call(
+        post("/TraceSegments", &body)
+            .bearer_auth(READ)
+            .header("origin", "https://shop.example"),
+        403,
+    )
+    .await;
+    call(post("/TraceSegments", &json!({})).bearer_auth(READ), 400).await;
+    assert_eq!(
+        call(post("/TraceSegments", &body).bearer_auth(READ), 200).await["UnprocessedTraceSegments"],
+        json!([{"Id": "wrong", "ErrorCode": "InvalidSegment", "Message": "id is missing or invalid"}])
+    );
+
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    for datagram in [
+        segment("a4"),
+        format!("{{\"format\": \"json\", \"version\": 1}}\n{}", segment("a2")),
+    ] {
+        socket.send_to(datagram.as_bytes(), node.addresses["xray-udp"]).unwrap();
+    }
+    let trace = |tenant| {
+        let get = client
+            .get(format!("http://{}/api/traces/{TRACE}", node.http))
+            .bearer_auth(READ);
+        strict::send(
+            get.header("x-scope-orgid", tenant)
+                .header("accept", "application/protobuf"),
+        )
+    };
+    let arrival = async {
+        while count_by_trace(&trace("shop").await.unwrap().bytes().await.unwrap())
+            .values()
+            .sum::<usize>()
+            != 2
+        {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), arrival)
+        .await
+        .expect("one span from each port");
+    assert_eq!(trace("bank").await.unwrap().status(), 404);
+    node.stop().await;
+}
