@@ -51,6 +51,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "settings",
             "shard",
             "span-metrics",
+            "traffic",
             "ui",
             "wal",
             "wire",
@@ -71,6 +72,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     // The page for browsers: files and nothing else.
     ("vivace-ui", &[]),
+    ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
     ("vivace-operator", &["crds", "settings"]),
     // The end-to-end tests run binaries only.

@@ -1,24 +1,14 @@
 //! `vivace load`: sends generated traces to an OTLP receiver and measures how it takes them.
 //!
 //! Owns [`LoadArgs`] (the words), [`Plan`] (what they mean) and [`run`], which benches and tests call too. What is sent
-//! comes from [`template`]: the traffic of a web shop, written down in [`requests`]. How it is sent and retried is
+//! comes from [`template`]: the traffic of a web shop. How it is sent and retried is
 //! [`send`]; what is said at the end is [`report`].
 //!
 //! A generator must cost far less than what it measures: requests are encoded once and copied with new ids and times
 //! (`--dry-run` measures that part alone).
 
-mod assortment;
-mod calls;
-mod exceptions;
-mod piece;
-mod recorder;
 pub mod report;
-mod requests;
-mod seeded_rng;
 mod send;
-mod shop;
-mod statements;
-pub mod template;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::net::ToSocketAddrs as _;
@@ -28,6 +18,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use http::HeaderValue;
 use settings::Period;
+pub use traffic::template;
 
 use crate::connect::{ConnectArgs, Encryption};
 pub use report::Report;

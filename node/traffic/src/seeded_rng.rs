@@ -2,43 +2,43 @@
 //!
 //! Owns [`SeededRng`]. Integers only, so that the same seed gives the same traces on every machine.
 
-use super::piece::mix;
+use crate::piece::mix;
 
 /// A small random source.
 #[derive(Debug)]
-pub(super) struct SeededRng(u64);
+pub(crate) struct SeededRng(u64);
 
 impl SeededRng {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(mix(seed))
     }
 
-    pub(super) fn roll(&mut self) -> u64 {
+    pub(crate) fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
     /// 0 to `sides` - 1.
-    pub(super) fn below(&mut self, sides: u64) -> u64 {
+    pub(crate) fn below(&mut self, sides: u64) -> u64 {
         self.roll() % sides.max(1)
     }
 
-    pub(super) fn index(&mut self, length: usize) -> usize {
+    pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
     /// Whether something happens that happens so many times in a thousand.
-    pub(super) fn happens(&mut self, per_mille: u64) -> bool {
+    pub(crate) fn happens(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    pub(super) fn pick<T: Copy>(&mut self, from: &[T]) -> T {
+    pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.index(from.len())]
     }
 
     /// A duration around `median`, from a quarter of it to four times as long; about a log-normal distribution, as
     /// latencies have.
-    pub(super) fn about(&mut self, median: u64) -> u64 {
+    pub(crate) fn about(&mut self, median: u64) -> u64 {
         // The sum of four even distributions is close to a normal one: octaves above a quarter, with 16 bits of fraction.
         let octaves: u64 = (0..4).map(|_| self.below(1 << 16)).sum();
         let (whole, fraction) = (octaves >> 16, octaves & 0xffff);

@@ -1,22 +1,22 @@
 //! How services call each other and what they depend on: HTTP, gRPC, PostgreSQL, Redis, OpenSearch, Kafka.
 //!
 //! Each call is the spans that an instrumentation library makes of it, named and described by OpenTelemetry's semantic
-//! conventions. What is called and what happens then is in [`super::requests`].
+//! conventions. What is called and what happens then is in [`crate::requests`].
 
-use super::recorder::{Kind, MICROS, MILLIS, Message, Recorder};
-use super::shop::{Library, Service};
-use super::statements::Statement;
+use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder};
+use crate::shop::{Library, Service};
+use crate::statements::Statement;
 
 /// Why something could not be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     NotFound,
     Declined,
     OutOfStock,
     Internal,
 }
 
-pub(super) type Outcome = Result<(), Failure>;
+pub(crate) type Outcome = Result<(), Failure>;
 
 impl Failure {
     fn http(self) -> u64 {
@@ -44,9 +44,9 @@ impl Failure {
 
 /// Something outside of the shop that is called over HTTPS.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Provider {
-    pub(super) host: &'static str,
-    pub(super) path: &'static str,
+pub(crate) struct Provider {
+    pub(crate) host: &'static str,
+    pub(crate) path: &'static str,
 }
 
 const BROWSERS: [&str; 6] = [
@@ -60,7 +60,7 @@ const BROWSERS: [&str; 6] = [
 
 impl Recorder<'_> {
     /// A request that comes from outside and begins the trace.
-    pub(super) fn visit(
+    pub(crate) fn visit(
         &mut self,
         to: Service,
         (method, route, path): (&str, &str, &str),
@@ -121,7 +121,7 @@ impl Recorder<'_> {
     }
 
     /// Calls another service over HTTP.
-    pub(super) fn http(
+    pub(crate) fn http(
         &mut self,
         to: Service,
         (method, route, path): (&str, &str, &str),
@@ -160,7 +160,7 @@ impl Recorder<'_> {
     }
 
     /// Calls another service over gRPC.
-    pub(super) fn grpc(&mut self, to: Service, method: &str, body: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+    pub(crate) fn grpc(&mut self, to: Service, method: &str, body: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
         let pod = self.shop.pod_of(to, self.dice);
         self.span(Library::Grpc, Kind::Client, method, |run| {
             run.text("rpc.system.name", "grpc");
@@ -202,7 +202,7 @@ impl Recorder<'_> {
     }
 
     /// Calls somebody else's API; `answer` says what comes of it.
-    pub(super) fn provider<T>(&mut self, to: Provider, answer: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn provider<T>(&mut self, to: Provider, answer: impl FnOnce(&mut Self) -> T) -> T {
         let name = format!("POST {}", to.path);
         self.span(Library::HttpClient, Kind::Client, name, |run| {
             run.text("http.request.method", "POST");
@@ -215,7 +215,7 @@ impl Recorder<'_> {
     }
 
     /// A statement to the service's own database; now and then it waits for a lock or for a disk.
-    pub(super) fn sql(&mut self, statement: &Statement, rows: u64) {
+    pub(crate) fn sql(&mut self, statement: &Statement, rows: u64) {
         let waits = if self.dice.happens(4) { 60 * MILLIS } else { 0 };
         self.sql_in(statement, 800 * MICROS + waits, |run| {
             run.int("db.response.returned_rows", rows)
@@ -223,7 +223,7 @@ impl Recorder<'_> {
     }
 
     /// A statement that takes about this long; `answer` describes what comes back.
-    pub(super) fn sql_in(&mut self, statement: &Statement, median_nanos: u64, answer: impl FnOnce(&mut Self)) {
+    pub(crate) fn sql_in(&mut self, statement: &Statement, median_nanos: u64, answer: impl FnOnce(&mut Self)) {
         let name = format!("{} {}", statement.operation, statement.table);
         self.span(Library::Sql, Kind::Client, &*name, |run| {
             let service = run.pod().service.name();
@@ -242,7 +242,7 @@ impl Recorder<'_> {
     }
 
     /// A command to the service's own Redis.
-    pub(super) fn redis(&mut self, command: &str, key: &str, answer: impl FnOnce(&mut Self)) {
+    pub(crate) fn redis(&mut self, command: &str, key: &str, answer: impl FnOnce(&mut Self)) {
         self.span(Library::Redis, Kind::Client, command, |run| {
             let service = run.pod().service.name();
             run.text("db.system.name", "redis");
@@ -258,7 +258,7 @@ impl Recorder<'_> {
     }
 
     /// Whether the cache has it, which it has so many times in a thousand.
-    pub(super) fn is_cached(&mut self, key: &str, per_mille: u64) -> bool {
+    pub(crate) fn is_cached(&mut self, key: &str, per_mille: u64) -> bool {
         let is_hit = self.dice.happens(per_mille);
         self.redis("GET", key, |run| run.flag("app.cache.hit", is_hit));
         if !is_hit {
@@ -268,7 +268,7 @@ impl Recorder<'_> {
     }
 
     /// Sends a message to a topic; `consumer` may go on with it in the same trace.
-    pub(super) fn publish(&mut self, topic: &str, key: &str, consumer: impl FnOnce(&mut Self, Message)) {
+    pub(crate) fn publish(&mut self, topic: &str, key: &str, consumer: impl FnOnce(&mut Self, Message)) {
         self.span(Library::Kafka, Kind::Producer, format!("send {topic}"), |run| {
             let message = Message {
                 trace: run.trace,
@@ -288,7 +288,7 @@ impl Recorder<'_> {
     }
 
     /// A consumer takes a message `lag` after it was sent. Nobody waits for it.
-    pub(super) fn consume(
+    pub(crate) fn consume(
         &mut self,
         by: Service,
         topic: &str,
@@ -313,7 +313,7 @@ impl Recorder<'_> {
     }
 
     /// What every span about a topic says.
-    pub(super) fn queue(&mut self, topic: &str, operation: &str, operation_type: &str) {
+    pub(crate) fn queue(&mut self, topic: &str, operation: &str, operation_type: &str) {
         let partition = self.dice.below(12).to_string();
         self.text("messaging.system", "kafka");
         self.text("messaging.destination.name", topic);
@@ -324,7 +324,7 @@ impl Recorder<'_> {
     }
 
     /// A part of the service's own work.
-    pub(super) fn step<T>(&mut self, name: &str, median_nanos: u64, body: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn step<T>(&mut self, name: &str, median_nanos: u64, body: impl FnOnce(&mut Self) -> T) -> T {
         self.span(Library::App, Kind::Internal, name, |run| {
             run.pass(median_nanos);
             body(run)

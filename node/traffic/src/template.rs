@@ -1,14 +1,14 @@
 //! Requests that are encoded once and copied for ever.
 //!
-//! Owns [`Templates`]: some traffic of the shop ([`requests`]) as export requests in the order in which they would arrive,
+//! Owns [`Templates`]: some traffic of the shop (`requests`) as export requests in the order in which they would arrive,
 //! and [`Layout`], how much traffic that is and over which time it is spread. [`Templates::copy`] gives one request of one
 //! copy of that traffic, with ids, times and unique texts of its own.
 
-use super::piece::{Copy, Patch, Piece, mix};
-use super::recorder::{Message, Recorded, Recorder, SECONDS};
-use super::requests;
-use super::seeded_rng::SeededRng;
-use super::shop::{Library, Shop, scope};
+use crate::piece::{Copy, Patch, Piece, mix};
+use crate::recorder::{Message, Recorded, Recorder, SECONDS};
+use crate::requests;
+use crate::seeded_rng::SeededRng;
+use crate::shop::{Library, Shop, scope};
 
 /// Spans of one pod in one request: a batch processor sends what gathered in its interval, up to 512.
 const BATCH_SPANS: usize = 50;
@@ -19,7 +19,7 @@ const LATE: u64 = 4 * SECONDS;
 /// Shipments that are announced together.
 const SHIPMENTS: usize = 6;
 /// Length and compression flag in front of a gRPC message.
-pub(crate) const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 
 /// How much traffic a copy is, and when it was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,14 +133,14 @@ impl Templates {
 
     /// When the spans of a copy have all ended, if sending begins at `begun_unix_nanos` without a rate: the copies of the
     /// past follow one another up to then. `None`: copies after that are of the time when they are sent.
-    pub(super) fn base_in_the_past(&self, copy: u64, begun_unix_nanos: u64) -> Option<u64> {
+    pub fn base_in_the_past(&self, copy: u64, begun_unix_nanos: u64) -> Option<u64> {
         let after = self.layout.copies.checked_sub(copy + 1)?;
         Some(begun_unix_nanos.saturating_sub(after * self.layout.window_nanos))
     }
 
     /// How long after the first request of a copy is due its last span ends, if no request is sent before its spans have
     /// ended. Negative if they have all ended before.
-    pub(super) fn base_after_first_request(&self, spans_per_nano: f64) -> i64 {
+    pub fn base_after_first_request(&self, spans_per_nano: f64) -> i64 {
         let mut before = 0;
         let mut lead = i64::MIN;
         for request in &self.requests {

@@ -17,12 +17,12 @@
 //! the canary of catalog asks for each price by itself (N+1), the canary of fulfilment fails on some orders. Customers see an
 //! error when OpenSearch has no memory for a query, and when that history takes too long.
 
-use super::assortment::{FLAGS, PRODUCTS, Product, SEARCHES};
-use super::calls::{Failure, Outcome, Provider};
-use super::exceptions;
-use super::recorder::{Kind, MICROS, MILLIS, Message, Recorder, SECONDS};
-use super::shop::{Library, Service};
-use super::statements::{self, Statement};
+use crate::assortment::{FLAGS, PRODUCTS, Product, SEARCHES};
+use crate::calls::{Failure, Outcome, Provider};
+use crate::exceptions;
+use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder, SECONDS};
+use crate::shop::{Library, Service};
+use crate::statements::{self, Statement};
 
 /// Ids that follow from the number of a span: these keep those of different things apart.
 const SESSION: u32 = 1 << 24;
@@ -47,7 +47,7 @@ const MAIL: Provider = Provider {
 };
 
 /// Somebody asks the shop for something.
-pub(super) fn record(run: &mut Recorder<'_>) {
+pub(crate) fn record(run: &mut Recorder<'_>) {
     match run.dice.below(100) {
         0..30 => product_page(run),
         30..44 => category_page(run),
@@ -453,7 +453,7 @@ fn payment_webhook(run: &mut Recorder<'_>) {
 }
 
 /// Customers are told what was shipped: one batch of messages from as many traces, which it links to.
-pub(super) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
+pub(crate) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
     let pod = run.shop.pod_of(Service::Notification, run.dice);
     run.span_in(pod, Library::Kafka, Kind::Consumer, "process shipments", |run| {
         run.queue("shipments", "process", "process");

@@ -3,13 +3,13 @@
 //! Owns [`Exception`]. Stack traces are as long as they are in such programs, several KiB each: how a store takes them is
 //! part of what is measured, and of what people look for.
 
-use super::recorder::Recorder;
+use crate::recorder::Recorder;
 
 /// Something that was thrown.
 #[derive(Debug)]
-pub(super) struct Exception {
-    pub(super) class: &'static str,
-    pub(super) message: &'static str,
+pub(crate) struct Exception {
+    pub(crate) class: &'static str,
+    pub(crate) message: &'static str,
     /// What the runtime prints below the first line.
     frames: &'static [&'static str],
     /// Python prints the frames first.
@@ -28,7 +28,7 @@ impl Exception {
 
 impl Recorder<'_> {
     /// The open span ends with this exception.
-    pub(super) fn throw(&mut self, exception: &Exception) {
+    pub(crate) fn throw(&mut self, exception: &Exception) {
         let attributes = [
             ("exception.type", exception.class),
             ("exception.message", exception.message),
@@ -40,7 +40,7 @@ impl Recorder<'_> {
 }
 
 /// What the bank said, as often as banks say it.
-pub(super) const DECLINED: [Exception; 4] = [
+pub(crate) const DECLINED: [Exception; 4] = [
     declined("Your card has insufficient funds. (code: card_declined, decline_code: insufficient_funds)"),
     declined("Your card has insufficient funds. (code: card_declined, decline_code: insufficient_funds)"),
     declined("Your card was declined. (code: card_declined, decline_code: do_not_honor)"),
@@ -56,14 +56,14 @@ const fn declined(message: &'static str) -> Exception {
     }
 }
 
-pub(super) const CARDGATE_TIMEOUT: Exception = Exception {
+pub(crate) const CARDGATE_TIMEOUT: Exception = Exception {
     class: "java.net.http.HttpTimeoutException",
     message: "request timed out",
     frames: &[JAVA_HTTP_TIMEOUT, JAVA_RETRY, JAVA_CHARGE, JAVA_GRPC],
     ends_with_message: false,
 };
 
-pub(super) const SEARCH_REFUSED: Exception = Exception {
+pub(crate) const SEARCH_REFUSED: Exception = Exception {
     class: "org.opensearch.client.ResponseException",
     message: "method [POST], host [http://opensearch.shop.internal:9200], URI [/products/_search], \
               status line [HTTP/1.1 429 Too Many Requests] circuit_breaking_exception: [parent] Data too large",
@@ -71,14 +71,14 @@ pub(super) const SEARCH_REFUSED: Exception = Exception {
     ends_with_message: false,
 };
 
-pub(super) const HISTORY_CANCELLED: Exception = Exception {
+pub(crate) const HISTORY_CANCELLED: Exception = Exception {
     class: "org.postgresql.util.PSQLException",
     message: "ERROR: canceling statement due to statement timeout",
     frames: &[JAVA_HISTORY, JAVA_GRPC],
     ends_with_message: false,
 };
 
-pub(super) const CART_CACHE_TIMEOUT: Exception = Exception {
+pub(crate) const CART_CACHE_TIMEOUT: Exception = Exception {
     class: "StackExchange.Redis.RedisTimeoutException",
     message: "Timeout performing HGETALL (250ms), next: HGETALL, inst: 14, qu: 0, qs: 213, aw: False, bw: SpinningDown, \
               rs: ReadAsync, ws: Idle, in: 65536, last-in: 0, cur-in: 0, sync-ops: 3, async-ops: 918332, \
@@ -88,21 +88,21 @@ pub(super) const CART_CACHE_TIMEOUT: Exception = Exception {
     ends_with_message: false,
 };
 
-pub(super) const MODEL_UNAVAILABLE: Exception = Exception {
+pub(crate) const MODEL_UNAVAILABLE: Exception = Exception {
     class: "httpx.ConnectError",
     message: "[Errno 111] Connection refused",
     frames: &[PYTHON_SERVER, PYTHON_MODEL],
     ends_with_message: true,
 };
 
-pub(super) const LABEL_WITHOUT_ADDRESS: Exception = Exception {
+pub(crate) const LABEL_WITHOUT_ADDRESS: Exception = Exception {
     class: "runtime.errorString",
     message: "runtime error: invalid memory address or nil pointer dereference",
     frames: &[GO_LABEL],
     ends_with_message: false,
 };
 
-pub(super) const MAIL_REFUSED: Exception = Exception {
+pub(crate) const MAIL_REFUSED: Exception = Exception {
     class: "MailProviderError",
     message: "451 4.7.1 Greylisting in action, please come back later",
     frames: &[NODE_MAIL],

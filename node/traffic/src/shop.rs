@@ -1,14 +1,14 @@
 //! The shop whose traffic is generated: its services, the pods that they run in, and the instrumentation libraries that
 //! make their spans.
 //!
-//! Owns [`Shop`]. What the services do is in [`super::requests`].
+//! Owns [`Shop`]. What the services do is in [`crate::requests`].
 
-use super::piece::Piece;
-use super::seeded_rng::SeededRng;
+use crate::piece::Piece;
+use crate::seeded_rng::SeededRng;
 
 /// One deployment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Service {
+pub(crate) enum Service {
     Storefront,
     Catalog,
     Search,
@@ -35,7 +35,7 @@ enum Language {
 
 /// Which part of a program made a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Library {
+pub(crate) enum Library {
     /// The service's own code.
     App,
     HttpServer,
@@ -56,7 +56,7 @@ struct Profile {
     canary: &'static str,
 }
 
-pub(super) const SERVICES: [Service; 11] = [
+pub(crate) const SERVICES: [Service; 11] = [
     Service::Storefront,
     Service::Catalog,
     Service::Search,
@@ -94,12 +94,12 @@ impl Service {
         }
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         self.profile().name
     }
 
     /// What a thread is called, where instrumentation says it.
-    pub(super) fn thread(self, number: u64) -> Option<String> {
+    pub(crate) fn thread(self, number: u64) -> Option<String> {
         match self.profile().language {
             Language::Java => Some(format!("grpc-default-executor-{number}")),
             Language::Rust => Some("tokio-runtime-worker".to_owned()),
@@ -110,22 +110,22 @@ impl Service {
 
 /// A running copy of a service.
 #[derive(Debug)]
-pub(super) struct Pod {
-    pub(super) service: Service,
-    pub(super) is_canary: bool,
+pub(crate) struct Pod {
+    pub(crate) service: Service,
+    pub(crate) is_canary: bool,
     /// Where others reach it.
-    pub(super) ip: String,
+    pub(crate) ip: String,
     /// Its `Resource` message.
-    pub(super) resource: Piece,
+    pub(crate) resource: Piece,
 }
 
 #[derive(Debug)]
-pub(super) struct Shop {
-    pub(super) pods: Vec<Pod>,
+pub(crate) struct Shop {
+    pub(crate) pods: Vec<Pod>,
 }
 
 impl Shop {
-    pub(super) fn new(dice: &mut SeededRng) -> Self {
+    pub(crate) fn new(dice: &mut SeededRng) -> Self {
         let mut pods = Vec::new();
         for service in SERVICES {
             // One replica set of each release.
@@ -138,7 +138,7 @@ impl Shop {
     }
 
     /// The pod that a load balancer picks.
-    pub(super) fn pod_of(&self, service: Service, dice: &mut SeededRng) -> usize {
+    pub(crate) fn pod_of(&self, service: Service, dice: &mut SeededRng) -> usize {
         let is_its = |pod: &Pod| pod.service == service;
         let first = self.pods.iter().position(is_its).unwrap_or(0);
         let count = self.pods.iter().filter(|pod| is_its(pod)).count();
@@ -212,7 +212,7 @@ fn pod(dice: &mut SeededRng, service: Service, replica: u64, hashes: [u64; 2]) -
 }
 
 /// The `InstrumentationScope` message of a library in a service.
-pub(super) fn scope(service: Service, library: Library) -> Piece {
+pub(crate) fn scope(service: Service, library: Library) -> Piece {
     let (name, version) = match (service.profile().language, library) {
         (_, Library::App) => (service.name(), ""),
         (Language::Node, Library::HttpServer | Library::HttpClient) => {

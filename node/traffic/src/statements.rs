@@ -2,10 +2,10 @@
 
 /// A statement as it stands in the program.
 #[derive(Debug)]
-pub(super) struct Statement {
-    pub(super) operation: &'static str,
-    pub(super) table: &'static str,
-    pub(super) text: &'static str,
+pub(crate) struct Statement {
+    pub(crate) operation: &'static str,
+    pub(crate) table: &'static str,
+    pub(crate) text: &'static str,
 }
 
 const fn select(table: &'static str, text: &'static str) -> Statement {
@@ -16,65 +16,65 @@ const fn statement(operation: &'static str, table: &'static str, text: &'static 
     Statement { operation, table, text }
 }
 
-pub(super) const PRODUCT: Statement = select(
+pub(crate) const PRODUCT: Statement = select(
     "products",
     "SELECT id, sku, slug, title, description, category_id, updated_at FROM products WHERE sku = $1",
 );
-pub(super) const PRODUCTS_OF_CATEGORY: Statement = select(
+pub(crate) const PRODUCTS_OF_CATEGORY: Statement = select(
     "products",
     "SELECT p.id, p.sku, p.slug, p.title FROM products p JOIN categories c ON c.id = p.category_id \
      WHERE c.slug = $1 AND p.is_listed ORDER BY p.rank LIMIT $2 OFFSET $3",
 );
-pub(super) const PRICE: Statement = select(
+pub(crate) const PRICE: Statement = select(
     "prices",
     "SELECT amount_cents, currency FROM prices WHERE product_id = $1 AND valid_from <= now() ORDER BY valid_from DESC LIMIT 1",
 );
-pub(super) const PRICES: Statement = select(
+pub(crate) const PRICES: Statement = select(
     "prices",
     "SELECT DISTINCT ON (product_id) product_id, amount_cents, currency FROM prices WHERE product_id = ANY($1) \
      AND valid_from <= now() ORDER BY product_id, valid_from DESC",
 );
-pub(super) const STOCK: Statement = select(
+pub(crate) const STOCK: Statement = select(
     "stock",
     "SELECT warehouse_id, on_hand - reserved AS available FROM stock WHERE sku = $1",
 );
-pub(super) const RESERVE: Statement = statement(
+pub(crate) const RESERVE: Statement = statement(
     "UPDATE",
     "stock",
     "UPDATE stock SET reserved = reserved + $2 WHERE sku = $1 AND on_hand - reserved >= $2 RETURNING warehouse_id",
 );
-pub(super) const RELEASE: Statement = statement(
+pub(crate) const RELEASE: Statement = statement(
     "UPDATE",
     "stock",
     "UPDATE stock SET reserved = reserved - $2 WHERE sku = $1",
 );
-pub(super) const ADD_PAYMENT: Statement = statement(
+pub(crate) const ADD_PAYMENT: Statement = statement(
     "INSERT",
     "payments",
     "INSERT INTO payments (id, order_id, amount_cents, currency, state) VALUES ($1, $2, $3, $4, 'pending')",
 );
-pub(super) const SET_PAYMENT: Statement = statement(
+pub(crate) const SET_PAYMENT: Statement = statement(
     "UPDATE",
     "payments",
     "UPDATE payments SET state = $2, charge_id = $3, updated_at = now() WHERE id = $1",
 );
-pub(super) const ADD_ORDER: Statement = statement(
+pub(crate) const ADD_ORDER: Statement = statement(
     "INSERT",
     "orders",
     "INSERT INTO orders (id, customer_id, total_cents, currency, state, placed_at) VALUES ($1, $2, $3, $4, 'placed', now())",
 );
-pub(super) const ADD_LINES: Statement = statement(
+pub(crate) const ADD_LINES: Statement = statement(
     "INSERT",
     "order_lines",
     "INSERT INTO order_lines (order_id, sku, quantity, price_cents) SELECT $1, * FROM unnest($2::text[], $3::int[], $4::int[])",
 );
-pub(super) const SET_ORDER: Statement = statement(
+pub(crate) const SET_ORDER: Statement = statement(
     "UPDATE",
     "orders",
     "UPDATE orders SET state = $2, updated_at = now() WHERE id = $1",
 );
 /// Nothing has an index on the customer's address, and the pattern begins with a wildcard.
-pub(super) const HISTORY: Statement = select(
+pub(crate) const HISTORY: Statement = select(
     "orders",
     "SELECT o.id, o.placed_at, o.state, o.total_cents, o.currency,\n\
      \x20      count(l.sku) AS lines, max(s.delivered_at) AS delivered_at\n\
@@ -86,7 +86,7 @@ pub(super) const HISTORY: Statement = select(
      \x20ORDER BY o.placed_at DESC\n\
      \x20LIMIT 50",
 );
-pub(super) const ADD_SHIPMENT: Statement = statement(
+pub(crate) const ADD_SHIPMENT: Statement = statement(
     "INSERT",
     "shipments",
     "INSERT INTO shipments (id, order_id, carrier, tracking_number, label) VALUES ($1, $2, $3, $4, $5)",

@@ -1,12 +1,12 @@
 //! What the shop sells, what people look for in it, and what they are shown on trial.
 
 #[derive(Debug)]
-pub(super) struct Product {
-    pub(super) sku: &'static str,
-    pub(super) slug: &'static str,
-    pub(super) category: &'static str,
+pub(crate) struct Product {
+    pub(crate) sku: &'static str,
+    pub(crate) slug: &'static str,
+    pub(crate) category: &'static str,
     /// Price.
-    pub(super) cents: u64,
+    pub(crate) cents: u64,
 }
 
 const fn product(sku: &'static str, slug: &'static str, category: &'static str, cents: u64) -> Product {
@@ -18,7 +18,7 @@ const fn product(sku: &'static str, slug: &'static str, category: &'static str, 
     }
 }
 
-pub(super) const PRODUCTS: [Product; 20] = [
+pub(crate) const PRODUCTS: [Product; 20] = [
     product("KET-1701", "gooseneck-kettle", "kitchen", 7_900),
     product("KET-1704", "stovetop-kettle", "kitchen", 3_450),
     product("GRN-2210", "hand-coffee-grinder", "kitchen", 11_900),
@@ -41,7 +41,7 @@ pub(super) const PRODUCTS: [Product; 20] = [
     product("BAG-8009", "canvas-bag", "accessories", 3_200),
 ];
 
-pub(super) const SEARCHES: [&str; 10] = [
+pub(crate) const SEARCHES: [&str; 10] = [
     "kettle",
     "oak table",
     "lamp",
@@ -55,7 +55,7 @@ pub(super) const SEARCHES: [&str; 10] = [
 ];
 
 /// Switches that a product team turns on for some customers.
-pub(super) const FLAGS: [&str; 24] = [
+pub(crate) const FLAGS: [&str; 24] = [
     "one_page_checkout",
     "guest_checkout",
     "pay_later",

@@ -1,22 +1,22 @@
 //! Records the spans of one trace while its request runs in virtual time.
 //!
-//! Owns [`Recorder`]. Whoever writes down what a service does ([`super::requests`]) opens spans around it and lets time
+//! Owns [`Recorder`]. Whoever writes down what a service does ([`crate::requests`]) opens spans around it and lets time
 //! pass; that children lie inside their parents and that durations add up follows from that. What runs side by side starts
 //! together ([`Recorder::side_by_side`]); what nobody waits for ([`Recorder::later`]) may end after its parent.
 //!
-//! Times count from the start of the trace; [`super::template`] puts traces into their places.
+//! Times count from the start of the trace; [`crate::template`] puts traces into their places.
 
-use super::piece::Piece;
-use super::seeded_rng::SeededRng;
-use super::shop::{Library, Pod, Shop};
+use crate::piece::Piece;
+use crate::seeded_rng::SeededRng;
+use crate::shop::{Library, Pod, Shop};
 
-pub(super) const MICROS: u64 = 1_000;
-pub(super) const MILLIS: u64 = 1_000 * MICROS;
-pub(super) const SECONDS: u64 = 1_000 * MILLIS;
+pub(crate) const MICROS: u64 = 1_000;
+pub(crate) const MILLIS: u64 = 1_000 * MICROS;
+pub(crate) const SECONDS: u64 = 1_000 * MILLIS;
 
 /// OTLP's span kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Internal = 1,
     Server = 2,
     Client = 3,
@@ -26,21 +26,21 @@ pub(super) enum Kind {
 
 /// A span that has ended.
 #[derive(Debug)]
-pub(super) struct Recorded {
-    pub(super) pod: usize,
-    pub(super) library: Library,
-    pub(super) ends: u64,
+pub(crate) struct Recorded {
+    pub(crate) pod: usize,
+    pub(crate) library: Library,
+    pub(crate) ends: u64,
     /// The `Span` message.
-    pub(super) span: Piece,
+    pub(crate) span: Piece,
 }
 
 /// A message in a queue that a later trace may take.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Message {
+pub(crate) struct Message {
     /// The span that sent it.
-    pub(super) trace: u32,
-    pub(super) span: u32,
-    pub(super) sent: u64,
+    pub(crate) trace: u32,
+    pub(crate) span: u32,
+    pub(crate) sent: u64,
 }
 
 /// A span that has not ended.
@@ -61,24 +61,24 @@ struct Open {
 
 /// A trace that is being recorded.
 #[derive(Debug)]
-pub(super) struct Recorder<'a> {
-    pub(super) shop: &'a Shop,
-    pub(super) dice: &'a mut SeededRng,
-    pub(super) trace: u32,
+pub(crate) struct Recorder<'a> {
+    pub(crate) shop: &'a Shop,
+    pub(crate) dice: &'a mut SeededRng,
+    pub(crate) trace: u32,
     /// The last number that a span got.
     number: u32,
     now: u64,
     open: Vec<Open>,
-    pub(super) ended: Vec<Recorded>,
+    pub(crate) ended: Vec<Recorded>,
     /// What this trace leaves in the queue.
-    pub(super) sent: Vec<Message>,
+    pub(crate) sent: Vec<Message>,
     /// Whether a head sampler took every other trace and said so.
     is_sampled: bool,
 }
 
 impl<'a> Recorder<'a> {
     /// Spans get the numbers after `number`.
-    pub(super) fn new(shop: &'a Shop, dice: &'a mut SeededRng, trace: u32, number: u32) -> Self {
+    pub(crate) fn new(shop: &'a Shop, dice: &'a mut SeededRng, trace: u32, number: u32) -> Self {
         let is_sampled = dice.happens(100);
         Self {
             shop,
@@ -93,39 +93,39 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.now
     }
 
     /// The pod that called the one whose code runs.
-    pub(super) fn caller(&self) -> Option<&'a Pod> {
+    pub(crate) fn caller(&self) -> Option<&'a Pod> {
         let callee = self.open.last()?.pod;
         let caller = self.open.iter().rev().find(|open| open.pod != callee)?;
         Some(&self.shop.pods[caller.pod])
     }
 
     /// Number of the open span.
-    pub(super) fn number(&self) -> u32 {
+    pub(crate) fn number(&self) -> u32 {
         self.open.last().map_or(0, |open| open.number)
     }
 
     /// The pod whose code runs.
-    pub(super) fn pod(&self) -> &'a Pod {
+    pub(crate) fn pod(&self) -> &'a Pod {
         &self.shop.pods[self.open.last().map_or(0, |open| open.pod)]
     }
 
     /// Lets about so much time pass.
-    pub(super) fn pass(&mut self, median_nanos: u64) {
+    pub(crate) fn pass(&mut self, median_nanos: u64) {
         self.now += self.dice.about(median_nanos);
     }
 
     /// Lets exactly so much time pass.
-    pub(super) fn wait(&mut self, nanos: u64) {
+    pub(crate) fn wait(&mut self, nanos: u64) {
         self.now += nanos;
     }
 
     /// A span around what `body` does, in the pod whose code runs.
-    pub(super) fn span<T>(
+    pub(crate) fn span<T>(
         &mut self,
         library: Library,
         kind: Kind,
@@ -137,7 +137,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// A span around what `body` does, in this pod.
-    pub(super) fn span_in<T>(
+    pub(crate) fn span_in<T>(
         &mut self,
         pod: usize,
         library: Library,
@@ -209,7 +209,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Branches that start together; goes on when the last has ended.
-    pub(super) fn side_by_side(&mut self, branches: usize, mut body: impl FnMut(&mut Self, usize)) {
+    pub(crate) fn side_by_side(&mut self, branches: usize, mut body: impl FnMut(&mut Self, usize)) {
         let begins = self.now;
         let mut ends = begins;
         for branch in 0..branches {
@@ -221,7 +221,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Something that starts so much later and that nobody waits for.
-    pub(super) fn later(&mut self, delay: u64, body: impl FnOnce(&mut Self)) {
+    pub(crate) fn later(&mut self, delay: u64, body: impl FnOnce(&mut Self)) {
         let now = self.now;
         self.now += delay;
         body(self);
@@ -237,23 +237,23 @@ impl<'a> Recorder<'a> {
         self.fields().attribute(9, key, fill);
     }
 
-    pub(super) fn text(&mut self, key: &str, value: &str) {
+    pub(crate) fn text(&mut self, key: &str, value: &str) {
         self.attribute(key, |any| any.text(1, value));
     }
 
-    pub(super) fn flag(&mut self, key: &str, value: bool) {
+    pub(crate) fn flag(&mut self, key: &str, value: bool) {
         self.attribute(key, |any| any.varint(2, u64::from(value)));
     }
 
-    pub(super) fn int(&mut self, key: &str, value: u64) {
+    pub(crate) fn int(&mut self, key: &str, value: u64) {
         self.attribute(key, |any| any.varint(3, value));
     }
 
-    pub(super) fn double(&mut self, key: &str, value: f64) {
+    pub(crate) fn double(&mut self, key: &str, value: f64) {
         self.attribute(key, |any| any.double(4, value));
     }
 
-    pub(super) fn list(&mut self, key: &str, values: &[&str]) {
+    pub(crate) fn list(&mut self, key: &str, values: &[&str]) {
         let mut list = Piece::default();
         for value in values {
             let mut item = Piece::default();
@@ -263,7 +263,7 @@ impl<'a> Recorder<'a> {
         self.attribute(key, |any| any.message(5, &list));
     }
 
-    pub(super) fn map(&mut self, key: &str, pairs: &[(&str, &str)]) {
+    pub(crate) fn map(&mut self, key: &str, pairs: &[(&str, &str)]) {
         let mut map = Piece::default();
         for (key, value) in pairs {
             map.attribute(1, key, |any| any.text(1, value));
@@ -271,24 +271,24 @@ impl<'a> Recorder<'a> {
         self.attribute(key, |any| any.message(6, &map));
     }
 
-    pub(super) fn bytes(&mut self, key: &str, value: &[u8]) {
+    pub(crate) fn bytes(&mut self, key: &str, value: &[u8]) {
         self.attribute(key, |any| model::proto::write_bytes(&mut any.bytes, 7, value));
     }
 
     /// A text that no other trace has; the same for the same number.
-    pub(super) fn unique(&mut self, key: &str, number: u32) {
+    pub(crate) fn unique(&mut self, key: &str, number: u32) {
         self.attribute(key, |any| any.unique_text(1, number));
     }
 
     /// The open span failed, with a class of error and a sentence about it.
-    pub(super) fn fail(&mut self, error_type: &str, message: &str) {
+    pub(crate) fn fail(&mut self, error_type: &str, message: &str) {
         self.text("error.type", error_type);
         let open = self.open.last_mut().expect("a span that fails is open");
         open.error = Some(message.to_owned());
     }
 
     /// Something that happens now, in the open span.
-    pub(super) fn event(&mut self, name: &str, attributes: &[(&str, &str)]) {
+    pub(crate) fn event(&mut self, name: &str, attributes: &[(&str, &str)]) {
         let mut event = Piece::default();
         event.time(1, self.now);
         event.text(2, name);
@@ -299,7 +299,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// The open span takes up a message.
-    pub(super) fn link(&mut self, message: Message) {
+    pub(crate) fn link(&mut self, message: Message) {
         let mut link = Piece::default();
         link.trace_id(1, message.trace);
         link.span_id(2, message.span);

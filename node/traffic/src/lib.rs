@@ -1,0 +1,14 @@
+//! Generated traces of a web shop, as OTLP requests: the traffic of `vivace load`, of benchmarks and of tests.
+//!
+//! Everything follows from a seed. Sending is out of scope (`server::load`).
+
+mod assortment;
+mod calls;
+mod exceptions;
+mod piece;
+mod recorder;
+mod requests;
+mod seeded_rng;
+mod shop;
+mod statements;
+pub mod template;
