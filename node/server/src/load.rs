@@ -8,6 +8,7 @@
 //! (`--dry-run` measures that part alone).
 
 pub mod report;
+mod rollout;
 mod send;
 
 use std::io::{IsTerminal as _, Write as _};
@@ -68,6 +69,8 @@ pub struct LoadArgs {
     /// Make the requests and send nothing: what the generator itself costs
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    pub rollout: rollout::RolloutArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -189,23 +192,13 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));
         return Ok(writeln!(out, "{dry}")?);
     }
-    let mut plan = args.plan()?;
-    let layout = plan.layout(args.history.duration());
-    let templates = Arc::new(Templates::laid_out(args.seed, layout));
-    if let LoadEnd::Spans(spans) = &mut plan.until {
-        *spans = layout.copies * templates.spans();
-    }
-    let tally = Arc::new(Tally::default());
-    let progress = std::io::stderr()
-        .is_terminal()
-        .then(|| tokio::spawn(show_progress(plan.until, Arc::clone(&tally))));
+    let (plan, tally) = (args.plan()?, Arc::new(Tally::default()));
     let trouble = tokio::spawn(tell_trouble(plan.clone(), Arc::clone(&tally)));
-    let report = run(&plan, templates, &tally).await;
+    let report = match args.rollout.rollout {
+        Some(scenario) => rollout::run(scenario, &args, plan, &tally).await,
+        None => run_copies(&args, plan, &tally).await,
+    };
     trouble.abort();
-    if let Some(progress) = progress {
-        progress.abort();
-        eprint!("\r\x1b[K");
-    }
     if args.json {
         writeln!(out, "{}", serde_json::to_string(&report)?)?;
     } else {
@@ -217,6 +210,23 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         report.spans_failed
     );
     Ok(())
+}
+
+async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
+    let layout = plan.layout(args.history.duration());
+    let templates = Arc::new(Templates::laid_out(args.seed, layout));
+    if let LoadEnd::Spans(spans) = &mut plan.until {
+        *spans = layout.copies * templates.spans();
+    }
+    let progress = std::io::stderr()
+        .is_terminal()
+        .then(|| tokio::spawn(show_progress(plan.until, Arc::clone(tally))));
+    let report = run(&plan, templates, tally).await;
+    if let Some(progress) = progress {
+        progress.abort();
+        eprint!("\r\x1b[K");
+    }
+    report
 }
 
 /// Sends until the plan is fulfilled and reports. `tally` may be watched meanwhile.

@@ -4,6 +4,7 @@
 //! conventions. What is called and what happens then is in [`crate::requests`].
 
 use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder};
+use crate::scenarios::Fault;
 use crate::shop::{Library, Service};
 use crate::statements::Statement;
 
@@ -67,7 +68,7 @@ impl Recorder<'_> {
         agent: Option<&str>,
         body: impl FnOnce(&mut Self) -> Outcome,
     ) {
-        let pod = self.shop.pod_of(to, self.dice);
+        let pod = self.pod_of(to);
         let name = format!("{method} {route}");
         self.span_in(pod, Library::HttpServer, Kind::Server, name, |run| {
             run.http_server(to, (method, route, path));
@@ -113,6 +114,10 @@ impl Recorder<'_> {
     }
 
     fn http_answered(&mut self, outcome: Outcome) {
+        let outcome = match self.fault() {
+            Some(Fault::Fail(_)) => Err(Failure::Internal),
+            _ => outcome,
+        };
         let status = outcome.map_or_else(Failure::http, |()| 200);
         self.int("http.response.status_code", status);
         if outcome.is_err_and(Failure::is_of_server) {
@@ -127,7 +132,7 @@ impl Recorder<'_> {
         (method, route, path): (&str, &str, &str),
         body: impl FnOnce(&mut Self) -> Outcome,
     ) -> Outcome {
-        let pod = self.shop.pod_of(to, self.dice);
+        let pod = self.pod_of(to);
         let name = format!("{method} {route}");
         self.span(Library::HttpClient, Kind::Client, &*name, |run| {
             run.text("http.request.method", method);
@@ -161,7 +166,7 @@ impl Recorder<'_> {
 
     /// Calls another service over gRPC.
     pub(crate) fn grpc(&mut self, to: Service, method: &str, body: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
-        let pod = self.shop.pod_of(to, self.dice);
+        let pod = self.pod_of(to);
         self.span(Library::Grpc, Kind::Client, method, |run| {
             run.text("rpc.system.name", "grpc");
             run.text("rpc.method", method);
@@ -259,7 +264,7 @@ impl Recorder<'_> {
 
     /// Whether the cache has it, which it has so many times in a thousand.
     pub(crate) fn is_cached(&mut self, key: &str, per_mille: u64) -> bool {
-        let is_hit = self.dice.happens(per_mille);
+        let is_hit = self.dice.happens(per_mille) && self.fault() != Some(Fault::CacheMiss);
         self.redis("GET", key, |run| run.flag("app.cache.hit", is_hit));
         if !is_hit {
             self.event("cache miss", &[("app.cache.key", key)]);
@@ -296,7 +301,7 @@ impl Recorder<'_> {
         lag: u64,
         body: impl FnOnce(&mut Self),
     ) {
-        let pod = self.shop.pod_of(by, self.dice);
+        let pod = self.pod_of(by);
         self.later(lag, |run| {
             run.span_in(pod, Library::Kafka, Kind::Consumer, format!("process {topic}"), |run| {
                 run.queue(topic, "process", "process");

@@ -8,6 +8,8 @@ mod exceptions;
 mod piece;
 mod recorder;
 mod requests;
+pub mod rollout;
+pub mod scenarios;
 mod seeded_rng;
 mod shop;
 mod statements;

@@ -7,8 +7,10 @@
 //! Times count from the start of the trace; [`crate::template`] puts traces into their places.
 
 use crate::piece::Piece;
+use crate::rollout::Visit;
+use crate::scenarios::Fault;
 use crate::seeded_rng::SeededRng;
-use crate::shop::{Library, Pod, Shop};
+use crate::shop::{Library, Pod, Service, Shop};
 
 pub(crate) const MICROS: u64 = 1_000;
 pub(crate) const MILLIS: u64 = 1_000 * MICROS;
@@ -74,6 +76,10 @@ pub(crate) struct Recorder<'a> {
     pub(crate) sent: Vec<Message>,
     /// Whether a head sampler took every other trace and said so.
     is_sampled: bool,
+    /// The service that is rolled out, and how it takes this trace.
+    pub(crate) rollout: Option<(Service, Visit)>,
+    /// Factor on the time that passes in the open span.
+    slowness: f64,
 }
 
 impl<'a> Recorder<'a> {
@@ -90,6 +96,8 @@ impl<'a> Recorder<'a> {
             ended: Vec::new(),
             sent: Vec::new(),
             is_sampled,
+            rollout: None,
+            slowness: 1.0,
         }
     }
 
@@ -114,9 +122,46 @@ impl<'a> Recorder<'a> {
         &self.shop.pods[self.open.last().map_or(0, |open| open.pod)]
     }
 
+    /// The pod that takes a request to this service.
+    pub(crate) fn pod_of(&mut self, service: Service) -> usize {
+        match self.rollout {
+            Some((rolled_out, visit)) if rolled_out == service => self.shop.first_pod_of(service) + visit.pod,
+            _ => self.shop.pod_of(service, self.dice),
+        }
+    }
+
+    /// The visit, while code of the service that is rolled out runs.
+    fn visit_here(&self) -> Option<Visit> {
+        let (service, visit) = self.rollout?;
+        (self.pod().service == service).then_some(visit)
+    }
+
+    /// The fault of the code that runs.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        self.visit_here()?.fault
+    }
+
+    /// Applies the rollout to the span that has just been opened.
+    fn apply_rollout(&mut self) {
+        let (Some(visit), Some(open)) = (self.visit_here(), self.open.last_mut()) else {
+            return;
+        };
+        let is_request = matches!(open.kind, Kind::Server | Kind::Consumer);
+        if is_request {
+            self.slowness = visit.slowness;
+        }
+        match visit.fault {
+            Some(Fault::Slower(name, percent)) if open.name.ends_with(name) => self.slowness *= percent as f64 / 100.0,
+            Some(Fault::Wait(name, nanos)) if open.name == name => self.now += nanos,
+            Some(Fault::Renamed) if open.name == "SELECT orders" => open.name = "orders.select".to_owned(),
+            Some(Fault::Fail(message)) if is_request => self.fail("InternalError", message),
+            _ => {}
+        }
+    }
+
     /// Lets about so much time pass.
     pub(crate) fn pass(&mut self, median_nanos: u64) {
-        self.now += self.dice.about(median_nanos);
+        self.now += (self.dice.about(median_nanos) as f64 * self.slowness) as u64;
     }
 
     /// Lets exactly so much time pass.
@@ -166,7 +211,10 @@ impl<'a> Recorder<'a> {
             self.int("thread.id", 31 + thread);
             self.text("thread.name", &name);
         }
+        let outer_slowness = self.slowness;
+        self.apply_rollout();
         let result = body(self);
+        self.slowness = outer_slowness;
         self.end();
         result
     }
@@ -213,7 +261,9 @@ impl<'a> Recorder<'a> {
         let begins = self.now;
         let mut ends = begins;
         for branch in 0..branches {
-            self.now = begins + branch as u64 * 30 * MICROS;
+            if self.fault() != Some(Fault::Sequential) {
+                self.now = begins + branch as u64 * 30 * MICROS;
+            }
             body(self, branch);
             ends = ends.max(self.now);
         }
@@ -282,9 +332,11 @@ impl<'a> Recorder<'a> {
 
     /// The open span failed, with a class of error and a sentence about it.
     pub(crate) fn fail(&mut self, error_type: &str, message: &str) {
-        self.text("error.type", error_type);
         let open = self.open.last_mut().expect("a span that fails is open");
-        open.error = Some(message.to_owned());
+        if open.error.is_none() {
+            open.error = Some(message.to_owned());
+            self.text("error.type", error_type);
+        }
     }
 
     /// Something that happens now, in the open span.

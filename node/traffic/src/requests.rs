@@ -21,6 +21,8 @@ use crate::assortment::{FLAGS, PRODUCTS, Product, SEARCHES};
 use crate::calls::{Failure, Outcome, Provider};
 use crate::exceptions;
 use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder, SECONDS};
+use crate::scenarios::Fault;
+use crate::seeded_rng::SeededRng;
 use crate::shop::{Library, Service};
 use crate::statements::{self, Statement};
 
@@ -41,22 +43,53 @@ const CARRIER_LABELS: Provider = Provider {
     host: "api.parcelpost.example",
     path: "/v2/parcels",
 };
+const FRAUD_CHECK: Provider = Provider {
+    host: "api.riskscore.example",
+    path: "/v1/fraud",
+};
 const MAIL: Provider = Provider {
     host: "api.postbox.example",
     path: "/v3/messages",
 };
 
-/// Somebody asks the shop for something.
-pub(crate) fn record(run: &mut Recorder<'_>) {
-    match run.dice.below(100) {
-        0..30 => product_page(run),
-        30..44 => category_page(run),
-        44..60 => search(run),
-        60..71 => add_to_cart(run),
-        71..79 => view_cart(run),
-        79..90 => place_order(run),
-        90..94 => order_history(run),
-        _ => payment_webhook(run),
+/// An entry point of the shop, where a trace begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Entry {
+    Product,
+    Category,
+    Search,
+    AddToCart,
+    ViewCart,
+    PlaceOrder,
+    History,
+    Webhook,
+}
+
+impl Entry {
+    pub(crate) fn draw(dice: &mut SeededRng) -> Self {
+        match dice.below(100) {
+            0..30 => Self::Product,
+            30..44 => Self::Category,
+            44..60 => Self::Search,
+            60..71 => Self::AddToCart,
+            71..79 => Self::ViewCart,
+            79..90 => Self::PlaceOrder,
+            90..94 => Self::History,
+            _ => Self::Webhook,
+        }
+    }
+
+    pub(crate) fn record(self, run: &mut Recorder<'_>) {
+        match self {
+            Self::Product => product_page(run),
+            Self::Category => category_page(run),
+            Self::Search => search(run),
+            Self::AddToCart => add_to_cart(run),
+            Self::ViewCart => view_cart(run),
+            Self::PlaceOrder => place_order(run),
+            Self::History => order_history(run),
+            Self::Webhook => payment_webhook(run),
+        }
     }
 }
 
@@ -169,7 +202,7 @@ fn category_page(run: &mut Recorder<'_>) {
             run.text("app.category", category);
             run.int("app.products.count", products);
             run.sql(&statements::PRODUCTS_OF_CATEGORY, products);
-            if run.pod().is_canary {
+            if run.pod().is_canary || run.fault() == Some(Fault::QueryPerProduct) {
                 for _ in 0..products {
                     run.sql(&statements::PRICE, 1);
                     run.pass(30 * MICROS);
@@ -287,6 +320,7 @@ fn place_order(run: &mut Recorder<'_>) {
                 _ => drop(shipping_quote(run, country)),
             });
             reserved?;
+            faults_of_order(run);
             if let Err(failure) = charge(run, total) {
                 change_stock(run, "Release", &statements::RELEASE, items.len(), false)?;
                 return Err(failure);
@@ -296,12 +330,30 @@ fn place_order(run: &mut Recorder<'_>) {
             run.publish("orders", "order-?", |run, message| {
                 fulfil(run, message, order, items.len())
             });
+            if run.fault() == Some(Fault::SendTwice) {
+                run.publish("orders", "order-?", |_, _| ());
+            }
             run.grpc(Service::Cart, "shop.cart.v1.Cart/EmptyCart", |run| {
                 run.redis("DEL", "cart:?", |_| ());
                 Ok(())
             })
         })
     });
+}
+
+/// Extra calls that a faulty release of checkout makes before it charges.
+fn faults_of_order(run: &mut Recorder<'_>) {
+    match run.fault() {
+        Some(Fault::MoreQueries) => (0..37).for_each(|_| run.sql(&statements::PRICE, 1)),
+        Some(Fault::NewCall) => run.provider(FRAUD_CHECK, |run| run.pass(60 * MILLIS)),
+        Some(Fault::ChargeTwice) => {
+            let _ = run.grpc(Service::Payment, "shop.payment.v1.Payment/Charge", |run| {
+                run.wait(2 * SECONDS);
+                Err(Failure::Internal)
+            });
+        }
+        _ => {}
+    }
 }
 
 fn change_stock(run: &mut Recorder<'_>, what: &str, statement: &Statement, items: usize, is_sold_out: bool) -> Outcome {

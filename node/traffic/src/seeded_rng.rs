@@ -1,6 +1,6 @@
 //! Random numbers that follow from a seed.
 //!
-//! Owns [`SeededRng`]. Integers only, so that the same seed gives the same traces on every machine.
+//! Owns [`SeededRng`]. Durations are drawn with integers only, so that the same seed gives the same traces on every machine.
 
 use crate::piece::mix;
 
@@ -21,6 +21,11 @@ impl SeededRng {
     /// 0 to `sides` - 1.
     pub(crate) fn below(&mut self, sides: u64) -> u64 {
         self.roll() % sides.max(1)
+    }
+
+    /// From 0 to below 1.
+    pub(crate) fn fraction(&mut self) -> f64 {
+        (self.roll() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
     pub(crate) fn index(&mut self, length: usize) -> usize {

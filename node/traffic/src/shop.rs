@@ -4,6 +4,8 @@
 //! Owns [`Shop`]. What the services do is in [`crate::requests`].
 
 use crate::piece::Piece;
+use crate::rollout::OLD_PODS;
+use crate::scenarios::Scenario;
 use crate::seeded_rng::SeededRng;
 
 /// One deployment.
@@ -129,35 +131,61 @@ impl Shop {
         let mut pods = Vec::new();
         for service in SERVICES {
             // One replica set of each release.
-            let hashes = [dice.below(1 << 32), dice.below(1 << 32)];
+            let hashes = draw_hashes(dice);
             for replica in 0..service.profile().replicas {
-                pods.push(pod(dice, service, replica, hashes));
+                let is_canary = replica + 1 == service.profile().replicas;
+                pods.push(pod(dice, service, replica, is_canary, &hashes));
             }
         }
         Self { pods }
     }
 
+    /// A shop in which only the service of the scenario has new pods. They lack the faults of canaries.
+    pub(crate) fn rolling_out(seed: u64, scenario: &Scenario, mut hashes: Option<[String; 2]>) -> Self {
+        let mut pods = Vec::new();
+        for service in SERVICES {
+            // The old pods are the same in every scenario, so that several scenarios can be sent to one store.
+            let dice = &mut SeededRng::new(seed ^ ((service as u64) << 32));
+            let is_rolled_out = service == scenario.service;
+            let drawn = draw_hashes(dice);
+            let hashes = hashes.take_if(|_| is_rolled_out).unwrap_or(drawn);
+            for replica in 0..OLD_PODS + if is_rolled_out { scenario.new_pods } else { 0 } {
+                let pod = pod(dice, service, replica as u64, replica >= OLD_PODS, &hashes);
+                pods.push(Pod {
+                    is_canary: false,
+                    ..pod
+                });
+            }
+        }
+        Self { pods }
+    }
+
+    pub(crate) fn first_pod_of(&self, service: Service) -> usize {
+        self.pods.iter().position(|pod| pod.service == service).unwrap_or(0)
+    }
+
     /// The pod that a load balancer picks.
     pub(crate) fn pod_of(&self, service: Service, dice: &mut SeededRng) -> usize {
-        let is_its = |pod: &Pod| pod.service == service;
-        let first = self.pods.iter().position(is_its).unwrap_or(0);
-        let count = self.pods.iter().filter(|pod| is_its(pod)).count();
-        first + dice.index(count)
+        let count = self.pods.iter().filter(|pod| pod.service == service).count();
+        self.first_pod_of(service) + dice.index(count)
     }
 }
 
-fn pod(dice: &mut SeededRng, service: Service, replica: u64, hashes: [u64; 2]) -> Pod {
+fn draw_hashes(dice: &mut SeededRng) -> [String; 2] {
+    [(); 2].map(|()| format!("{:08x}", dice.below(1 << 32)))
+}
+
+fn pod(dice: &mut SeededRng, service: Service, replica: u64, is_canary: bool, hashes: &[String; 2]) -> Pod {
     let profile = service.profile();
-    let is_canary = replica + 1 == profile.replicas;
     let (version, hash) = match is_canary {
-        true => (profile.canary, hashes[1]),
-        false => (profile.version, hashes[0]),
+        true => (profile.canary, &hashes[1]),
+        false => (profile.version, &hashes[0]),
     };
     let zone = replica % 3;
     let suffix: String = (0..5)
         .map(|_| char::from(dice.pick(b"bcdfghjklmnpqrstvwxz2456789")))
         .collect();
-    let name = format!("{}-{hash:08x}-{suffix}", profile.name);
+    let name = format!("{}-{hash}-{suffix}", profile.name);
     let subnet = 32 * zone + dice.below(32);
     let (sdk, sdk_version) = match profile.language {
         Language::Node => ("nodejs", "2.6.0"),

@@ -4,6 +4,8 @@
 //! and [`Layout`], how much traffic that is and over which time it is spread. [`Templates::copy`] gives one request of one
 //! copy of that traffic, with ids, times and unique texts of its own.
 
+use model::proto::Fields;
+
 use crate::piece::{Copy, Patch, Piece, mix};
 use crate::recorder::{Message, Recorded, Recorder, SECONDS};
 use crate::requests;
@@ -67,6 +69,8 @@ pub struct Templates {
     /// All spans have ended this long after the start of the copy.
     ends: u64,
     seed: u64,
+    /// The start of a copy whose spans have fixed times.
+    start_unix_nanos: Option<u64>,
 }
 
 impl Templates {
@@ -86,7 +90,26 @@ impl Templates {
             true => live_requests(&shop, traces),
             false => busy_requests(&shop, &mut dice, traces),
         };
+        Self::of(requests, layout, trace_count, seed)
+    }
+
+    /// Traces whose times count from `start_unix_nanos`.
+    pub(crate) fn dated(shop: &Shop, traces: Vec<Vec<Recorded>>, seed: u64, start_unix_nanos: u64) -> Self {
+        let trace_count = u32::try_from(traces.len()).expect("a copy has some thousand traces");
+        let traces = traces.into_iter().map(|spans| Trace {
+            spans,
+            takes: Vec::new(),
+        });
+        let requests = busy_requests(shop, &mut SeededRng::new(seed), traces.collect());
         Self {
+            start_unix_nanos: Some(start_unix_nanos),
+            ..Self::of(requests, Layout::default(), trace_count, seed)
+        }
+    }
+
+    fn of(requests: Vec<Template>, layout: Layout, trace_count: u32, seed: u64) -> Self {
+        Self {
+            start_unix_nanos: None,
             layout,
             spans: requests.iter().map(|request| u64::from(request.spans)).sum(),
             traces: trace_count,
@@ -131,9 +154,30 @@ impl Templates {
         bytes
     }
 
+    /// All requests of a copy taken apart, for tests and benchmarks that fill tables without a receiver.
+    pub fn batches(&self, copy: u64, base_unix_nanos: u64) -> Vec<Batch> {
+        let mut batches = Vec::new();
+        for request in 0..self.len() {
+            let request = self.copy(copy, request, base_unix_nanos);
+            batches.extend(messages(&request[PREFIX_BYTES..], 1).map(|batch| {
+                Batch {
+                    resource: messages(batch, 1).next().unwrap_or_default().to_vec(),
+                    spans: messages(batch, 2)
+                        .flat_map(|scope| messages(scope, 2))
+                        .map(<[u8]>::to_vec)
+                        .collect(),
+                }
+            }));
+        }
+        batches
+    }
+
     /// When the spans of a copy have all ended, if sending begins at `begun_unix_nanos` without a rate: the copies of the
     /// past follow one another up to then. `None`: copies after that are of the time when they are sent.
     pub fn base_in_the_past(&self, copy: u64, begun_unix_nanos: u64) -> Option<u64> {
+        if let Some(start) = self.start_unix_nanos {
+            return Some(start + self.ends);
+        }
         let after = self.layout.copies.checked_sub(copy + 1)?;
         Some(begun_unix_nanos.saturating_sub(after * self.layout.window_nanos))
     }
@@ -161,6 +205,22 @@ impl Templates {
     }
 }
 
+/// Spans of one pod, as OTLP messages.
+#[derive(Debug)]
+pub struct Batch {
+    pub resource: Vec<u8>,
+    pub spans: Vec<Vec<u8>>,
+}
+
+/// The fields with this number of a generated message.
+fn messages(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+    let mut fields = Fields::new(message);
+    let entries = std::iter::from_fn(move || fields.next_field().ok().flatten());
+    entries
+        .filter(move |entry| entry.number == number)
+        .filter_map(|entry| entry.bytes().ok())
+}
+
 /// A trace whose times count from its own start until it is placed.
 struct Trace {
     spans: Vec<Recorded>,
@@ -177,7 +237,7 @@ fn record(shop: &Shop, dice: &mut SeededRng, spans: u64) -> Vec<Trace> {
         let number = u32::try_from(recorded).expect("a copy has some ten thousand spans");
         let mut run = Recorder::new(shop, dice, trace, number);
         let takes = if shipments.len() < SHIPMENTS {
-            requests::record(&mut run);
+            requests::Entry::draw(run.dice).record(&mut run);
             Vec::new()
         } else {
             let takes = std::mem::take(&mut shipments);

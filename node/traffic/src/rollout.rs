@@ -1,0 +1,150 @@
+//! The traffic of one service while new pods start beside the old ones.
+//!
+//! Two steps: [`Rollout::visits`] draws when each request arrives, at which pod and with which fault; [`Rollout::record`] turns
+//! visits into spans. Every trace is drawn anew, because copies of a template would make any statistical test wrong. Tests that
+//! play thousands of rollouts take only the first step for each.
+
+use std::ops::Range;
+
+use crate::piece::mix;
+use crate::recorder::{Recorder, SECONDS};
+pub use crate::requests::Entry;
+use crate::scenarios::{Effect, Fault, Scenario};
+use crate::seeded_rng::SeededRng;
+use crate::shop::Shop;
+use crate::template::Templates;
+
+/// Time from the first request to the start of the new pods.
+pub const BASELINE_NANOS: u64 = 600 * SECONDS;
+pub(crate) const OLD_PODS: usize = 3;
+
+/// One trace that reaches the service.
+#[derive(Debug, Clone, Copy)]
+pub struct Visit {
+    /// After the first request.
+    pub at_nanos: u64,
+    /// Where the trace begins.
+    pub entry: Entry,
+    /// Among the pods of the service, the old ones first.
+    pub pod: usize,
+    /// Applies to the spans of that pod.
+    pub fault: Option<Fault>,
+    /// Factor on all durations inside the requests of that pod.
+    pub slowness: f64,
+    /// All other randomness of the trace.
+    pub seed: u64,
+}
+
+impl Visit {
+    /// Whether a new pod takes it.
+    pub fn is_new(&self) -> bool {
+        self.pod >= OLD_PODS
+    }
+}
+
+/// A scenario with its pods.
+#[derive(Debug)]
+pub struct Rollout {
+    scenario: Scenario,
+    shop: Shop,
+    dice: SeededRng,
+    /// By pod.
+    slowness: Vec<f64>,
+    /// Seconds of [`Effect::Burst`].
+    burst: Range<f64>,
+}
+
+impl Rollout {
+    /// `hashes`: the pod-template hashes in the names of old and new pods, which otherwise follow from the seed.
+    pub fn new(scenario: Scenario, seed: u64, hashes: Option<[String; 2]>) -> Self {
+        let shop = Shop::rolling_out(seed, &scenario, hashes);
+        let name = scenario.to_string();
+        let mut dice = SeededRng::new(name.bytes().fold(mix(seed), |seed, byte| mix(seed ^ u64::from(byte))));
+        // The sum of twelve uniform numbers is close to normal, with a variance of one.
+        let mut normal = || (0..12).map(|_| dice.fraction()).sum::<f64>() - 6.0;
+        let pods = 0..OLD_PODS + scenario.new_pods;
+        let slowness = pods.map(|_| (scenario.pod_spread * normal()).exp()).collect();
+        let burst = dice.fraction() * 290.0;
+        Self {
+            scenario,
+            shop,
+            dice,
+            slowness,
+            burst: burst..burst + 10.0,
+        }
+    }
+
+    /// Poisson arrivals in this time after the first request.
+    pub fn visits(&mut self, nanos: Range<u64>) -> Vec<Visit> {
+        let (mut visits, mut at) = (Vec::new(), nanos.start);
+        loop {
+            let pause = -(1.0 - self.dice.fraction()).ln() / self.scenario.requests_per_second;
+            at = at.saturating_add((pause * 1e9) as u64);
+            if at >= nanos.end {
+                return visits;
+            }
+            visits.push(self.visit(at));
+        }
+    }
+
+    fn visit(&mut self, at_nanos: u64) -> Visit {
+        let (scenario, dice) = (&self.scenario, &mut self.dice);
+        let age = (at_nanos as f64 - BASELINE_NANOS as f64) / 1e9;
+        let is_new = age >= 0.0 && dice.fraction() < scenario.new_share;
+        let mut pod = match is_new {
+            true => OLD_PODS + dice.index(scenario.new_pods),
+            false => dice.index(OLD_PODS),
+        };
+        let mut entry = Entry::draw(dice);
+        while !scenario.is_reached_from(entry) {
+            entry = Entry::draw(dice);
+        }
+        let (mut fault, mut slowness) = (None, 1.0);
+        for effect in scenario.effects {
+            let chance = dice.fraction();
+            let is_hit = |only: Option<Entry>, share| only.is_none_or(|only| only == entry) && chance < share;
+            match *effect {
+                Effect::Known(only, share, known) if is_hit(only, share) => fault = Some(known),
+                Effect::Outage(share, shared) if age >= 0.0 && chance < share => fault = Some(shared),
+                Effect::PinnedCaller if matches!(entry, Entry::AddToCart | Entry::ViewCart | Entry::PlaceOrder) => {
+                    (pod, slowness) = (if age < 0.0 { 0 } else { OLD_PODS }, 5.0);
+                }
+                _ if !is_new => {}
+                Effect::New(only, share, planted) if is_hit(only, share) => fault = Some(planted),
+                Effect::Speed(factor) => slowness = factor,
+                Effect::WarmUp(factor) => slowness = 1.0 + (factor - 1.0) * (-age / 30.0).exp(),
+                Effect::Leak => slowness = 1.0 + 0.2 * age / 60.0,
+                Effect::ColdCache if chance < (-age / 20.0).exp() => fault = Some(Fault::CacheMiss),
+                Effect::Burst if entry == Entry::PlaceOrder && self.burst.contains(&age) => {
+                    fault = Some(Fault::Fail("connection reset by peer"));
+                }
+                Effect::OtherMix if chance < 0.4 => entry = dice.pick(&[Entry::Search, Entry::History]),
+                _ => {}
+            }
+        }
+        Visit {
+            at_nanos,
+            entry,
+            pod,
+            fault,
+            slowness: slowness * self.slowness[pod],
+            seed: dice.roll(),
+        }
+    }
+
+    /// The traces of these visits, in their order, if the first request was at `start_unix_nanos`. Only copy 0 is meant to be sent.
+    pub fn record(&self, visits: &[Visit], start_unix_nanos: u64) -> Templates {
+        let mut spans = 0;
+        let traces = (0..).zip(visits).map(|(trace, visit)| {
+            let mut dice = SeededRng::new(visit.seed);
+            let mut run = Recorder::new(&self.shop, &mut dice, trace, spans);
+            run.rollout = Some((self.scenario.service, *visit));
+            run.wait(visit.at_nanos);
+            visit.entry.record(&mut run);
+            spans += run.ended.len() as u32;
+            run.ended
+        });
+        let seed = visits.first().map_or(0, |visit| visit.seed) ^ start_unix_nanos;
+        Templates::dated(&self.shop, traces.collect(), seed, start_unix_nanos)
+    }
+}
