@@ -10,6 +10,9 @@
 //! Questions about live spans go to a second node that has made no block yet. `VIVACE_BIN` names the binary, else the
 //! youngest build. `VIVACE_BENCH_QUESTION=p99` asks those alone whose names hold that word. On one core: `taskset -c 0 cargo bench …`. Nothing fails here but a wrong answer: it is a measurement.
 
+#[path = "query/rollout.rs"]
+mod rollout;
+
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -55,6 +58,11 @@ fn main() -> anyhow::Result<()> {
 
 async fn run(spans: u64) -> anyhow::Result<()> {
     let scratch = Scratch::new("bench-query")?;
+    match std::env::var("VIVACE_BENCH_QUESTION").as_deref() {
+        Ok("rollout") => return rollout::run(&scratch).await,
+        Ok(_) => {}
+        Err(_) => rollout::run(&scratch).await?,
+    }
     let node = start(&scratch, "blocks", as_cut()).await?;
     load(&node, spans).await?;
     until(&node, "nothing is live", |is| {

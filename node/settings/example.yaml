@@ -292,6 +292,7 @@ query:
   spans_per_spanset: 3
   response_bytes_max: 50MiB
   metrics_intervals_max: 10000
+  compare_requests_max: 100000 # of each side of /api/compare; beyond it a sample of the traces
   path_prefix: "" # /tempo: /tempo/api/... is answered as /api/... is, and the page for browsers is at /tempo/ as well
   ui_enabled: true # browsers are shown a page at /
   mcp_enabled: false # true: /api/mcp answers, and what is found may reach a language model

@@ -34,6 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("vivace-search", &["block", "catalog", "model", "query", "shard"]),
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["compat", "model", "wire"]),
+    ("vivace-comparison", &["model", "query"]),
     // Raft replicates the catalog and knows nothing of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
     (
@@ -42,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "block",
             "catalog",
             "compat",
+            "comparison",
             "consensus",
             "migrate",
             "model",

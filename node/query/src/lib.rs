@@ -61,6 +61,7 @@ mod print;
 mod rowset;
 pub mod source;
 pub mod tags;
+pub mod trace_reader;
 pub mod value;
 
 /// The former name of [`codec`].

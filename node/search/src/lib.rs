@@ -23,5 +23,6 @@ mod split_traces;
 mod stage;
 mod tail_parts;
 pub mod trace;
+pub mod whole_traces;
 
 pub use error::{Error, Result};

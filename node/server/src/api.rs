@@ -8,6 +8,7 @@
 
 mod answer;
 pub(crate) mod compat;
+mod compare;
 mod compression;
 mod consistency;
 mod diff;
@@ -194,7 +195,9 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Some(_) if method == "other" => Err(ApiError::new(Kind::WrongMethod, "use GET")),
         Some(route) => match api.enter(route.roles(), &mut head, &body.client()).await {
             Err(refusal) => Err(refusal),
-            Ok(()) if route.is_posted() => api.answer_posted(route, &head, body).await,
+            Ok(()) if route.is_posted() || (route == Route::Compare && method == "POST") => {
+                api.answer_posted(route, &head, body).await
+            }
             Ok(()) => api.answer(route, &head.headers, head.uri.query()).await,
         },
     };
@@ -416,6 +419,7 @@ impl Api {
             Route::Search => self.search(headers, query, form).await?.into(),
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?.into(),
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?.into(),
+            Route::Compare => self.compare(headers, &params::Params::parse(query)?, &[]).await?,
             Route::TraceDiff | Route::Mcp => return Err(ApiError::new(Kind::WrongMethod, "use POST")),
             Route::Tags => {
                 let (answer, scope) = self.tags(headers, query).await?;
@@ -449,6 +453,10 @@ impl Api {
         let body = read_posted(body).await?;
         match route {
             Route::TraceDiff => Ok(self.trace_diff(&head.headers, &body).await?.into()),
+            Route::Compare => {
+                let params = params::Params::parse(head.uri.query())?;
+                self.compare(&head.headers, &params, &body).await
+            }
             _ => self.mcp(&head.headers, &body).await,
         }
     }

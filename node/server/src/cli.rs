@@ -29,6 +29,8 @@ pub enum Command {
     Load(crate::load::LoadArgs),
     /// Ask a node for traces, spans or metrics, and print the answer.
     Query(crate::client::QueryArgs),
+    /// Judge the newest version of a service by its traces.
+    Compare(crate::client::compare::CompareArgs),
     /// Ask or tell a node's admin API: members, drains, shard health.
     Admin(crate::admin::AdminArgs),
     /// The catalog of blocks as the object store knows it.

@@ -5,6 +5,7 @@
 //! names and values, [`chart`] for series. With `-o json` the node's own answer is printed, indented.
 
 mod chart;
+pub mod compare;
 mod table;
 pub(crate) mod time;
 mod tree;

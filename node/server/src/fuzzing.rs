@@ -19,7 +19,9 @@ use crate::access::Access;
 use crate::access::credential::shown;
 use crate::access::jwks::KeySet;
 use crate::access::jwt::UnverifiedJwt;
-use crate::api::params::{Params, Rules, parse_pruning, parse_search, parse_tags, parse_trace, parse_values};
+use crate::api::params::{
+    Params, Rules, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
+};
 use crate::api::route::route;
 use crate::api::streaming::request;
 use crate::api::{Api, Readiness};
@@ -29,8 +31,8 @@ use crate::framing;
 use crate::metrics::Metrics;
 use crate::progress::OnProgress;
 use crate::querier::{
-    MetricsAnswer, MetricsQuery, Querier, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery,
-    ValuesAnswer, ValuesQuery,
+    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, SearchAnswer, SearchQuery, TagsAnswer,
+    TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
 use crate::tenant::{TENANT_HEADER, Tenancy};
 
@@ -70,6 +72,10 @@ pub fn http_params(bytes: &[u8]) {
         Err(refusal) => refused(refusal),
     }
     let _ = parse_tags(&params, &rules).map_err(refused);
+    // Errors of TraceQL quote the query, so only their kind is checked.
+    if let Err(refusal) = parse_compare(&params, None, &rules) {
+        assert_eq!(refusal.kind, Kind::Rejected);
+    }
     let _ = parse_values(&params, &rules).map_err(refused);
     let _ = parse_trace(&params, NOW).map_err(refused);
     let _ = parse_pruning(&params).map_err(refused);
@@ -227,6 +233,9 @@ fn nobody<'a, T: Send + 'static>() -> BoxFuture<'a, Result<T, ApiError>> {
 }
 
 impl Querier for Nobody {
+    fn compare(&self, _: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
+        nobody()
+    }
     fn trace_by_id(&self, _: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
         nobody()
     }

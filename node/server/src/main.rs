@@ -39,6 +39,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Token(args) => server::access::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(server::admin::command(args, out)),
         Command::Query(args) => runtime()?.block_on(server::client::command(args, out)),
+        Command::Compare(args) => std::process::exit(runtime()?.block_on(server::client::compare::command(args, out))),
         Command::Catalog(args) => runtime()?.block_on(server::catalog::command(args, out)),
         Command::Fsck(args) => runtime()?.block_on(server::catalog::fsck(args, out)),
         Command::Salvage(args) => runtime()?.block_on(server::salvage::command(args, out)),

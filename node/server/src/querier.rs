@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use comparison::answer::Answer as CompareAnswer;
 use futures::future::BoxFuture;
 use model::{Scope, TenantId, TraceId};
 use query::SearchPlan;
@@ -165,6 +166,25 @@ pub struct MetricsAnswer {
     pub held: HeldMemory,
 }
 
+/// The two sides of a comparison.
+#[derive(Debug, Clone)]
+pub enum Compared {
+    Rollout(comparison::plan::Question),
+    Selection(comparison::selection::Selection),
+}
+
+/// Asks how two sets of requests differ.
+#[derive(Debug, Clone)]
+pub struct CompareQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub compared: Compared,
+    pub thresholds: comparison::rollout::Thresholds,
+    /// Of each side of a rollout.
+    pub requests_max: usize,
+}
+
 /// Asks which attributes there are.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TagsQuery {
@@ -222,6 +242,7 @@ pub struct ValuesAnswer {
 /// Errors: a refused query, or a failure that leaves nothing worth answering with. What is only partly readable is an
 /// answer with `missing`.
 pub trait Querier: Send + Sync + 'static {
+    fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
     /// Traces shown to who watches stay in the answer, at their place.
     fn search(

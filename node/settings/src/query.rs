@@ -33,6 +33,9 @@ section! {
         response_bytes_max: ByteSize = ByteSize::mib(50),
         /// Intervals of one metrics answer.
         metrics_intervals_max: u32 = 10_000,
+        /// Requests of each side that `/api/compare` reads; beyond it, a sample of the traces by their ids.
+        #[serde(skip_serializing_if = "is_default_compare_requests_max")]
+        compare_requests_max: u32 = 100_000,
         /// What may stand before `/api/...` in a path, as in `/tempo/api/search`, and before the page for browsers: for proxies
         /// that leave it there. Without it the same is answered.
         path_prefix: String = String::new(),
@@ -80,6 +83,8 @@ impl QuerySettings {
         }
         problems.at_most("share_after", self.share_after, Period::minutes(30));
         problems.at_least("recent_window", self.recent_window, Period::minutes(1));
+        problems.at_least("compare_requests_max", self.compare_requests_max, 1_000);
+        problems.at_most("compare_requests_max", self.compare_requests_max, 1_000_000);
         problems.at_least("response_bytes_max", self.response_bytes_max, ByteSize::kib(64));
         for (field, value) in [
             ("search_limit", self.search_limit),
@@ -112,6 +117,11 @@ impl QuerySettings {
             }
         }
     }
+}
+
+/// Released nodes refuse keys that they do not know.
+fn is_default_compare_requests_max(value: &u32) -> bool {
+    *value == QuerySettings::default().compare_requests_max
 }
 
 fn is_path_prefix(text: &str) -> bool {

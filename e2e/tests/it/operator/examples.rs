@@ -34,6 +34,8 @@ pub(super) async fn become_pods(stage: &Stage) {
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     // It would refuse the others; `access` tries it.
     paths.retain(|path| !path.ends_with("require-access.yaml"));
+    // Resources of other controllers; the server's tests ask their URLs.
+    paths.retain(|path| !path.ends_with("argo-rollouts.yaml") && !path.ends_with("flagger.yaml"));
     paths.sort();
     let has_one_that_starts = paths.iter().any(|path| namespace_of(path) == STARTS);
     assert!(has_one_that_starts, "{paths:?}");

@@ -8,6 +8,7 @@
 //! - a search without `start` and `end` looks at live spans and at the last [`QuerySettings::recent_window`];
 //! - a parameter given twice, a broken percent escape or a NUL are refused instead of guessed at.
 
+mod compare;
 mod metrics;
 mod pick;
 mod time;
@@ -21,6 +22,7 @@ use settings::query::QuerySettings;
 use crate::api_error::{ApiError, Kind};
 use crate::querier::TraceSources;
 
+pub(crate) use compare::parse_compare;
 pub(crate) use metrics::{MetricsParams, Shape, flag, parse_metrics, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;

@@ -360,7 +360,7 @@ impl Api {
     }
 
     /// Waits for a turn and then for the answer, both within the time.
-    async fn in_turn<T>(
+    pub(super) async fn in_turn<T>(
         &self,
         caller: &Caller,
         TimeMax(name, time): TimeMax,

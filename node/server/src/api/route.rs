@@ -23,6 +23,7 @@ pub(crate) enum Route {
     TagValuesV2(String),
     MetricsRange,
     MetricsInstant,
+    Compare,
     TraceDiff,
     Mcp,
     Ready,
@@ -53,6 +54,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         "/api/v2/search/tags" => Route::TagsV2,
         "/api/metrics/query_range" => Route::MetricsRange,
         "/api/metrics/query" => Route::MetricsInstant,
+        "/api/compare" => Route::Compare,
         "/api/v2/traces/diff" => Route::TraceDiff,
         "/api/mcp" => Route::Mcp,
         "/ready" => Route::Ready,
@@ -169,6 +171,7 @@ impl Route {
             | Self::TagValuesV2(_)
             | Self::MetricsRange
             | Self::MetricsInstant
+            | Self::Compare
             | Self::TraceDiff
             | Self::Mcp => &[Role::Read],
         }
@@ -191,6 +194,7 @@ impl Route {
             Self::TagValuesV2(_) => "/api/v2/search/tag/{tagName}/values",
             Self::MetricsRange => "/api/metrics/query_range",
             Self::MetricsInstant => "/api/metrics/query",
+            Self::Compare => "/api/compare",
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::Mcp => "/api/mcp",
             Self::Ready => "/ready",
@@ -227,6 +231,7 @@ impl Route {
             Self::TagValuesV2(name()),
             Self::MetricsRange,
             Self::MetricsInstant,
+            Self::Compare,
             Self::TraceDiff,
             Self::Mcp,
             Self::Ready,

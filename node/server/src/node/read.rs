@@ -1,6 +1,7 @@
 //! Queries: which shards and blocks are read, where, and how the answer is put together.
 
 mod answers;
+mod compare;
 pub(crate) mod live_tails;
 pub(crate) mod reader;
 mod scan_peers;

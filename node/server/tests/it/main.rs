@@ -9,6 +9,7 @@ mod api;
 mod client_certificates;
 mod clocks;
 mod cluster;
+mod compare;
 mod connections;
 mod corpus;
 mod damaged;

@@ -159,6 +159,7 @@ async fn the_protocol_is_spoken() {
             "traceql-metrics-range",
             "get-trace",
             "trace-diff",
+            "compare-requests",
             "get-attribute-names",
             "get-attribute-values",
             "docs-traceql",

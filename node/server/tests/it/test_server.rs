@@ -22,8 +22,8 @@ use server::net::{ConnectionLimits, Listener, serve};
 use server::notice::Notices;
 use server::progress::OnProgress;
 use server::querier::{
-    MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer,
-    TraceQuery, ValuesAnswer, ValuesQuery,
+    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
+    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
 use server::receiver::Receiver;
 use server::tenant::Tenancy;
@@ -126,6 +126,9 @@ impl Script {
 }
 
 impl Querier for Script {
+    fn compare(&self, _: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
+        Box::pin(async { Ok(CompareAnswer::default()) })
+    }
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
         self.traces.lock().push(query);
         Box::pin(self.answer(&self.trace))

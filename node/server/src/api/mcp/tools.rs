@@ -32,7 +32,26 @@ const START: (&str, bool, &str) = (
 );
 const END: (&str, bool, &str) = ("end", false, "To here: RFC 3339 or unix seconds. Now if not given.");
 
-const TOOLS: [Tool; 9] = [
+/// Named as the parameters of `/api/compare`. Tempo has no such tool.
+const COMPARE: &[(&str, bool, &str)] = &[
+    ("service", false, "The service whose rollout is judged"),
+    (
+        "new",
+        false,
+        "A version, image tag, pod-template hash or Deployment; the newest pods if not given",
+    ),
+    ("old", false, "The same; all other pods if not given"),
+    ("ago", false, "Compare with the service so much earlier: 7d"),
+    (
+        "q",
+        false,
+        "Instead of all these, a TraceQL search whose traces are compared with the others",
+    ),
+    START,
+    END,
+];
+
+const TOOLS: [Tool; 10] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first, and shows the spans that match.",
@@ -69,6 +88,11 @@ const TOOLS: [Tool; 9] = [
                 "trace-summary-v0-composed (the default), trace-summary-v0-native or trace-patch-v0",
             ),
         ],
+    ),
+    (
+        "compare-requests",
+        "Whether a service's new version fails more, calls more or waits longer than the old one; or what is different in the traces of a search. Gives a verdict, and findings with an example trace of each side.",
+        COMPARE,
     ),
     (
         "get-attribute-names",
@@ -160,6 +184,13 @@ impl Api {
             "traceql-metrics-range" => self.tool_metrics(headers, &arguments, Shape::Range).await,
             "get-trace" => self.tool_trace(headers, &arguments).await,
             "trace-diff" => self.tool_diff(headers, &arguments).await,
+            "compare-requests" => {
+                let given = COMPARE
+                    .iter()
+                    .filter_map(|(name, ..)| Some((*name, arguments.get(name)?)));
+                let params = Params::from_pairs(given.collect());
+                text(self.compare(headers, &params, &[]).await?.spelled.body, &[])
+            }
             "get-attribute-names" => self.tool_names(headers, &arguments).await,
             "get-attribute-values" => self.tool_values(headers, &arguments).await,
             _ => {

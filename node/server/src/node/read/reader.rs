@@ -26,6 +26,7 @@ use settings::NodeSettings;
 use shard::blocks::Blocks;
 
 use super::answers::{MetricsWatcher, finish};
+use super::compare::VerdictCache;
 use super::live_tails::LiveTails;
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use crate::api_error::{ApiError, Kind};
@@ -35,8 +36,8 @@ use crate::node::write::router::Router;
 use crate::peer::PeerTransport;
 use crate::progress::OnProgress;
 use crate::querier::{
-    Consistency, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery,
-    TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
+    CompareAnswer, CompareQuery, Consistency, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer,
+    SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
 };
 
 /// Threads of one query per CPU: most of them wait for the object store, whose answers take tens of milliseconds.
@@ -68,6 +69,7 @@ pub(crate) struct Reader {
     /// `None`: this node is alone.
     pub(super) peers: Option<PeerTransport>,
     resting: PeerBackoff,
+    pub(super) verdicts: VerdictCache,
 }
 
 /// Stops the threads of a query that nobody waits for any more.
@@ -116,6 +118,7 @@ impl Reader {
             memories: Mutex::default(),
             peers,
             resting: PeerBackoff::default(),
+            verdicts: VerdictCache::default(),
             common,
         }
     }
@@ -328,6 +331,10 @@ impl Reader {
 }
 
 impl Querier for Reader {
+    fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
+        Box::pin(self.run_compare(query))
+    }
+
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
         Box::pin(self.find_trace(query))
     }

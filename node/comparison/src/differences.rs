@@ -1,0 +1,293 @@
+//! The one place that decides which differences are large and not chance.
+//!
+//! Each fact gets a limit from the old requests, and Fisher's test compares how many requests of each side reach it. If the old
+//! pods have changed too, only what they do now counts. Benjamini and Hochberg's procedure allows for the number of tests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::SECOND;
+use crate::facts::Measure;
+use crate::statistics::{Count, fisher, nth, quantile, rank};
+use crate::table::{Column, Period, Table};
+
+pub(crate) const OLD_MIN: usize = 20;
+pub(crate) const NEW_MIN: usize = 5;
+/// New requests that a rollout's times need.
+pub(crate) const TIMED_MIN: usize = 20;
+pub(crate) const MEDIAN: f64 = 0.5;
+const QUANTILES: [f64; 2] = [MEDIAN, 0.95];
+/// The least increases that matter, in calls and in milliseconds.
+const MORE_CALLS: f32 = 0.5;
+const MORE_AWAITED: f32 = 2.0;
+const MORE_TIME: f32 = 2.0;
+/// The share of an attribute's value has to double, but by no less and no more than these. Traces of one user or batch share
+/// values, so small differences pass a test that takes them for independent.
+const MORE_OFTEN: (f64, f64) = (0.25, 0.4);
+/// Old pods have changed if they take so many times as much.
+const DRIFT: f32 = 1.2;
+/// Significance level of the tests that involve only the old pods' requests since minute 0.
+const CONCURRENT_LEVEL: f64 = 0.05;
+/// A difference has to show in so many slices of time: one client's bad moment is not the release.
+const SLICES_MIN: usize = 3;
+const SLICE: u64 = 10 * SECOND;
+
+/// The parameters that say which differences matter.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Thresholds {
+    /// Increase in the share of requests with an error.
+    pub errors: f64,
+    /// Factor on calls and times.
+    pub times: f32,
+    /// Findings that contain one of these texts do not fail.
+    pub ignore: Vec<String>,
+}
+
+impl Default for Thresholds {
+    fn default() -> Self {
+        Self {
+            errors: 0.01,
+            times: 2.0,
+            ignore: Vec::new(),
+        }
+    }
+}
+
+pub(crate) struct Rules<'a> {
+    pub(crate) thresholds: &'a Thresholds,
+    /// The accepted probability of a finding by chance.
+    pub(crate) level: f64,
+    /// Whether pods are compared, so that differences between machines, moments and names have to be discounted.
+    pub(crate) is_rollout: bool,
+    /// Whether old pods still take requests.
+    pub(crate) together: bool,
+    /// New requests that times need.
+    pub(crate) timed_min: usize,
+}
+
+pub(crate) struct Difference<'a> {
+    pub(crate) table: &'a Table<'a>,
+    pub(crate) column: &'a Column<'a>,
+    /// Of the old requests, from which the limit follows.
+    pub(crate) quantile: f64,
+    pub(crate) limit: f32,
+    pub(crate) old_rows: Range<usize>,
+    pub(crate) new_rows: Range<usize>,
+    pub(crate) old: Count,
+    pub(crate) new: Count,
+    p: f64,
+    pub(crate) confidence: f64,
+    /// False while the old pods have too few requests since minute 0 to show that they are not affected too.
+    pub(crate) is_confirmed: bool,
+}
+
+/// The significant differences.
+pub(crate) fn differences<'a>(tables: &'a [Table<'a>], rules: &Rules<'_>) -> Vec<Difference<'a>> {
+    let (mut found, mut tests) = (Vec::new(), 0);
+    for table in tables.iter().filter(|table| table.old_rows().len() >= OLD_MIN) {
+        for test in table
+            .columns
+            .iter()
+            .filter_map(|column| Test::new(table, column, rules))
+        {
+            let quantiles = if test.measure.is_binary() {
+                &QUANTILES[..1]
+            } else {
+                &QUANTILES
+            };
+            tests += quantiles.len();
+            found.extend(quantiles.iter().filter_map(|quantile| test.run(*quantile)));
+        }
+    }
+    found.sort_by(|a, b| a.p.total_cmp(&b.p));
+    let mut adjusted = 1.0_f64;
+    for (at, difference) in found.iter_mut().enumerate().rev() {
+        adjusted = adjusted.min(difference.p * tests as f64 / (at + 1) as f64);
+        difference.p = adjusted;
+        // The levels of all looks at the same data add up to 1 %.
+        difference.confidence = (1.0 - adjusted * 0.01 / rules.level).min(0.9999);
+    }
+    found.retain(|difference| difference.p <= rules.level);
+    found
+}
+
+/// One fact of one operation.
+struct Test<'a, 'r> {
+    table: &'a Table<'a>,
+    column: &'a Column<'a>,
+    rules: &'r Rules<'r>,
+    measure: Measure,
+    values: Vec<f32>,
+    /// Old requests of the same time as `new`.
+    concurrent: Range<usize>,
+    new: Range<usize>,
+}
+
+impl<'a, 'r> Test<'a, 'r> {
+    /// `None` if the fact cannot be tested.
+    fn new(table: &'a Table<'a>, column: &'a Column<'a>, rules: &'r Rules<'r>) -> Option<Self> {
+        let measure = column.fact.measure;
+        // Calls and times count in the newer half only, when caches are warm.
+        let (concurrent, new) = match measure.is_binary() {
+            true => (table.rows(Period::OldEarly, Period::OldLate), table.new_rows()),
+            false => (
+                table.rows(Period::OldLate, Period::OldLate),
+                table.rows(Period::NewLate, Period::NewLate),
+            ),
+        };
+        let is_new_name = rules.is_rollout && column.old == 0;
+        let is_untimed = measure.is_time() && (is_new_name || new.len() < rules.timed_min);
+        if measure == Measure::Retries || new.len() < NEW_MIN || is_untimed {
+            return None;
+        }
+        // A call or an error may only have been renamed. It is counted together with those that it may have replaced.
+        let is_replaced = |other: &Column<'_>| {
+            let is_alike = other.fact.detail == column.fact.detail || other.fact.name == column.fact.name;
+            other.fact.measure == measure && other.new == 0 && is_alike
+        };
+        let values = table.sum(|other| std::ptr::eq(other, column) || (is_new_name && is_replaced(other)));
+        Some(Self {
+            table,
+            column,
+            rules,
+            measure,
+            values,
+            concurrent,
+            new,
+        })
+    }
+
+    fn count(&self, rows: &Range<usize>, limit: f32) -> Count {
+        Count::reaching(&self.values[rows.clone()], limit)
+    }
+
+    fn least_increase(&self) -> f32 {
+        match self.measure {
+            Measure::Calls => MORE_CALLS,
+            Measure::Awaited => MORE_AWAITED,
+            _ => MORE_TIME,
+        }
+    }
+
+    /// New requests that have to reach the limit of this quantile.
+    fn hits_min(&self, quantile: f64) -> usize {
+        (self.new.len() as f64 * (1.0 - quantile) - 1e-6).ceil() as usize
+    }
+
+    fn run(&self, quantile: f64) -> Option<Difference<'a>> {
+        if !self.measure.is_binary() && !self.may_be_large(quantile) {
+            return None;
+        }
+        let has_drifted = self.has_drifted();
+        let is_concurrent_enough = self.measure.is_binary() || self.concurrent.len() >= OLD_MIN;
+        let old_rows = if has_drifted && is_concurrent_enough {
+            self.concurrent.clone()
+        } else {
+            self.table.old_rows()
+        };
+        let limit = self.limit(&old_rows, quantile);
+        let [old, concurrent, new] = [&old_rows, &self.concurrent, &self.new].map(|rows| self.count(rows, limit));
+        let (is_large, pod_share) = match self.measure {
+            Measure::Attribute => (
+                new.share() - old.share() >= old.share().clamp(MORE_OFTEN.0, MORE_OFTEN.1),
+                0.0,
+            ),
+            Measure::Failed | Measure::Error => {
+                let errors = self.rules.thresholds.errors;
+                (
+                    new.share() - old.share().max(concurrent.share()) >= errors,
+                    old.share() + errors / 2.0,
+                )
+            }
+            _ => (new.hits >= self.hits_min(quantile), (1.0 - quantile) / 2.0),
+        };
+        let is_spread = || {
+            if self.rules.is_rollout {
+                self.is_spread(limit, pod_share)
+            } else {
+                new.hits >= NEW_MIN
+            }
+        };
+        if !is_large || !is_spread() {
+            return None;
+        }
+        // Old pods that are gone cannot show more than they have, so then the time before has to do.
+        let differs_now = concurrent.of == 0 || !self.rules.together || fisher(concurrent, new) <= CONCURRENT_LEVEL;
+        Some(Difference {
+            table: self.table,
+            column: self.column,
+            quantile,
+            limit,
+            old_rows,
+            new_rows: self.new.clone(),
+            old,
+            new,
+            p: fisher(old, new),
+            confidence: 0.0,
+            is_confirmed: differs_now && (is_concurrent_enough || !has_drifted),
+        })
+    }
+
+    /// Rules out most facts with one count of the old requests, before any quantile of them is computed.
+    fn may_be_large(&self, quantile: f64) -> bool {
+        let reached = nth(&self.values[self.new.clone()], self.new.len() - self.hits_min(quantile));
+        let usual_max = (reached / self.rules.thresholds.times).min(reached - self.least_increase());
+        usual_max >= 0.0 && {
+            let above = self.count(&self.table.old_rows(), usual_max.next_up());
+            above.of - above.hits > rank(above.of, quantile)
+        }
+    }
+
+    /// Whether the old pods do more since minute 0 than before.
+    fn has_drifted(&self) -> bool {
+        let before = self.table.rows(Period::Before, Period::Before);
+        if before.is_empty() || self.concurrent.is_empty() {
+            return false;
+        }
+        let p = |limit| fisher(self.count(&before, limit), self.count(&self.concurrent, limit));
+        if self.measure.is_binary() {
+            return p(1.0) <= CONCURRENT_LEVEL;
+        }
+        let limit = |at| (quantile(&self.values[before.clone()], at) * DRIFT).max(f32::MIN_POSITIVE);
+        QUANTILES.into_iter().any(|at| p(limit(at)) <= CONCURRENT_LEVEL / 2.0)
+    }
+
+    fn limit(&self, old_rows: &Range<usize>, at: f64) -> f32 {
+        if self.measure.is_binary() {
+            return 1.0;
+        }
+        let mut usual = quantile(&self.values[old_rows.clone()], at);
+        if self.measure.is_time() && self.rules.is_rollout {
+            // Machines differ, so new pods are held against the slowest old one.
+            let pods = self.by_pod(old_rows, OLD_MIN);
+            usual = pods.iter().map(|values| quantile(values, at)).fold(usual, f32::max);
+        }
+        (usual * self.rules.thresholds.times).max(usual + self.least_increase())
+    }
+
+    /// The values of each pod that has enough of these requests.
+    fn by_pod(&self, rows: &Range<usize>, requests_min: usize) -> Vec<Vec<f32>> {
+        let mut pods: BTreeMap<u64, Vec<f32>> = BTreeMap::new();
+        for at in rows.clone() {
+            pods.entry(self.table.requests[at].pod)
+                .or_default()
+                .push(self.values[at]);
+        }
+        pods.into_values()
+            .filter(|values| values.len() >= requests_min)
+            .collect()
+    }
+
+    /// Whether the limit is reached at several times, and by this share of the requests of two pods if there are several.
+    fn is_spread(&self, limit: f32, share: f64) -> bool {
+        let hits = self.new.clone().filter(|at| self.values[*at] >= limit);
+        let slices: BTreeSet<u64> = hits
+            .map(|at| self.table.requests[at].start_unix_nanos / SLICE)
+            .collect();
+        let pods = self.by_pod(&self.new, if self.measure.is_time() { TIMED_MIN } else { NEW_MIN });
+        let affected = pods
+            .iter()
+            .filter(|values| Count::reaching(values, limit).share() >= share);
+        slices.len() >= SLICES_MIN && (pods.len() < 2 || affected.count() >= 2)
+    }
+}

@@ -1,0 +1,315 @@
+//! Finds the requests in a chunk; [`measure`] then reduces them to facts.
+//!
+//! A request begins with a root, or with a server or consumer span whose parent is not of its pod. It is that span with the pod's
+//! spans below it, so a trace may pass through both versions. Of each trace only the earliest request of an operation counts:
+//! retries and callers in a loop are not independent. For a selection, the whole trace is the request.
+
+mod measure;
+
+use std::ops::Range;
+
+use hashbrown::HashMap;
+use model::TraceId;
+use query::budget::Budget;
+use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
+use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
+use query::{Result, SearchPlan};
+
+use crate::facts::{Operation, Request, Requests, text};
+use crate::pods::Pod;
+use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit};
+use crate::{is_incoming, is_within};
+
+#[derive(Default)]
+pub(crate) struct Extracted {
+    pub(crate) requests: Requests,
+    pub(crate) split: Vec<TraceId>,
+    pub(crate) skipped_keys: Vec<String>,
+}
+
+/// The columns of one chunk, and the requests found in it so far.
+struct Extraction<'a> {
+    chunk: &'a dyn Chunk,
+    reader: TraceReader<'a>,
+    traces: TraceRows<'a>,
+    window: TimeRange,
+    is_split: &'a dyn Fn(&TraceId) -> bool,
+    levels: &'a Levels,
+    /// By row: an index into `pods`.
+    resources: Vec<u32>,
+    pods: Vec<(u64, Pod)>,
+    starts: Vec<u64>,
+    kinds: Vec<u64>,
+    /// The spans of all requests. A parent is a position within its request.
+    spans: Vec<TreeNode>,
+    /// By request: its part of `spans`.
+    extents: Vec<Range<usize>>,
+    found: Extracted,
+}
+
+pub(crate) fn extract(
+    scan: &Scan,
+    chunk: &dyn Chunk,
+    is_split: &dyn Fn(&TraceId) -> bool,
+    levels: &Levels,
+    budget: &Budget,
+) -> Result<Extracted> {
+    let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind, ColumnRef::Name]].concat();
+    chunk.expect(&Expected {
+        columns,
+        traces: true,
+        structure: true,
+        ..Expected::default()
+    })?;
+    let reader = TraceReader::new(chunk, budget);
+    let resources = reader.resources(&Pod::columns())?;
+    let pods = resources.values.iter().map(|values| Pod::of(values));
+    let mut extraction = Extraction {
+        chunk,
+        traces: reader.traces()?,
+        window: scan.window,
+        is_split,
+        levels,
+        pods: pods.map(|pod| (pod.id(), pod)).collect(),
+        resources: resources.of_row,
+        starts: reader.numbers(&ColumnRef::Start)?,
+        kinds: reader.numbers(&ColumnRef::Kind)?,
+        reader,
+        spans: Vec::new(),
+        extents: Vec::new(),
+        found: Extracted::default(),
+    };
+    match &scan.unit {
+        Unit::Requests(sides) => {
+            extraction.find_requests(sides)?;
+            extraction.measure(false)?;
+        }
+        Unit::Traces {
+            search,
+            selected,
+            roots,
+        } => {
+            extraction.find_traces(search, *selected, roots)?;
+            if !roots.is_empty() {
+                extraction.measure(true)?;
+            }
+        }
+    }
+    Ok(extraction.found)
+}
+
+impl Extraction<'_> {
+    fn pod(&self, row: u32) -> &(u64, Pod) {
+        &self.pods[self.resources[row as usize] as usize]
+    }
+
+    /// Ordinals of the whole traces that have one of these rows. Split ones are noted for joining.
+    fn whole_traces(&mut self, rows: &[u32], is_sampled: impl Fn(&TraceId) -> bool) -> Vec<u32> {
+        let mut is_seen = vec![false; self.traces.ids.len()];
+        let mut whole = Vec::new();
+        for row in rows {
+            let ordinal = self.traces.ordinals[*row as usize];
+            let id = &self.traces.ids[ordinal as usize];
+            if !std::mem::replace(&mut is_seen[ordinal as usize], true) && is_sampled(id) {
+                match (self.is_split)(id) {
+                    true => self.found.split.push(*id),
+                    false => whole.push(ordinal),
+                }
+            }
+        }
+        whole
+    }
+
+    /// The rows that start in the window and whose resource is wanted.
+    fn rows_in_window(&self, is_wanted: impl Fn(usize) -> bool) -> Vec<u32> {
+        let rows = (0..).zip(self.resources.iter().zip(&self.starts));
+        let rows =
+            rows.filter(|(_, (resource, start))| is_wanted(**resource as usize) && is_within(self.window, **start));
+        rows.map(|(row, _)| row).collect()
+    }
+
+    fn find_requests(&mut self, sides: &[Option<Side>; 2]) -> Result<()> {
+        let sides_of = |pod| {
+            sides
+                .each_ref()
+                .map(|side| side.as_ref().is_some_and(|side| side.pods.contains(pod)))
+        };
+        let is_on_side: Vec<[bool; 2]> = self.pods.iter().map(|(_, pod)| sides_of(pod)).collect();
+        let filters = sides
+            .iter()
+            .map(|side| side.as_ref().and_then(|side| side.filter.as_ref()));
+        let matches = filters.map(|filter| filter.map(|filter| self.reader.matches(filter)).transpose());
+        let matches = matches.collect::<Result<Vec<_>>>()?;
+        let rows = self.rows_in_window(|resource| is_on_side[resource] != [false; 2]);
+        let names = self.reader.group(&[ColumnRef::Name], &rows)?;
+
+        let (levels, mut operations) = (self.levels, HashMap::new());
+        let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
+        for ordinal in self.whole_traces(&rows, |id| levels.keeps(OLD, id) || levels.keeps(NEW, id)) {
+            self.reader.tree(ordinal, &mut tree)?;
+            firsts.clear();
+            for (at, node) in tree.iter().enumerate() {
+                let (row, parent) = (node.row as usize, tree.get(node.parent as usize));
+                if names.of_row[row] == NONE || !self.begins_request(node, parent)? {
+                    continue;
+                }
+                let is_on = |side: usize| {
+                    is_on_side[self.resources[row] as usize][side]
+                        && matches[side].as_ref().is_none_or(|rows| rows[row])
+                };
+                let Some(stratum) = [NEW, OLD].into_iter().find(|side| is_on(usize::from(*side))) else {
+                    continue;
+                };
+                let key = (
+                    names.of_row[row],
+                    parent.map(|parent| self.resources[parent.row as usize]),
+                );
+                let operation = operations.entry(key).or_insert_with(|| {
+                    let caller = parent
+                        .map(|parent| self.pod(parent.row).1.service.clone())
+                        .unwrap_or_default();
+                    let operation = Operation {
+                        service: String::new(),
+                        name: name_at(&names, node.row),
+                        caller,
+                    };
+                    self.found.requests.operations.intern(&operation)
+                });
+                firsts.push((*operation, self.starts[row], at, stratum));
+            }
+            firsts.sort_unstable();
+            firsts.dedup_by_key(|(operation, ..)| *operation);
+            firsts.retain(|(.., stratum)| levels.keeps(*stratum, &self.traces.ids[ordinal as usize]));
+            members.assign(&tree, firsts.iter().map(|(_, _, at, _)| *at), |row| self.pod(row).0);
+            for ((operation, _, _, stratum), spans) in firsts.iter().zip(&members.spans) {
+                self.add(spans, *operation, *stratum);
+            }
+        }
+        Ok(())
+    }
+
+    fn begins_request(&self, node: &TreeNode, parent: Option<&TreeNode>) -> Result<bool> {
+        let is_incoming = is_incoming(self.kinds[node.row as usize]);
+        Ok(match parent {
+            Some(parent) => is_incoming && self.pod(parent.row).0 != self.pod(node.row).0,
+            None => is_incoming || self.reader.is_root(node.row)?,
+        })
+    }
+
+    fn find_traces(&mut self, search: &SearchPlan, selected: TimeRange, roots: &[Operation]) -> Result<()> {
+        // As in a search, a trace is in the window if any of its spans overlaps it.
+        let durations = self.reader.numbers(&ColumnRef::Duration)?;
+        let overlaps = |window: TimeRange, start: u64, row: u32| {
+            window.overlaps(&crate::between(start, start.saturating_add(durations[row as usize])))
+        };
+        let mut rows: Vec<u32> = (0..self.starts.len() as u32).collect();
+        let (names, matches) = (
+            self.reader.group(&[ColumnRef::Name], &rows)?,
+            self.reader.matches(search)?,
+        );
+        rows.retain(|row| overlaps(self.window, self.starts[*row as usize], *row));
+        let mut is_match = vec![false; self.traces.ids.len()];
+        for (ordinal, matches) in self.traces.ordinals.iter().zip(matches) {
+            is_match[*ordinal as usize] |= matches;
+        }
+        let (mut tree, mut operations) = (Vec::new(), HashMap::new());
+        for ordinal in self.whole_traces(&rows, |_| true) {
+            if roots.is_empty() && !is_match[ordinal as usize] {
+                continue;
+            }
+            self.reader.tree(ordinal, &mut tree)?;
+            let class = match is_match[ordinal as usize] {
+                false => UNMATCHED,
+                true if tree
+                    .iter()
+                    .any(|node| overlaps(selected, self.starts[node.row as usize], node.row)) =>
+                {
+                    SELECTED
+                }
+                true => OUTSIDE,
+            };
+            let Some(&TreeNode { row, .. }) = tree.first() else {
+                continue;
+            };
+            let key = (names.of_row[row as usize], self.resources[row as usize]);
+            let known = operations.entry(key).or_insert_with(|| {
+                let operation = Operation {
+                    service: self.pod(row).1.service.clone(),
+                    name: name_at(&names, row),
+                    caller: String::new(),
+                };
+                let root = if roots.is_empty() {
+                    0
+                } else {
+                    roots.iter().position(|root| *root == operation)?
+                };
+                Some((
+                    self.found.requests.operations.intern(&operation),
+                    root as u8 * STRATA_PER_ROOT,
+                ))
+            });
+            if let Some((operation, first_stratum)) = *known
+                && self
+                    .levels
+                    .keeps(first_stratum + class, &self.traces.ids[ordinal as usize])
+            {
+                self.add(&tree, operation, first_stratum + class);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, spans: &[TreeNode], operation: u32, stratum: u8) {
+        let row = spans[0].row;
+        self.extents.push(self.spans.len()..self.spans.len() + spans.len());
+        self.spans.extend_from_slice(spans);
+        let request = Request {
+            trace: self.traces.ids[self.traces.ordinals[row as usize] as usize],
+            start_unix_nanos: self.starts[row as usize],
+            pod: self.pod(row).0,
+            operation,
+            stratum,
+            values: 0..0,
+        };
+        self.found.requests.rows.push(request);
+    }
+}
+
+fn name_at(names: &Groups, row: u32) -> String {
+    text(&names.values[names.of_row[row as usize] as usize][0])
+}
+
+/// The spans of a trace by request. The buffers are reused from trace to trace.
+#[derive(Default)]
+struct Members {
+    spans: Vec<Vec<TreeNode>>,
+    /// By position in the trace: the request, and the position in it.
+    places: Vec<Option<(usize, u32)>>,
+}
+
+impl Members {
+    /// One pass: a span belongs to the request of its parent, unless the pod changes.
+    fn assign(&mut self, tree: &[TreeNode], firsts: impl Iterator<Item = usize>, pod: impl Fn(u32) -> u64) {
+        self.places.clear();
+        self.places.resize(tree.len(), None);
+        for (request, at) in firsts.enumerate() {
+            if self.spans.len() == request {
+                self.spans.push(Vec::new());
+            }
+            self.spans[request].clear();
+            self.spans[request].push(TreeNode {
+                parent: NONE,
+                ..tree[at]
+            });
+            self.places[at] = Some((request, 0));
+        }
+        for (at, node) in tree.iter().enumerate() {
+            if let Some(&Some((request, parent))) = self.places.get(node.parent as usize)
+                && pod(node.row) == pod(tree[node.parent as usize].row)
+            {
+                self.places[at] = Some((request, self.spans[request].len() as u32));
+                self.spans[request].push(TreeNode { parent, ..*node });
+            }
+        }
+    }
+}

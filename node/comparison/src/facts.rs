@@ -1,0 +1,191 @@
+//! Requests as rows of numbers. A fact that a request does not list is 0.
+
+use std::hash::Hash;
+use std::ops::{Index, Range};
+
+use hashbrown::HashMap;
+use model::TraceId;
+use query::value::Static;
+
+/// Longer names and messages are cut.
+pub(crate) const TEXT_BYTES_MAX: usize = 256;
+
+/// Only requests of the same operation are compared.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Operation {
+    /// Empty in a rollout, whose two sides may name their service differently.
+    pub service: String,
+    pub name: String,
+    /// The service of the parent span. A client that stays on one pod would otherwise look like the release.
+    pub caller: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Measure {
+    /// 1 if the request's first span failed.
+    Failed,
+    /// 1 if such a span failed, and none below it.
+    Error,
+    /// Client and producer spans.
+    Calls,
+    /// Calls that follow a failed one of the same name and target. Only used for wording.
+    Retries,
+    /// All calls on the critical path. Shows that concurrent calls now wait for each other, however short each is.
+    Awaited,
+    /// Milliseconds of the whole request.
+    Duration,
+    /// Milliseconds on the critical path that no child span covers.
+    Time,
+    /// 1 if a span has this value.
+    Attribute,
+}
+
+impl Measure {
+    /// Whether values are 0 or 1.
+    pub(crate) fn is_binary(self) -> bool {
+        matches!(self, Self::Failed | Self::Error | Self::Attribute)
+    }
+
+    pub fn is_time(self) -> bool {
+        matches!(self, Self::Duration | Self::Time)
+    }
+}
+
+/// Something that is measured of each request.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Fact {
+    pub measure: Measure,
+    /// Empty in a rollout.
+    pub service: String,
+    /// A span's name or an attribute's key.
+    pub name: String,
+    /// A call's target, an error's type and message, or an attribute's value in TraceQL.
+    pub detail: String,
+}
+
+impl Fact {
+    pub(crate) const fn of_request(measure: Measure) -> Self {
+        Self {
+            measure,
+            service: String::new(),
+            name: String::new(),
+            detail: String::new(),
+        }
+    }
+
+    /// Another measure of the same spans.
+    pub(crate) fn with(&self, measure: Measure) -> Self {
+        Self {
+            measure,
+            ..self.clone()
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Request {
+    pub trace: TraceId,
+    pub start_unix_nanos: u64,
+    /// A hash of the pod's identity.
+    pub pod: u64,
+    /// In [`Requests::operations`].
+    pub operation: u32,
+    /// Each stratum is sampled by itself; the scan defines them.
+    pub stratum: u8,
+    /// In [`Requests::values`].
+    pub values: Range<usize>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Requests {
+    pub operations: Dictionary<Operation>,
+    pub facts: Dictionary<Fact>,
+    pub rows: Vec<Request>,
+    /// Number of a fact, and its value.
+    pub values: Vec<(u32, f32)>,
+}
+
+impl Requests {
+    pub fn values_of(&self, request: &Request) -> &[(u32, f32)] {
+        &self.values[request.values.clone()]
+    }
+
+    /// Adds the requests of `other` that `keep` accepts, with only the names that they use.
+    pub fn append(&mut self, other: &Self, keep: impl Fn(&Request) -> bool) {
+        let mut operations = vec![None; other.operations.entries.len()];
+        let mut facts = vec![None; other.facts.entries.len()];
+        for request in other.rows.iter().filter(|request| keep(request)) {
+            let from = self.values.len();
+            for &(fact, value) in other.values_of(request) {
+                let fact = facts[fact as usize].get_or_insert_with(|| self.facts.intern(&other.facts[fact]));
+                self.values.push((*fact, value));
+            }
+            let intern = || self.operations.intern(&other.operations[request.operation]);
+            self.rows.push(Request {
+                operation: *operations[request.operation as usize].get_or_insert_with(intern),
+                values: from..self.values.len(),
+                ..*request
+            });
+        }
+    }
+
+    /// An estimate that includes the tables which a comparison builds.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let names = self.operations.entries.len() + self.facts.entries.len();
+        2 * (size_of_val(&*self.rows) + size_of_val(&*self.values) + names * TEXT_BYTES_MAX)
+    }
+}
+
+/// Numbers distinct values from 0.
+#[derive(Debug, Clone)]
+pub struct Dictionary<T> {
+    pub(crate) entries: Vec<T>,
+    numbers: HashMap<T, u32>,
+}
+
+impl<T> Default for Dictionary<T> {
+    fn default() -> Self {
+        Self {
+            entries: Vec::new(),
+            numbers: HashMap::new(),
+        }
+    }
+}
+
+impl<T: Clone + Eq + Hash> Dictionary<T> {
+    pub fn intern(&mut self, value: &T) -> u32 {
+        self.numbers.get(value).copied().unwrap_or_else(|| {
+            let number = self.entries.len() as u32;
+            self.entries.push(value.clone());
+            self.numbers.insert(value.clone(), number);
+            number
+        })
+    }
+}
+
+impl<T> Index<u32> for Dictionary<T> {
+    type Output = T;
+
+    fn index(&self, number: u32) -> &T {
+        &self.entries[number as usize]
+    }
+}
+
+/// A value as bounded text: empty for nil, and the first element of a list.
+pub(crate) fn text(value: &Static) -> String {
+    match value {
+        Static::Nil => String::new(),
+        Static::Str(text) => text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),
+        Static::List(items) => items.first().map(text).unwrap_or_default(),
+        other => other.display(),
+    }
+}
+
+/// The first of these values that is present.
+pub(crate) fn first_text(values: &[Static]) -> String {
+    values
+        .iter()
+        .map(text)
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
+}

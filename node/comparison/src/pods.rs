@@ -1,0 +1,258 @@
+//! Which pods sent spans, when, and which release they run, by the attributes of their resources.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use model::Scope;
+use query::SearchPlan;
+use query::budget::Budget;
+use query::source::{Chunk, ColumnRef, Expected, TimeRange};
+use query::trace_reader::TraceReader;
+use query::value::Static;
+
+use crate::facts::{first_text, text};
+use crate::{is_incoming, is_within};
+
+/// In the order in which [`Pod::of`] reads them.
+const KEYS: [&str; 12] = [
+    "service.name",
+    "service.version",
+    "k8s.namespace.name",
+    "k8s.deployment.name",
+    "k8s.replicaset.name",
+    "k8s.pod.name",
+    "host.name",
+    "service.instance.id",
+    "container.image.tag",
+    "container.image.tags",
+    "deployment.environment.name",
+    "deployment.environment",
+];
+
+/// Estimated memory of a pod in an inventory.
+const POD_BYTES: usize = 512;
+/// Name of a row group's cached inventory.
+const NOTE: &str = "pods";
+
+/// An instance of a service. Unknown parts are empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Pod {
+    pub service: String,
+    pub environment: String,
+    pub namespace: String,
+    /// The Deployment or Argo Rollout.
+    pub workload: String,
+    /// The pod-template hash.
+    pub template: String,
+    pub version: String,
+    pub image_tag: String,
+    pub name: String,
+}
+
+impl Pod {
+    pub(crate) fn columns() -> Vec<ColumnRef> {
+        KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())).into()
+    }
+
+    /// From the values of [`Pod::columns`].
+    pub(crate) fn of(values: &[Static]) -> Self {
+        let (deployment, replica_set, name) = (text(&values[3]), text(&values[4]), first_text(&values[5..8]));
+        let of_name = name.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 5);
+        let named = split_hash(&replica_set).or_else(|| split_hash(of_name?.0));
+        let (workload, template) = named.unwrap_or((&deployment, ""));
+        Self {
+            service: text(&values[0]),
+            environment: first_text(&values[10..12]),
+            namespace: text(&values[2]),
+            workload: workload.to_owned(),
+            template: template.to_owned(),
+            version: text(&values[1]),
+            image_tag: first_text(&values[8..10]),
+            name,
+        }
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Equal for pods that run the same code; empty if that is unknown.
+    pub(crate) fn release(&self) -> &str {
+        if self.template.is_empty() {
+            self.label()
+        } else {
+            &self.template
+        }
+    }
+
+    /// The release's name for people.
+    pub(crate) fn label(&self) -> &str {
+        let names = [&self.version, &self.image_tag, &self.template];
+        names.into_iter().find(|name| !name.is_empty()).map_or("", |name| name)
+    }
+
+    /// Whether both are of one service in one environment and namespace.
+    pub(crate) fn is_beside(&self, other: &Self) -> bool {
+        self.service == other.service && self.environment == other.environment && self.namespace == other.namespace
+    }
+
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.workload == name || self.runs(name)
+    }
+
+    pub(crate) fn runs(&self, release: &str) -> bool {
+        self.template == release || self.version == release || self.image_tag == release
+    }
+}
+
+/// Splits a ReplicaSet's name. Kubernetes spells the decimal digits of a 32-bit hash with `4-9bcdf`.
+fn split_hash(name: &str) -> Option<(&str, &str)> {
+    let is_hash = |text: &str| (5..=10).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    name.rsplit_once('-').filter(|(_, hash)| is_hash(hash))
+}
+
+/// Starts of a pod's spans, in unix nanoseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Activity {
+    first: u64,
+    /// Of server and consumer spans.
+    first_incoming: u64,
+    pub(crate) last: u64,
+}
+
+impl Activity {
+    const NEVER: Self = Self {
+        first: u64::MAX,
+        first_incoming: u64::MAX,
+        last: 0,
+    };
+
+    /// A pod that took requests from `first` to `last`.
+    pub fn new(first: u64, last: u64) -> Self {
+        Self {
+            first,
+            first_incoming: first,
+            last,
+        }
+    }
+
+    /// Spans of the start-up, such as migrations, count only for pods that take no requests.
+    pub(crate) fn first_request(self) -> u64 {
+        if self.first_incoming == u64::MAX {
+            self.first
+        } else {
+            self.first_incoming
+        }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.first = self.first.min(other.first);
+        self.first_incoming = self.first_incoming.min(other.first_incoming);
+        self.last = self.last.max(other.last);
+    }
+}
+
+/// The pods that have spans in a window.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    pub pods: BTreeMap<Pod, Activity>,
+}
+
+impl Inventory {
+    /// Adds the spans of a chunk that start in `window` and satisfy `filter`.
+    ///
+    /// Errors: those of the chunk and the budget.
+    pub fn add_chunk(
+        &mut self,
+        chunk: &dyn Chunk,
+        window: TimeRange,
+        filter: Option<&SearchPlan>,
+        budget: &Budget,
+    ) -> query::Result<()> {
+        if chunk.row_count() == 0 || !window.overlaps(&chunk.start_range()) {
+            return Ok(());
+        }
+        let is_cacheable = filter.is_none() && window.covers(&chunk.start_range());
+        let cached = if is_cacheable { chunk.recall(NOTE)? } else { None };
+        let found = match cached.and_then(|note| note.downcast::<Self>().ok()) {
+            Some(cached) => cached,
+            None => {
+                let found = Arc::new(Self::read(chunk, window, filter, budget)?);
+                if is_cacheable {
+                    chunk.remember(NOTE, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
+                }
+                found
+            }
+        };
+        let before = self.pods.len();
+        self.merge(&found);
+        budget.hold((self.pods.len() - before) * POD_BYTES)
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        for (pod, activity) in &other.pods {
+            match self.pods.get_mut(pod) {
+                Some(known) => known.add(*activity),
+                None => _ = self.pods.insert(pod.clone(), *activity),
+            }
+        }
+    }
+
+    fn read(chunk: &dyn Chunk, window: TimeRange, filter: Option<&SearchPlan>, budget: &Budget) -> query::Result<Self> {
+        let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind]].concat();
+        chunk.expect(&Expected {
+            columns,
+            ..Expected::default()
+        })?;
+        let reader = TraceReader::new(chunk, budget);
+        let resources = reader.resources(&Pod::columns())?;
+        let (starts, kinds) = (reader.numbers(&ColumnRef::Start)?, reader.numbers(&ColumnRef::Kind)?);
+        let matches = filter.map(|filter| reader.matches(filter)).transpose()?;
+        let mut activities = vec![Activity::NEVER; resources.values.len()];
+        for (row, &start) in starts.iter().enumerate() {
+            if is_within(window, start) && matches.as_ref().is_none_or(|matches| matches[row]) {
+                activities[resources.of_row[row] as usize].add(Activity {
+                    first: start,
+                    first_incoming: if is_incoming(kinds[row]) { start } else { u64::MAX },
+                    last: start,
+                });
+            }
+        }
+        let mut pods = BTreeMap::new();
+        for (values, activity) in resources.values.iter().zip(activities) {
+            if activity != Activity::NEVER {
+                pods.entry(Pod::of(values)).or_insert(activity).add(activity);
+            }
+        }
+        Ok(Self { pods })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workload_and_release_are_read_from_names() {
+        for (key, value, expected) in [
+            (
+                "k8s.pod.name",
+                "cart-primary-7c9f8b6d54-x2x9k",
+                ("cart-primary", "7c9f8b6d54"),
+            ),
+            ("host.name", "cart-7c9f8b6d5-x2x9k", ("cart", "7c9f8b6d5")),
+            ("k8s.replicaset.name", "cart-7c9f8b6d54", ("cart", "7c9f8b6d54")),
+            ("k8s.pod.name", "node-exporter-x2x9k", ("", "")),
+            ("k8s.pod.name", "postgres-0", ("", "")),
+            ("k8s.deployment.name", "cart", ("cart", "")),
+            ("service.version", "1.2", ("", "1.2")),
+            ("container.image.tags", "main-41", ("", "main-41")),
+        ] {
+            let pod = Pod::of(&KEYS.map(|known| if known == key { Static::str(value) } else { Static::Nil }));
+            assert_eq!((&*pod.workload, pod.release()), expected, "{key}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The verdict on a rollout.
+//!
+//! Verdicts are made only at fixed [`MINUTES`], with significance levels that add up to 1 %. Asking more often therefore does not
+//! make more harmless rollouts fail.
+
+use crate::MINUTE;
+use crate::answer::{Answer, Outcome, Sides, Verdict, rounded};
+pub use crate::differences::Thresholds;
+use crate::differences::{OLD_MIN, Rules, TIMED_MIN, differences};
+use crate::facts::{Request, Requests};
+use crate::findings::{findings, short};
+use crate::scan::NEW;
+use crate::table::{OPERATIONS_MAX, Period, Table, tables};
+
+/// After the first request of the new pods.
+pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
+/// To pass takes so many minutes, and so many new requests in the operations of this share of the old traffic.
+const PASS_MINUTES: u64 = 3;
+const PASS_REQUESTS: usize = 50;
+const PASS_SHARE: f64 = 0.9;
+
+/// A moment at which a verdict is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// Minute 0.
+    pub start_unix_nanos: u64,
+    /// One of [`MINUTES`].
+    pub minutes: u64,
+}
+
+impl Checkpoint {
+    pub(crate) fn end(self) -> u64 {
+        self.start_unix_nanos + self.minutes * MINUTE
+    }
+
+    fn period(self, request: &Request) -> Option<Period> {
+        let is_new = request.stratum == NEW;
+        let Some(age) = request.start_unix_nanos.checked_sub(self.start_unix_nanos) else {
+            return (!is_new).then_some(Period::Before);
+        };
+        match (is_new, age / (self.minutes * MINUTE / 2)) {
+            (false, 0) => Some(Period::OldEarly),
+            (false, 1) => Some(Period::OldLate),
+            (true, 0) => Some(Period::NewEarly),
+            (true, 1) => Some(Period::NewLate),
+            _ => None,
+        }
+    }
+}
+
+/// Completes `heading`. Requests after the checkpoint are not looked at.
+pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
+    let (mut tables, left_out) = tables(requests, |request| checkpoint.period(request));
+    tables.sort_by(|a, b| b.share.total_cmp(&a.share));
+    let count = |first, last| tables.iter().map(|table| table.rows(first, last).len()).sum::<usize>();
+    let number = MINUTES.partition_point(|minutes| *minutes <= checkpoint.minutes);
+    let rules = Rules {
+        thresholds,
+        level: 0.01 / (number * (number + 1)) as f64,
+        is_rollout: true,
+        together: count(Period::OldLate, Period::OldLate) > 0,
+        // Times of the first minute are those of a cold start.
+        timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
+    };
+    let (confirmed, unconfirmed) = differences(&tables, &rules)
+        .into_iter()
+        .partition(|one| one.is_confirmed);
+    let [findings, doubts] = [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
+    let compared = tables
+        .iter()
+        .filter(|table| is_compared(table))
+        .fold(0.0, |sum, table| sum + table.share);
+    let counts = Sides {
+        old: count(Period::Before, Period::OldLate),
+        new: count(Period::NewEarly, Period::NewLate),
+    };
+
+    let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
+        (Verdict::Fail, finding.message.clone())
+    } else if let Some(doubt) = doubts.iter().find(|finding| finding.fails) {
+        (
+            Verdict::Inconclusive,
+            format!(
+                "{}, but the old pods may do the same now; wait for more of their requests",
+                doubt.message
+            ),
+        )
+    } else if compared < PASS_SHARE {
+        (Verdict::Inconclusive, too_little_traffic(&tables, compared))
+    } else if checkpoint.minutes < PASS_MINUTES {
+        (
+            Verdict::Inconclusive,
+            format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest"),
+        )
+    } else {
+        let note = findings
+            .first()
+            .map(|finding| format!("; but note {}", finding.message))
+            .unwrap_or_default();
+        (
+            Verdict::Pass,
+            format!(
+                "no regression in {} requests, against {} old ones{note}",
+                counts.new, counts.old
+            ),
+        )
+    };
+    Answer {
+        result: Outcome { verdict, message },
+        minutes: checkpoint.minutes,
+        compared: rounded(compared),
+        together: rules.together,
+        requests: counts,
+        left_out,
+        findings,
+        operations: tables
+            .iter()
+            .map(|table| table.summary(&heading.service, is_compared(table)))
+            .collect(),
+        ..heading
+    }
+}
+
+fn is_compared(table: &Table<'_>) -> bool {
+    let late = table.rows(Period::NewLate, Period::NewLate);
+    table.old_rows().len() >= OLD_MIN && table.new_rows().len() >= PASS_REQUESTS && late.len() >= TIMED_MIN
+}
+
+fn too_little_traffic(tables: &[Table<'_>], compared: f64) -> String {
+    let shares = format!(
+        "operations with enough requests are {:.0} % of the old traffic, and {:.0} % are needed",
+        (compared * 100.0).floor(),
+        PASS_SHARE * 100.0
+    );
+    let listed: f64 = tables.iter().map(|table| table.share).sum();
+    if listed == 0.0 {
+        return "the old side has no requests (root, server or consumer spans) in this time; check old and ago"
+            .to_owned();
+    }
+    match tables
+        .iter()
+        .find(|table| !is_compared(table))
+        .filter(|_| listed >= PASS_SHARE)
+    {
+        None => format!("{shares}: there are more than {OPERATIONS_MAX} operations; keep ids out of span names"),
+        Some(table) => format!(
+            "too little traffic: {shares} ({} has {} new and {} old requests); wait, or send more traffic to the new pods",
+            short(&table.operation.name),
+            table.new_rows().len(),
+            table.old_rows().len()
+        ),
+    }
+}

@@ -1,0 +1,221 @@
+//! "What is different here?": the traces that a search selects in a window, against other traces with the same root.
+//!
+//! A first scan finds the commonest roots of the selection. A second one samples their traces in the hour around the window, each
+//! root by itself, so that a rare one has a baseline too.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use query::SearchPlan;
+use query::source::TimeRange;
+
+use crate::answer::{Answer, Outcome, Sides, Split, Verdict, rounded};
+use crate::differences::{NEW_MIN, OLD_MIN, Rules, Thresholds, differences};
+use crate::facts::{Measure, Operation, Request};
+use crate::findings::findings;
+use crate::scan::{OUTSIDE, ROOTS_MAX, SELECTED, STRATA_PER_ROOT, Sample, Scan, UNMATCHED, Unit};
+use crate::statistics::quantile;
+use crate::table::{Period, Table, tables};
+use crate::{MINUTE, between};
+
+/// Traces of each stratum. Each has a hundred facts or more.
+pub const TRACES_MAX: usize = 1_000;
+const BASELINE: u64 = 60 * MINUTE;
+/// With fewer selected traces, those of the hour around the window are tried first.
+const SELECTED_MIN: usize = 20;
+
+#[derive(Debug, Clone)]
+pub struct Selection {
+    pub search: Arc<SearchPlan>,
+    pub window: TimeRange,
+    pub now_unix_nanos: u64,
+}
+
+/// The commonest roots of the selected traces, each with its share of them.
+#[derive(Debug)]
+pub struct Roots {
+    shares: Vec<(Operation, f64)>,
+    left_out: usize,
+}
+
+impl Roots {
+    /// From the sample of [`Selection::scan_for_roots`]; `None` if no trace is selected.
+    pub fn of(sample: &Sample) -> Option<Self> {
+        let requests = &sample.requests;
+        let mut counts: Vec<_> = requests.operations.entries.iter().map(|root| (root, 0_u32)).collect();
+        requests
+            .rows
+            .iter()
+            .for_each(|request| counts[request.operation as usize].1 += 1);
+        counts.sort_by_key(|(root, count)| (Reverse(*count), *root));
+        let share =
+            |(root, count): &(&Operation, u32)| ((*root).clone(), f64::from(*count) / requests.rows.len() as f64);
+        (!counts.is_empty()).then(|| Self {
+            shares: counts.iter().take(ROOTS_MAX).map(share).collect(),
+            left_out: counts.len().saturating_sub(ROOTS_MAX),
+        })
+    }
+}
+
+impl Selection {
+    pub fn scan_for_roots(&self) -> Scan {
+        self.scan(self.window, Vec::new())
+    }
+
+    pub fn scan_for_facts(&self, roots: &Roots) -> Scan {
+        let (start, end) = (self.window.start_unix_nanos, self.window.end_unix_nanos);
+        let more = BASELINE.saturating_sub(end - start);
+        let after = (more / 2).min(self.now_unix_nanos.saturating_sub(end));
+        let roots = roots.shares.iter().map(|(root, _)| root.clone());
+        self.scan(
+            between(start.saturating_sub(more - after), end + after),
+            roots.collect(),
+        )
+    }
+
+    fn scan(&self, window: TimeRange, roots: Vec<Operation>) -> Scan {
+        Scan {
+            window,
+            unit: Unit::Traces {
+                search: Arc::clone(&self.search),
+                selected: self.window,
+                roots,
+            },
+        }
+    }
+
+    /// The answer from the sample of [`Selection::scan_for_facts`]. A second [`Split`] is tried if the first shows nothing.
+    pub fn explain(&self, roots: &Roots, sample: &Sample, thresholds: &Thresholds) -> Answer {
+        let count = |class| {
+            sample
+                .requests
+                .rows
+                .iter()
+                .filter(|request| request.stratum % STRATA_PER_ROOT == class)
+                .count()
+        };
+        let [first, second] = if count(UNMATCHED) < OLD_MIN {
+            [Split::Window, Split::Slowest]
+        } else if count(SELECTED) < SELECTED_MIN && count(OUTSIDE) > 0 {
+            [Split::Widened, Split::Window]
+        } else {
+            [Split::Window, Split::Widened]
+        };
+        let first = self.compare(first, roots, sample, thresholds);
+        if first.result.verdict == Verdict::Different {
+            return first;
+        }
+        let second = self.compare(second, roots, sample, thresholds);
+        match (first.result.verdict, second.result.verdict) {
+            (_, Verdict::Different) | (Verdict::Inconclusive, Verdict::Same) => second,
+            _ => first,
+        }
+    }
+
+    fn compare(&self, split: Split, roots: &Roots, sample: &Sample, thresholds: &Thresholds) -> Answer {
+        let (mut tables, left_out) = split_tables(split, sample);
+        for table in &mut tables {
+            table.share = roots
+                .shares
+                .iter()
+                .find(|(root, _)| root == table.operation)
+                .map_or(0.0, |(_, share)| *share);
+            // An attribute by which the traces were selected is no news.
+            let is_useless =
+                |key: &str| sample.skipped_keys.contains(key) || self.search.text().contains(&format!("{key} "));
+            table
+                .columns
+                .retain(|column| column.fact.measure != Measure::Attribute || !is_useless(&column.fact.name));
+        }
+        tables.sort_by(|a, b| b.share.total_cmp(&a.share));
+        // Half of 1 % for each of the two splits.
+        let rules = Rules {
+            thresholds,
+            level: 0.005,
+            is_rollout: false,
+            together: true,
+            timed_min: NEW_MIN,
+        };
+        let findings = findings(differences(&tables, &rules), &rules, "");
+        let is_compared = |table: &Table<'_>| table.old_rows().len() >= OLD_MIN && table.new_rows().len() >= NEW_MIN;
+        let compared = tables
+            .iter()
+            .filter(|table| is_compared(table))
+            .fold(0.0, |sum, table| sum + table.share);
+        let (verdict, message) = match findings.first() {
+            Some(finding) => (Verdict::Different, finding.message.clone()),
+            None if compared >= 0.5 => (
+                Verdict::Same,
+                "no difference is both large and more than chance".to_owned(),
+            ),
+            None => (
+                Verdict::Inconclusive,
+                format!(
+                    "too few traces: a root needs {NEW_MIN} that are selected and {OLD_MIN} that are not; widen the window or the query"
+                ),
+            ),
+        };
+        let new = match split {
+            Split::Window => "the selected traces",
+            Split::Widened => "matching traces of the hour around the window",
+            Split::Slowest => "the slowest 5 % of the selected traces",
+        };
+        Answer {
+            result: Outcome { verdict, message },
+            old: "other traces with the same root".to_owned(),
+            new: new.to_owned(),
+            compared: rounded(compared),
+            together: true,
+            requests: Sides {
+                old: tables.iter().map(|table| table.old_rows().len()).sum(),
+                new: tables.iter().map(|table| table.new_rows().len()).sum(),
+            },
+            sampled: sample.is_partial(),
+            left_out: left_out + roots.left_out,
+            selection: Some(split),
+            findings,
+            operations: tables
+                .iter()
+                .map(|table| table.summary(&table.operation.service, is_compared(table)))
+                .collect(),
+            ..Answer::default()
+        }
+    }
+}
+
+fn split_tables(split: Split, sample: &Sample) -> (Vec<Table<'_>>, usize) {
+    let requests = &sample.requests;
+    let class = |request: &Request| request.stratum % STRATA_PER_ROOT;
+    let period = |is_new| if is_new { Period::NewLate } else { Period::Before };
+    if split == Split::Slowest {
+        let duration = |request: &Request| {
+            let mut values = requests.values_of(request).iter();
+            values
+                .find(|(fact, _)| requests.facts[*fact].measure == Measure::Duration)
+                .map_or(0.0, |(_, value)| *value)
+        };
+        let mut durations = vec![Vec::new(); requests.operations.entries.len()];
+        for request in requests.rows.iter().filter(|request| class(request) == SELECTED) {
+            durations[request.operation as usize].push(duration(request));
+        }
+        let limits: Vec<f32> = durations.iter().map(|of_root| quantile(of_root, 0.95)).collect();
+        return tables(requests, |request| {
+            (class(request) == SELECTED).then(|| period(duration(request) > limits[request.operation as usize]))
+        });
+    }
+    // Matching traces outside the window join one side. Both of its strata are thinned to the same rate.
+    let joined = if split == Split::Widened { SELECTED } else { UNMATCHED };
+    tables(requests, |request| {
+        let side = if class(request) == OUTSIDE {
+            joined
+        } else {
+            class(request)
+        };
+        let keeps = |other| {
+            sample
+                .levels
+                .keeps(request.stratum - class(request) + other, &request.trace)
+        };
+        (side != joined || (keeps(joined) && keeps(OUTSIDE))).then(|| period(side == SELECTED))
+    })
+}

@@ -1,0 +1,179 @@
+//! The requests of one operation as a column for each fact, with the rows ordered by side and time.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use crate::answer::{OperationSummary, SideSummary, rounded};
+use crate::facts::{Fact, Measure, Operation, Request, Requests};
+use crate::statistics::{Count, quantile};
+
+pub(crate) const OPERATIONS_MAX: usize = 200;
+/// Facts of each measure in one operation.
+const FACTS_MAX: usize = 64;
+const ATTRIBUTES_MAX: usize = 1_000;
+
+/// Early and late are the halves of the time since minute 0. A selection has only `Before` and `NewLate`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Period {
+    Before,
+    OldEarly,
+    OldLate,
+    NewEarly,
+    NewLate,
+}
+
+pub(crate) struct Column<'a> {
+    pub(crate) fact: &'a Fact,
+    /// Position of the request, ascending, and its value.
+    values: Vec<(u32, f32)>,
+    /// Requests that list the fact.
+    pub(crate) old: usize,
+    pub(crate) new: usize,
+}
+
+pub(crate) struct Table<'a> {
+    pub(crate) operation: &'a Operation,
+    pub(crate) requests: Vec<&'a Request>,
+    /// By [`Period`]: where its requests begin.
+    bounds: [usize; 6],
+    /// Ordered by fact.
+    pub(crate) columns: Vec<Column<'a>>,
+    /// The operation's importance, from 0 to 1.
+    pub(crate) share: f64,
+}
+
+/// The tables of the commonest operations, and how many operations and facts were left out. Shares are of the old requests.
+pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>) -> (Vec<Table<'_>>, usize) {
+    let mut operations: Vec<(&Operation, [Vec<&Request>; 5])> = all
+        .operations
+        .entries
+        .iter()
+        .map(|operation| (operation, Default::default()))
+        .collect();
+    for request in &all.rows {
+        if let Some(period) = period(request) {
+            operations[request.operation as usize].1[period as usize].push(request);
+        }
+    }
+    let count = |periods: &[Vec<&Request>]| periods.iter().map(Vec::len).sum::<usize>();
+    let all_old: usize = operations
+        .iter()
+        .map(|(_, periods)| count(&periods[..=Period::OldLate as usize]))
+        .sum();
+    operations.retain(|(_, periods)| count(periods) > 0);
+    operations.sort_by_key(|(operation, periods)| (Reverse(count(periods)), *operation));
+    let mut left_out = operations.len().saturating_sub(OPERATIONS_MAX);
+    let mut by_fact = vec![Vec::new(); all.facts.entries.len()];
+    let tables = operations.iter().take(OPERATIONS_MAX).map(|(operation, periods)| {
+        let bounds = std::array::from_fn(|at| count(&periods[..at]));
+        let mut table = Table {
+            operation,
+            requests: periods.concat(),
+            bounds,
+            columns: Vec::new(),
+            share: 0.0,
+        };
+        table.share = table.old_rows().len() as f64 / all_old.max(1) as f64;
+        left_out += table.fill(all, &mut by_fact);
+        table
+    });
+    (tables.collect(), left_out)
+}
+
+impl<'a> Table<'a> {
+    /// Returns the number of facts that were left out. `by_fact` is a buffer of empty lists.
+    fn fill(&mut self, all: &'a Requests, by_fact: &mut [Vec<(u32, f32)>]) -> usize {
+        let mut used = Vec::new();
+        for (at, request) in (0..).zip(&self.requests) {
+            for &(fact, value) in all.values_of(request) {
+                let values = &mut by_fact[fact as usize];
+                if values.is_empty() {
+                    used.push(fact);
+                }
+                values.push((at, value));
+            }
+        }
+        let (all_old, all_new) = (self.old_rows().len(), self.new_rows().len());
+        let columns = used.iter().map(|fact| {
+            let values = std::mem::take(&mut by_fact[*fact as usize]);
+            let old = values.partition_point(|(at, _)| (*at as usize) < all_old);
+            Column {
+                fact: &all.facts[*fact],
+                old,
+                new: values.len() - old,
+                values,
+            }
+        });
+        self.columns = columns.collect();
+        // By the larger of the two shares, so that a fact of few new pods is not crowded out.
+        self.columns
+            .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
+        let (mut counts, mut left_out) = ([0; Measure::Attribute as usize + 1], 0);
+        self.columns.retain(|column| {
+            let count = &mut counts[column.fact.measure as usize];
+            *count += 1;
+            if column.fact.measure == Measure::Attribute {
+                return *count <= ATTRIBUTES_MAX;
+            }
+            left_out += usize::from(*count > FACTS_MAX);
+            *count <= FACTS_MAX
+        });
+        self.columns.sort_by_key(|column| column.fact);
+        left_out
+    }
+
+    /// The positions of the requests from one period to another, inclusive.
+    pub(crate) fn rows(&self, first: Period, last: Period) -> Range<usize> {
+        self.bounds[first as usize]..self.bounds[last as usize + 1]
+    }
+
+    pub(crate) fn old_rows(&self) -> Range<usize> {
+        self.rows(Period::Before, Period::OldLate)
+    }
+
+    pub(crate) fn new_rows(&self) -> Range<usize> {
+        self.rows(Period::NewEarly, Period::NewLate)
+    }
+
+    /// By request: the sum of the chosen columns.
+    pub(crate) fn sum(&self, is_chosen: impl Fn(&Column<'_>) -> bool) -> Vec<f32> {
+        let mut sums = vec![0.0; self.requests.len()];
+        for column in self.columns.iter().filter(|column| is_chosen(column)) {
+            let sums = sums.as_mut_slice();
+            for (at, value) in &column.values {
+                sums[*at as usize] += value;
+            }
+        }
+        sums
+    }
+
+    /// By request: the sum of all facts of a measure.
+    pub(crate) fn total(&self, measure: Measure) -> Vec<f32> {
+        self.sum(|column| column.fact.measure == measure)
+    }
+
+    pub(crate) fn summary(&self, service: &str, compared: bool) -> OperationSummary {
+        let [durations, failed, calls] =
+            [Measure::Duration, Measure::Failed, Measure::Calls].map(|measure| self.total(measure));
+        let side = |rows: Range<usize>| {
+            (!rows.is_empty()).then(|| SideSummary {
+                requests: rows.len(),
+                errors: rounded(Count::reaching(&failed[rows.clone()], 1.0).share()),
+                p50: rounded(quantile(&durations[rows.clone()], 0.5).into()),
+                p95: rounded(quantile(&durations[rows.clone()], 0.95).into()),
+                calls: rounded(
+                    calls[rows.clone()].iter().map(|calls| f64::from(*calls)).sum::<f64>() / rows.len() as f64,
+                ),
+            })
+        };
+        OperationSummary {
+            service: service.to_owned(),
+            operation: self.operation.name.clone(),
+            caller: self.operation.caller.clone(),
+            share: rounded(self.share),
+            compared,
+            old: side(self.old_rows()),
+            new: side(self.new_rows()),
+        }
+    }
+}

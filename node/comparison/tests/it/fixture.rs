@@ -1,0 +1,100 @@
+//! Tables of generated or written spans, and scans over them.
+
+use std::sync::Arc;
+
+use comparison::pods::Pod;
+use comparison::scan::{Collector, Sample, Scan};
+use model::SpanTable;
+use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use query::budget::{Budget, Limits};
+use query::source::TimeRange;
+use query::{SearchPlan, SearchRequest};
+use search::chunk::TableChunk;
+use traffic::template::Batch;
+
+pub(crate) const SECOND: u64 = 1_000_000_000;
+pub(crate) const NOW: u64 = 1_800_000_000 * SECOND;
+
+pub(crate) fn table(batches: impl IntoIterator<Item = Batch>) -> SpanTable {
+    let mut table = SpanTable::new();
+    for batch in batches {
+        let resource = table.intern_resource(Some(&batch.resource), b"");
+        for span in &batch.spans {
+            table.append(resource, 0, span).unwrap();
+        }
+    }
+    table
+}
+
+pub(crate) fn collect<'a>(scan: &Scan, tables: impl IntoIterator<Item = &'a SpanTable>, requests_max: usize) -> Sample {
+    let (collector, budget) = (Collector::new(requests_max), Budget::new(Limits::default()));
+    for table in tables {
+        collector
+            .add_chunk(scan, &TableChunk::new(table), &|_| false, &budget)
+            .unwrap();
+    }
+    collector.finish()
+}
+
+pub(crate) fn search(text: &str) -> Arc<SearchPlan> {
+    let request = SearchRequest {
+        window: TimeRange::ALWAYS,
+        limit: 1,
+        spans_per_spanset: 0,
+        after: None,
+    };
+    Arc::new(SearchPlan::new(&query::parse(text).unwrap(), request).unwrap())
+}
+
+/// From and to so many seconds before [`NOW`].
+pub(crate) fn window(from: u64, to: u64) -> TimeRange {
+    TimeRange {
+        start_unix_nanos: NOW - from * SECOND,
+        end_unix_nanos: NOW - to * SECOND,
+    }
+}
+
+pub(crate) fn pod(service: &str) -> Pod {
+    Pod {
+        service: service.to_owned(),
+        ..Pod::default()
+    }
+}
+
+/// A span in each line: id, parent, `service/version`, kind, name, start and end in milliseconds, and an error's message.
+pub(crate) fn trace(id: u128, lines: &str) -> impl Iterator<Item = Batch> {
+    lines.trim().lines().map(move |line| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let number = |at: usize| words[at].parse::<u64>().unwrap();
+        let (mut resource, mut span) = (Vec::new(), Vec::new());
+        for (key, value) in ["service.name", "service.version"].into_iter().zip(words[2].split('/')) {
+            let (mut pair, mut any) = (Vec::new(), Vec::new());
+            write_bytes(&mut any, 1, value.as_bytes());
+            write_bytes(&mut pair, 1, key.as_bytes());
+            write_bytes(&mut pair, 2, &any);
+            write_bytes(&mut resource, 1, &pair);
+        }
+        write_bytes(&mut span, 1, &id.to_be_bytes());
+        write_bytes(&mut span, 2, &number(0).to_be_bytes());
+        if number(1) > 0 {
+            write_bytes(&mut span, 4, &number(1).to_be_bytes());
+        }
+        write_bytes(&mut span, 5, words[4].as_bytes());
+        let kind = ["internal", "server", "client"]
+            .iter()
+            .position(|kind| *kind == words[3]);
+        write_varint_field(&mut span, 6, kind.unwrap() as u64 + 1);
+        write_fixed64(&mut span, 7, NOW + number(5) * 1_000_000);
+        write_fixed64(&mut span, 8, NOW + number(6) * 1_000_000);
+        if words.len() > 7 {
+            let mut status = Vec::new();
+            write_bytes(&mut status, 2, words[7..].join(" ").as_bytes());
+            write_varint_field(&mut status, 3, 2);
+            write_bytes(&mut span, 15, &status);
+        }
+        Batch {
+            resource,
+            spans: vec![span],
+        }
+    })
+}

@@ -1,0 +1,10 @@
+//! Comparisons of spans in tables, without a node or a network.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod fixture;
+mod ground_truth;
+mod planning;
+mod requests;
+mod selections;
+mod verdicts;

@@ -1,0 +1,91 @@
+//! Spans in, facts out.
+
+use comparison::scan::Scan;
+use query::source::TimeRange;
+
+use crate::fixture::{collect, pod, table, trace};
+
+/// The requests to `cart`, a line each.
+fn facts(lines: &str) -> Vec<String> {
+    let all = collect(
+        &Scan::of_service(pod("cart"), TimeRange::ALWAYS),
+        [&table(trace(1, lines))],
+        100,
+    )
+    .requests;
+    let lines = all.rows.iter().map(|request| {
+        let mut values: Vec<_> = all
+            .values_of(request)
+            .iter()
+            .map(|(fact, value)| (&all.facts[*fact], value))
+            .collect();
+        values.sort_by_key(|(fact, _)| *fact);
+        let words = values.iter().map(|(fact, value)| {
+            format!(
+                " {:?}({})={value}",
+                fact.measure,
+                [&*fact.name, &fact.detail].join(" ").trim()
+            )
+        });
+        let operation = &all.operations[request.operation];
+        format!("{}>{}{}", operation.caller, operation.name, words.collect::<String>())
+    });
+    lines.collect()
+}
+
+#[test]
+fn a_request_is_the_spans_of_its_pod() {
+    let spans = "
+        1 0 web    client   Get    0 100
+        2 1 cart/1 server   Get    5  95 failed
+        3 2 cart/1 client   Price 10  40 order 8f3a-beef timed out after 30ms
+        4 3 prices server   Price 11  39
+        5 4 prices client   SELECT 12 38
+        6 2 cart/1 client   Price 40  50
+        7 2 cart/1 internal render 60 90";
+    let expected = "web>Get Failed()=1 Error(Price order # timed out after #)=1 Calls(Price)=2 Retries(Price)=1 Awaited()=2 \
+                    Duration()=90 Time(Get)=20 Time(Price)=40 Time(render)=30";
+    assert_eq!(facts(spans), [expected]);
+}
+
+#[test]
+fn three_tries_through_both_versions_are_one_request() {
+    let spans = "
+        1 0 web    client Get  0 100
+        2 1 cart/1 server Get 30  50
+        3 1 cart/2 server Get 10  17
+        4 1 cart/1 server Get 60  90";
+    assert_eq!(facts(spans), ["web>Get Duration()=7 Time(Get)=7"]);
+}
+
+#[test]
+fn roots_and_orphaned_servers_are_requests_but_other_orphans_are_not() {
+    let spans = "
+        1 0 cart internal sweep   0  3
+        2 8 cart server   Get    10 15
+        3 9 cart client   SELECT 20 30";
+    assert_eq!(
+        facts(spans),
+        [">sweep Duration()=3 Time(sweep)=3", ">Get Duration()=5 Time(Get)=5"]
+    );
+}
+
+#[test]
+fn the_sample_is_bounded_and_the_same_in_any_order() {
+    let hundred = |at: u128| table((1..=100).flat_map(|id| trace(at * 100 + id, "1 0 cart server Get 0 1")));
+    let tables: Vec<_> = (0..10).map(hundred).collect();
+    let scan = Scan::of_service(pod("cart"), TimeRange::ALWAYS);
+    let [forwards, backwards] =
+        [collect(&scan, &tables, 100), collect(&scan, tables.iter().rev(), 100)].map(|sample| {
+            assert!(sample.is_partial());
+            sample
+                .requests
+                .rows
+                .iter()
+                .map(|request| request.trace)
+                .collect::<std::collections::BTreeSet<_>>()
+        });
+    assert!((35..=100).contains(&forwards.len()), "{}", forwards.len());
+    assert_eq!(forwards, backwards);
+    assert!(!collect(&scan, &tables, 1_000).is_partial());
+}

@@ -1,0 +1,87 @@
+//! "What is different here?" on the traffic of `vivace load`, whose causes are known.
+
+use std::sync::LazyLock;
+
+use comparison::answer::{Answer, Kind, Split, Verdict};
+use comparison::rollout::Thresholds;
+use comparison::selection::{Roots, Selection, TRACES_MAX};
+use model::SpanTable;
+use traffic::template::{Layout, Templates};
+
+use crate::fixture::{NOW, SECOND, collect, search, table, window};
+
+static HALF_AN_HOUR: LazyLock<SpanTable> = LazyLock::new(|| {
+    let layout = Layout {
+        window_nanos: 1800 * SECOND,
+        ..Layout::default()
+    };
+    table(Templates::laid_out(1, layout).batches(0, NOW))
+});
+
+fn explain(query: &str, seconds: u64) -> Answer {
+    let selection = Selection {
+        search: search(query),
+        window: window(seconds, 0),
+        now_unix_nanos: NOW,
+    };
+    let roots = Roots::of(&collect(&selection.scan_for_roots(), [&*HALF_AN_HOUR], TRACES_MAX)).unwrap();
+    let sample = collect(&selection.scan_for_facts(&roots), [&*HALF_AN_HOUR], TRACES_MAX);
+    let answer = selection.explain(&roots, &sample, &Thresholds::default());
+    answer
+        .findings
+        .iter()
+        .for_each(|finding| println!("{} {:?}", finding.message, finding.requests));
+    answer
+}
+
+#[test]
+fn a_peak_of_storefront_is_a_query_of_another_service() {
+    let query =
+        r#"{ resource.service.name = "storefront" && (kind = server || kind = consumer) && duration >= 900ms }"#;
+    let answer = explain(query, 400);
+    let first = &answer.findings[0];
+    assert_eq!(
+        (first.kind, &*first.service, &*first.what),
+        (Kind::Time, "checkout", "SELECT orders")
+    );
+    assert!((50.0..150.0).contains(&first.times.unwrap()));
+    assert_eq!(answer.selection, Some(Split::Widened));
+}
+
+#[test]
+fn errors_are_shares_of_traces_with_both_counts() {
+    let answer = explain("{ status = error }", 3600);
+    assert_eq!(answer.findings[0].kind, Kind::Errors);
+    assert!(answer.findings.iter().all(|finding| finding.requests.new[0] >= 5));
+    // The cache of carts times out in few of the failed orders.
+    let of_cache = answer
+        .findings
+        .iter()
+        .filter(|finding| finding.what == "HGETALL" && finding.kind == Kind::Errors);
+    let of_orders: Vec<_> = of_cache
+        .filter(|finding| finding.operation == "POST /checkout")
+        .collect();
+    let [hits, of] = of_orders[0].requests.new;
+    assert!(hits * 4 < of && of_orders[0].requests.old[0] == 0);
+}
+
+#[test]
+fn without_others_the_slowest_are_selected_and_their_version_is_named() {
+    let answer = explain(r#"{ rootName = "GET /categories/{slug}" }"#, 3600);
+    assert_eq!(
+        (answer.selection, &*answer.findings[0].what),
+        (Some(Split::Slowest), "SELECT prices")
+    );
+    assert!(
+        answer
+            .findings
+            .iter()
+            .any(|finding| finding.filter == r#"resource.service.version = "3.19.0""#)
+    );
+}
+
+#[test]
+fn an_arbitrary_selection_is_not_different() {
+    let answer = explain(r#"{ span.session.id =~ "[01].*" && name = "GET /search" }"#, 3600);
+    assert_eq!(answer.result.verdict, Verdict::Same);
+}

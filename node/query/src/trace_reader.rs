@@ -1,0 +1,290 @@
+//! A chunk as plain arrays and trees, for analyses that TraceQL cannot express.
+//!
+//! [`TraceReader`] hides the physical forms of columns, and whether trees are stored or built from ids. Values are decoded once
+//! per distinct value; rows get small numbers.
+
+use std::collections::HashMap;
+
+use model::column::{ColumnCow, Rows, Values};
+
+use crate::SearchPlan;
+use crate::budget::Budget;
+use crate::engine::context::{Context, TraceRun};
+use crate::engine::physical::{Meaning, dict_value, value_at};
+use crate::engine::pipeline::Run;
+use crate::error::{Error, Result};
+use crate::source::{Chunk, ColumnRef, TraceRows};
+use crate::value::Static;
+
+/// No group, and no parent.
+pub const NONE: u32 = model::tree::NONE;
+
+/// Slots of the direct-mapped cache in front of the hash table of groups.
+const CACHE_SLOTS: usize = 1 << 12;
+
+/// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
+pub struct TraceReader<'c> {
+    ctx: Context<'c>,
+}
+
+impl std::fmt::Debug for TraceReader<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TraceReader")
+    }
+}
+
+/// Rows grouped by their values in some columns.
+#[derive(Debug, Default)]
+pub struct Groups {
+    /// By row: an index into `values`; [`NONE`] for rows that were not asked for.
+    pub of_row: Vec<u32>,
+    /// By group: a value for each column. Two groups may have equal values.
+    pub values: Vec<Vec<Static>>,
+}
+
+/// A span of a trace whose spans are listed in depth-first order.
+#[derive(Debug, Clone, Copy)]
+pub struct TreeNode {
+    /// Its row in the chunk.
+    pub row: u32,
+    /// Its parent's position in the list; [`NONE`] for roots and orphans.
+    pub parent: u32,
+}
+
+impl<'c> TraceReader<'c> {
+    /// Reads nothing yet.
+    pub fn new(chunk: &'c dyn Chunk, budget: &'c Budget) -> Self {
+        let ctx = Context::new(chunk, budget);
+        Self { ctx }
+    }
+
+    /// The trace of each row.
+    pub fn traces(&self) -> Result<TraceRows<'c>> {
+        self.ctx.traces()
+    }
+
+    /// Whether a span names no parent, unlike an orphan.
+    pub fn is_root(&self, row: u32) -> Result<bool> {
+        Ok(self.ctx.roots()?.contains(row))
+    }
+
+    /// Replaces `nodes` by the spans of a trace: parents before children, siblings by start.
+    pub fn tree(&self, ordinal: u32, nodes: &mut Vec<TreeNode>) -> Result<()> {
+        self.ctx.budget.check()?;
+        nodes.clear();
+        let run = self.ctx.run(ordinal)?;
+        if let (Some(preorder), TraceRun::Range(start, end)) = (self.ctx.preorder()?, run) {
+            nodes.extend((start..end).map(|row| TreeNode {
+                row,
+                parent: match preorder.parent_distance[row as usize] {
+                    0 => NONE,
+                    distance => (row - start).checked_sub(distance).unwrap_or(NONE),
+                },
+            }));
+            return Ok(());
+        }
+        let tree = self.ctx.tree(ordinal)?;
+        let mut listed_at = vec![NONE; tree.len()];
+        for (at, position) in (0..).zip(&tree.order) {
+            listed_at[*position as usize] = at;
+            let parent = listed_at.get(tree.parent[*position as usize] as usize);
+            nodes.push(TreeNode {
+                row: run.row(*position),
+                parent: parent.copied().unwrap_or(NONE),
+            });
+        }
+        Ok(())
+    }
+
+    /// By row: whether the search returns this span. Every trace is taken as whole; the plan's window and limit do not apply.
+    pub fn matches(&self, search: &SearchPlan) -> Result<Vec<bool>> {
+        let mut matches = vec![false; self.ctx.rows];
+        if !search.plan.may_match(self.ctx.chunk) {
+            return Ok(matches);
+        }
+        let run = Run::new(&self.ctx, &search.plan);
+        run.look(None, None)?;
+        if let Some(rows) = run.only_rows()? {
+            rows.iter().for_each(|row| matches[row as usize] = true);
+            return Ok(matches);
+        }
+        for ordinal in run.candidates()? {
+            self.ctx.budget.check()?;
+            let trace = self.ctx.run(ordinal)?;
+            for position in run.trace(ordinal)?.iter().flat_map(|set| &set.positions) {
+                matches[trace.row(*position) as usize] = true;
+            }
+        }
+        Ok(matches)
+    }
+
+    /// By row: start, duration, kind or status; 0 where it is absent or negative.
+    pub fn numbers(&self, column: &ColumnRef) -> Result<Vec<u64>> {
+        let mut numbers = vec![0; self.ctx.rows];
+        for column in self.ctx.columns(column)?.iter() {
+            let view = column.view();
+            match view.values {
+                Values::Int(values) => scatter(view.rows, values.iter().copied(), &mut numbers),
+                Values::Dict { ids, dict } => {
+                    let entry = |id| match dict_value(&dict, id, Meaning::Plain) {
+                        Static::Int(number) => number,
+                        _ => 0,
+                    };
+                    let entries: Vec<i64> = (0..dict.len()).map(entry).collect();
+                    let values = ids.iter().map(|id| entries.get(*id as usize).copied().unwrap_or(0));
+                    scatter(view.rows, values, &mut numbers);
+                }
+                _ => {
+                    let what = "an intrinsic number is no integer";
+                    return Err(Error::Inconsistent { what });
+                }
+            }
+        }
+        Ok(numbers)
+    }
+
+    /// Calls `each` with the row and the number of every value at `rows` (ascending), and returns the distinct values by these
+    /// numbers. The column is not kept in memory.
+    pub fn values(&self, column: &ColumnRef, rows: &[u32], each: &mut dyn FnMut(u32, u32)) -> Result<Vec<Static>> {
+        self.ctx.budget.check()?;
+        Ok(encode(&self.ctx.chunk.columns_once(column)?, rows, each))
+    }
+
+    /// Groups `rows` (ascending). Of several values of one row, as events have, the last one counts.
+    pub fn group(&self, columns: &[ColumnRef], rows: &[u32]) -> Result<Groups> {
+        let mut groups = Groups {
+            of_row: vec![NONE; self.ctx.rows],
+            values: Vec::new(),
+        };
+        if rows.is_empty() {
+            return Ok(groups);
+        }
+        groups.values.push(Vec::new());
+        rows.iter().for_each(|row| groups.of_row[*row as usize] = 0);
+        let mut codes = vec![NONE; self.ctx.rows];
+        for column in columns {
+            self.ctx.budget.check()?;
+            let physical = self.ctx.chunk.columns_once(column)?;
+            let values = encode(&physical, rows, |row, code| codes[row as usize] = code);
+            if values.is_empty() {
+                groups.values.iter_mut().for_each(|group| group.push(Static::Nil));
+                continue;
+            }
+            let coarse = std::mem::take(&mut groups.values);
+            let mut known = HashMap::new();
+            let mut cache = vec![((NONE, NONE), NONE); CACHE_SLOTS];
+            for row in rows {
+                let group = &mut groups.of_row[*row as usize];
+                let pair = (*group, std::mem::replace(&mut codes[*row as usize], NONE));
+                let slot = &mut cache[pair.0.wrapping_mul(61).wrapping_add(pair.1) as usize % CACHE_SLOTS];
+                if slot.0 != pair {
+                    let refined = known.entry(pair).or_insert_with(|| {
+                        let mut key = coarse[pair.0 as usize].clone();
+                        key.push(values.get(pair.1 as usize).cloned().unwrap_or(Static::Nil));
+                        groups.values.push(key);
+                        groups.values.len() as u32 - 1
+                    });
+                    *slot = (pair, *refined);
+                }
+                *group = slot.1;
+            }
+        }
+        Ok(groups)
+    }
+
+    /// [`TraceReader::group`] for all rows and attributes of resources. These columns usually share their dictionary ids, so
+    /// one pass serves all of them.
+    pub fn resources(&self, columns: &[ColumnRef]) -> Result<Groups> {
+        let by_values = || self.group(columns, &(0..self.ctx.rows as u32).collect::<Vec<_>>());
+        self.ctx.budget.check()?;
+        let physical = columns.iter().map(|column| self.ctx.chunk.columns_once(column));
+        let physical = physical.collect::<Result<Vec<_>>>()?;
+        let mut shared = None;
+        for column in physical.iter().flatten() {
+            let view = column.view();
+            match (view.rows, view.values) {
+                (Rows::All, Values::Dict { ids, dict })
+                    if *shared.get_or_insert((ids, dict.len())) == (ids, dict.len()) => {}
+                _ => return by_values(),
+            }
+        }
+        let Some((ids, count)) = shared.filter(|(ids, _)| ids.len() == self.ctx.rows) else {
+            return by_values();
+        };
+        let (mut values, mut group_of_id) = (Vec::new(), vec![NONE; count + 1]);
+        let of_row = ids.iter().enumerate().map(|(row, id)| {
+            let group = &mut group_of_id[count.min(*id as usize)];
+            if *group == NONE {
+                *group = values.len() as u32;
+                let value = |columns: &Vec<_>| crate::engine::physical::row_values(columns, row as u32, Meaning::Plain);
+                values.push(physical.iter().map(value).collect());
+            }
+            *group
+        });
+        let of_row = of_row.collect();
+        Ok(Groups { of_row, values })
+    }
+}
+
+fn scatter(rows: Rows<'_>, values: impl Iterator<Item = i64>, numbers: &mut [u64]) {
+    let values = values.map(|value| value.max(0).cast_unsigned());
+    match rows {
+        Rows::All => numbers
+            .iter_mut()
+            .zip(values)
+            .for_each(|(number, value)| *number = value),
+        Rows::Sparse(rows) => {
+            for (row, value) in rows.iter().zip(values) {
+                if let Some(number) = numbers.get_mut(*row as usize) {
+                    *number = value;
+                }
+            }
+        }
+    }
+}
+
+/// See [`TraceReader::values`].
+fn encode(columns: &[ColumnCow<'_>], rows: &[u32], mut each: impl FnMut(u32, u32)) -> Vec<Static> {
+    let (mut distinct, mut codes) = (Vec::new(), HashMap::new());
+    for column in columns {
+        let view = column.view();
+        let mut code_at = |at: usize| match value_at(&view.values, at, Meaning::Plain) {
+            Static::Nil => NONE,
+            value => *codes.entry(value.to_string()).or_insert_with(|| {
+                distinct.push(value);
+                distinct.len() as u32 - 1
+            }),
+        };
+        let mut code_of_id = match view.values {
+            Values::Dict { dict, .. } => vec![None; dict.len()],
+            _ => Vec::new(),
+        };
+        let mut visit = |row: u32, at: usize| {
+            let code = match view.values {
+                Values::Dict { ids, .. } => {
+                    let known = ids.get(at).and_then(|id| code_of_id.get_mut(*id as usize));
+                    known.map_or(NONE, |known| *known.get_or_insert_with(|| code_at(at)))
+                }
+                _ => code_at(at),
+            };
+            if code != NONE {
+                each(row, code);
+            }
+        };
+        match view.rows {
+            Rows::All => rows.iter().for_each(|row| visit(*row, *row as usize)),
+            Rows::Sparse(present) => {
+                let mut next = 0;
+                for (at, row) in present.iter().enumerate() {
+                    while next < rows.len() && rows[next] < *row {
+                        next += 1;
+                    }
+                    if rows.get(next) == Some(row) {
+                        visit(*row, at);
+                    }
+                }
+            }
+        }
+    }
+    distinct
+}

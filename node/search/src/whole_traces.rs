@@ -1,0 +1,102 @@
+//! Shows every trace of a window to a function, whole and once.
+//!
+//! The function skips traces that may have parts in other chunks and returns those that it wants. They are joined after all
+//! chunks have been scanned, and shown to it as further chunks. The scan runs on this node alone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::TraceId;
+use parking_lot::Mutex;
+use query::Inspected;
+use query::budget::Budget;
+use query::source::{Chunk, TimeRange};
+
+use crate::error::Result;
+use crate::executor::{self, ChunkOutcome, QueryContext, ScanOperator, ScanStats};
+use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::snapshot::Snapshot;
+use crate::stage::{StageRange, Stages};
+
+/// Gets a chunk and a test for split traces; returns the split traces to be joined. Called from several threads at once.
+pub type Visitor =
+    Box<dyn Fn(&dyn Chunk, &dyn Fn(&TraceId) -> bool, &Budget) -> query::Result<Vec<TraceId>> + Send + Sync>;
+
+/// Memory of a trace that waits to be joined.
+const JOIN_BYTES: usize = 64;
+
+struct WholeTraces {
+    visitor: Visitor,
+    window: TimeRange,
+    stages: Stages,
+    joins: Mutex<BTreeMap<TraceId, StageRange>>,
+}
+
+/// Calls `visitor` for every chunk that overlaps `window`, and then for the traces that it asked to have joined.
+///
+/// Errors: those of the budget. Chunks that cannot be read are named in the result instead.
+pub async fn scan(
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    context: &QueryContext,
+    visitor: Visitor,
+) -> Result<ScanStats> {
+    let mut stats = ScanStats::default();
+    let scan = Arc::new(WholeTraces {
+        visitor,
+        window,
+        stages: Stages::default(),
+        joins: Mutex::default(),
+    });
+    let mut planner = ScanPlanner::new(snapshot, &context.blocks, window, SplitTraceHandling::Whole, &mut stats);
+    while let Some((jobs, stage)) = planner.next(&mut stats).await {
+        scan.stages.enter(stage);
+        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
+        planner.foresee(&context.budget)?;
+    }
+    let mut joins: Vec<_> = std::mem::take(&mut *scan.joins.lock()).into_iter().collect();
+    joins.sort_by_key(|(_, stages)| stages.first());
+    let by_stage = joins.chunk_by(|one, next| one.1.first() == next.1.first());
+    let by_thread = by_stage.flat_map(|traces| traces.chunks(traces.len().div_ceil(context.scheduler.at_once())));
+    let jobs = by_thread.map(|traces| Job::Whole {
+        traces: traces.iter().map(|(trace, _)| *trace).collect(),
+        latest_start: u64::MAX,
+        places: scan.stages.places(traces.iter().map(|(_, stages)| *stages)),
+    });
+    let jobs: Vec<Job> = jobs.collect();
+    if !jobs.is_empty() {
+        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
+    }
+    context.budget.release(joins.len() * JOIN_BYTES);
+    Ok(stats)
+}
+
+impl ScanOperator for WholeTraces {
+    type Part = ();
+
+    fn may_match(&self, _: &Job, chunk: &dyn Chunk) -> bool {
+        chunk.row_count() > 0 && chunk.time_range().overlaps(&self.window)
+    }
+
+    fn look(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
+        if !self.may_match(job, chunk) {
+            return Ok(ChunkOutcome::Skipped);
+        }
+        let stage = self.stages.current();
+        let split = (self.visitor)(chunk, &|trace| stage.may_have_more(trace, job), budget)?;
+        let seen_in = StageRange::of(stage.number);
+        let mut joins = self.joins.lock();
+        let before = joins.len();
+        for trace in split {
+            joins.entry(trace).or_insert(seen_in).add(seen_in);
+        }
+        let added = joins.len() - before;
+        drop(joins);
+        budget.hold(added * JOIN_BYTES)?;
+        Ok(ChunkOutcome::Inspected(Inspected::default()))
+    }
+
+    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
+        Ok(())
+    }
+}

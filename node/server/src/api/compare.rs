@@ -1,0 +1,61 @@
+//! `/api/compare`: the verdict on a rollout, or what is different in a selection of traces.
+//!
+//! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated errors.
+//! Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
+
+use ::http::header::CONTENT_TYPE;
+use ::http::{HeaderMap, HeaderValue, StatusCode};
+
+use super::answer::EncodedAnswer;
+use super::params::{Params, parse_compare, refuse};
+use super::{Answer, Api, status};
+use crate::api_error::{ApiError, Kind};
+use crate::querier::{CompareQuery, budget_limits};
+
+impl Api {
+    /// `body`: empty, or that of a webhook of Flagger.
+    pub(super) async fn compare(&self, headers: &HeaderMap, params: &Params, body: &[u8]) -> Result<Answer, ApiError> {
+        let caller = self.caller(headers)?;
+        let canary = (!body.is_empty()).then(|| serde_json::from_slice(body)).transpose();
+        let canary =
+            canary.map_err(|_| refuse("invalid body: JSON with the name and namespace of a Canary is expected"))?;
+        let params = parse_compare(params, canary, &self.rules(&caller.limits))?;
+        let query = CompareQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            compared: params.compared,
+            thresholds: params.thresholds,
+            requests_max: self.settings.query.compare_requests_max as usize,
+        };
+        let time = self.time(
+            "query.metrics_timeout",
+            self.settings.query.metrics_timeout,
+            &caller.limits,
+        );
+        let answer = match self.in_turn(&caller, time, self.querier.compare(query)).await {
+            Err(error) if error.kind == Kind::Unavailable => {
+                comparison::answer::Answer::incomplete(vec![error.message.to_string()])
+            }
+            other => other?,
+        };
+        if !params.ok.contains(&answer.result.verdict) {
+            let mut spelled = status::text(&format!("{}: {}", answer.result.verdict.word(), answer.result.message));
+            spelled
+                .headers
+                .insert("x-content-type-options", HeaderValue::from_static("nosniff"));
+            return Ok(Answer {
+                status: StatusCode::CONFLICT,
+                spelled,
+            });
+        }
+        let body = serde_json::to_vec(&answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        Ok(EncodedAnswer {
+            body,
+            headers,
+            ..EncodedAnswer::default()
+        }
+        .into())
+    }
+}

@@ -1,0 +1,162 @@
+//! Parameters of `/api/compare`. Unknown ones are refused: a misspelt `ok` would let every rollout through.
+
+use std::sync::Arc;
+
+use comparison::answer::Verdict;
+use comparison::plan::{Question, Selector};
+use comparison::rollout::Thresholds;
+use comparison::selection::Selection;
+use query::source::TimeRange;
+use query::{SearchPlan, SearchRequest};
+use serde::Deserialize;
+
+use super::time::instant;
+use super::{NANOS, Params, Rules, check_length, refuse, shown};
+use crate::api_error::ApiError;
+use crate::querier::Compared;
+
+const OF_BOTH: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
+const OF_ROLLOUTS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
+/// Longer than an hour, so that minute 0 is still in sight when the last verdict is due.
+const SINCE_NANOS: u64 = 70 * 60 * NANOS;
+
+/// The body of Flagger's webhooks, as far as it is used.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Canary {
+    name: String,
+    namespace: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct CompareParams {
+    pub(crate) compared: Compared,
+    pub(crate) thresholds: Thresholds,
+    /// Verdicts that are answered with 200.
+    pub(crate) ok: Vec<Verdict>,
+}
+
+pub(crate) fn parse_compare(
+    params: &Params,
+    canary: Option<Canary>,
+    rules: &Rules<'_>,
+) -> Result<CompareParams, ApiError> {
+    let known = [
+        &OF_BOTH[..],
+        if params.get("q").is_some() {
+            &[]
+        } else {
+            &OF_ROLLOUTS[..]
+        },
+    ]
+    .concat();
+    if let Some((name, _)) = params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
+        return Err(refuse(format!(
+            "invalid {}: the parameters are {}",
+            shown(name),
+            known.join(", ")
+        )));
+    }
+    let window = window(params, rules)?;
+    let compared = match params.get("q") {
+        Some(text) => Compared::Selection(Selection {
+            search: search("q", text, rules)?,
+            window,
+            now_unix_nanos: rules.now_unix_nanos,
+        }),
+        None => Compared::Rollout(question(params, canary, window, rules)?),
+    };
+    let verdict = |word: &str| {
+        let verdict = Verdict::ALL.into_iter().find(|verdict| verdict.word() == word.trim());
+        verdict.ok_or_else(|| refuse("invalid ok: verdicts such as pass,inconclusive are expected"))
+    };
+    let ok = match params.get("ok") {
+        Some(words) => words.split(',').map(verdict).collect::<Result<_, _>>()?,
+        None => Verdict::ALL.into(),
+    };
+    Ok(CompareParams {
+        compared,
+        thresholds: thresholds(params)?,
+        ok,
+    })
+}
+
+fn question(
+    params: &Params,
+    canary: Option<Canary>,
+    window: TimeRange,
+    rules: &Rules<'_>,
+) -> Result<Question, ApiError> {
+    let selector = |name, suffix: &str| match (params.get(name), &canary) {
+        (Some(text), _) if text.trim_start().starts_with('{') => search(name, text, rules).map(Selector::Filter),
+        (Some(text), _) => Ok(Selector::Name(text.to_owned())),
+        (None, Some(canary)) => Ok(Selector::Name(format!("{}{suffix}", canary.name))),
+        (None, None) => Ok(Selector::Default),
+    };
+    let question = Question {
+        service: params.get("service").map(str::to_owned),
+        old: selector("old", "-primary")?,
+        new: selector("new", "")?,
+        window,
+        ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
+        only_running: canary.is_some(),
+        namespace: params
+            .get("namespace")
+            .map(str::to_owned)
+            .or(canary.map(|canary| canary.namespace)),
+        now_unix_nanos: rules.now_unix_nanos,
+    };
+    if question.service.is_none() && matches!(question.new, Selector::Default) {
+        return Err(refuse("please provide one of the parameters service, new and q"));
+    }
+    Ok(question)
+}
+
+fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
+    let range_max = rules.limits.metrics_range_max;
+    let nanos_max = u64::try_from(range_max.duration().as_nanos()).unwrap_or(u64::MAX);
+    let since = params.duration_nanos("since")?.unwrap_or(SINCE_NANOS.min(nanos_max));
+    let end_unix_nanos = instant(params, "end")?.unwrap_or(rules.now_unix_nanos);
+    let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));
+    if end_unix_nanos <= start_unix_nanos {
+        return Err(refuse("http parameter start must be before end"));
+    }
+    if end_unix_nanos - start_unix_nanos > nanos_max {
+        return Err(refuse(format!("the time range exceeds metrics_range_max: {range_max}")));
+    }
+    Ok(TimeRange {
+        start_unix_nanos,
+        end_unix_nanos,
+    })
+}
+
+fn search(name: &str, text: &str, rules: &Rules<'_>) -> Result<Arc<SearchPlan>, ApiError> {
+    check_length(text, rules)?;
+    let request = SearchRequest {
+        window: TimeRange::ALWAYS,
+        limit: 1,
+        spans_per_spanset: 0,
+        after: None,
+    };
+    let plan = query::parse(text).and_then(|query| SearchPlan::new(&query, request));
+    plan.map(Arc::new)
+        .map_err(|error| refuse(format!("invalid TraceQL query in {name}: {error}")))
+}
+
+fn thresholds(params: &Params) -> Result<Thresholds, ApiError> {
+    let mut thresholds = Thresholds::default();
+    if let Some(text) = params.get("errors") {
+        let (number, scale) = text.strip_suffix('%').map_or((text, 1.0), |number| (number, 0.01));
+        let share = number.parse::<f64>().ok().map(|number| number * scale);
+        // `errors=1` is more likely meant as 1 % than as all requests.
+        let share = share.filter(|share| (0.0..1.0).contains(share));
+        thresholds.errors =
+            share.ok_or_else(|| refuse("invalid errors: a share below 1 such as 0.01 or 1% is expected"))?;
+    }
+    thresholds.times = params.number("times")?.unwrap_or(thresholds.times);
+    if !(1.1..=1000.0).contains(&thresholds.times) {
+        return Err(refuse("invalid times: a factor from 1.1 to 1000 is expected"));
+    }
+    let ignored = params.get("ignore").unwrap_or_default().split(',').map(str::trim);
+    thresholds.ignore = ignored.filter(|text| !text.is_empty()).map(str::to_owned).collect();
+    Ok(thresholds)
+}

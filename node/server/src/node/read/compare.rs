@@ -1,0 +1,174 @@
+//! Runs the scans of a comparison, and remembers verdicts for a short time.
+//!
+//! Invariant: nothing is judged after a scan that could not read everything.
+
+use std::sync::Arc;
+
+use comparison::answer::Answer;
+use comparison::plan::Question;
+use comparison::pods::Inventory;
+use comparison::rollout::judge;
+use comparison::scan::{Collector, Sample, Scan};
+use comparison::selection::{Roots, Selection, TRACES_MAX};
+use query::budget::Budget;
+use query::source::Chunk;
+use search::executor::QueryContext;
+use search::snapshot::Snapshot;
+use search::whole_traces::{self, Visitor};
+
+use super::reader::Reader;
+use crate::api_error::{ApiError, Kind};
+use crate::querier::{CompareQuery, Compared, ScanStats};
+
+const VERDICTS_MAX: usize = 64;
+/// Spans that arrive late enter a verdict after this time.
+const VERDICT_NANOS: u64 = 20_000_000_000;
+
+/// Recent verdicts with their times, by everything that they depend on but the spans.
+pub(super) struct VerdictCache(quick_cache::sync::Cache<String, (u64, Answer)>);
+
+impl Default for VerdictCache {
+    fn default() -> Self {
+        Self(quick_cache::sync::Cache::new(VERDICTS_MAX))
+    }
+}
+
+/// Why a comparison ends before anything is judged.
+enum Stop {
+    Inconclusive(Box<Answer>),
+    Failed(ApiError),
+}
+
+impl<E: Into<ApiError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn require_complete(stats: ScanStats) -> Result<(), Stop> {
+    match stats.missing.is_empty() {
+        true => Ok(()),
+        false => Err(Stop::Inconclusive(Box::new(Answer::incomplete(stats.missing)))),
+    }
+}
+
+struct Comparison<'a> {
+    query: &'a CompareQuery,
+    context: QueryContext,
+    /// One for each tenant.
+    snapshots: Vec<Arc<Snapshot>>,
+}
+
+impl Reader {
+    pub(super) async fn run_compare(&self, query: CompareQuery) -> Result<Answer, ApiError> {
+        let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let mut snapshots = Vec::new();
+        for tenant in query.tenants.iter() {
+            snapshots.push(self.snapshot(tenant, query.consistency).await?);
+        }
+        let comparison = Comparison {
+            query: &query,
+            context,
+            snapshots,
+        };
+        let outcome = match &query.compared {
+            Compared::Rollout(question) => comparison.rollout(question, &self.verdicts).await,
+            Compared::Selection(selection) => comparison.selection(selection.clone()).await,
+        };
+        outcome.or_else(|stop| match stop {
+            Stop::Inconclusive(answer) => Ok(*answer),
+            Stop::Failed(error) => Err(error),
+        })
+    }
+}
+
+impl Comparison<'_> {
+    async fn rollout(&self, question: &Question, VerdictCache(verdicts): &VerdictCache) -> Result<Answer, Stop> {
+        let CompareQuery {
+            tenants,
+            consistency,
+            thresholds,
+            requests_max,
+            ..
+        } = self.query;
+        let plan = question
+            .plan(&self.inventory(question).await?)
+            .map_err(Stop::Inconclusive)?;
+        // Filters may be large, and their verdicts are not cached.
+        let is_cached = question.old.filter().is_none() && question.new.filter().is_none();
+        let key = is_cached.then(|| format!("{:?}", (tenants, consistency, thresholds, plan.checkpoint, &plan.scans)));
+        if let Some((made, answer)) = key.as_ref().and_then(|key| verdicts.get(key))
+            && question.now_unix_nanos.abs_diff(made) < VERDICT_NANOS
+        {
+            return Ok(Answer {
+                versions: plan.heading.versions,
+                ..answer
+            });
+        }
+        let (sample, thresholds) = (self.collect(&plan.scans, *requests_max).await?, thresholds.clone());
+        let heading = Answer {
+            sampled: sample.is_partial(),
+            ..plan.heading
+        };
+        let answer = self
+            .compute(move || judge(heading, &sample.requests, plan.checkpoint, &thresholds))
+            .await?;
+        if let Some(key) = key {
+            verdicts.insert(key, (question.now_unix_nanos, answer.clone()));
+        }
+        Ok(answer)
+    }
+
+    async fn selection(&self, selection: Selection) -> Result<Answer, Stop> {
+        let Some(roots) = Roots::of(&self.collect(&[selection.scan_for_roots()], TRACES_MAX).await?) else {
+            return Ok(Answer::inconclusive("the query selects no trace in this window"));
+        };
+        let sample = self.collect(&[selection.scan_for_facts(&roots)], TRACES_MAX).await?;
+        let thresholds = self.query.thresholds.clone();
+        self.compute(move || selection.explain(&roots, &sample, &thresholds))
+            .await
+    }
+
+    async fn inventory(&self, question: &Question) -> Result<Inventory, Stop> {
+        let mut inventory = Inventory::default();
+        for snapshot in &self.snapshots {
+            let (window, filter) = (question.window, question.new.filter().cloned());
+            let add = move |chunk: &dyn Chunk, part: &mut Inventory, budget: &Budget| {
+                part.add_chunk(chunk, window, filter.as_deref(), budget)
+            };
+            let scanned = search::scan::scan(snapshot, window, &self.context, None, add).await?;
+            if let Some(error) = scanned.cut {
+                return Err(error.into());
+            }
+            require_complete(scanned.stats)?;
+            scanned.parts.iter().for_each(|part| inventory.merge(part));
+        }
+        Ok(inventory)
+    }
+
+    async fn collect(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
+        let collector = Arc::new(Collector::new(requests_max));
+        for snapshot in &self.snapshots {
+            for scan in scans {
+                let (window, scan, collector) = (scan.window, scan.clone(), Arc::clone(&collector));
+                let visitor: Visitor =
+                    Box::new(move |chunk, is_split, budget| collector.add_chunk(&scan, chunk, is_split, budget));
+                require_complete(whole_traces::scan(snapshot, window, &self.context, visitor).await?)?;
+            }
+        }
+        Ok(collector.finish())
+    }
+
+    /// Runs the statistics on a thread for queries, in the tenant's turn.
+    async fn compute(&self, work: impl FnOnce() -> Answer + Send + 'static) -> Result<Answer, Stop> {
+        let scheduler = &self.context.scheduler;
+        let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));
+        let running = scheduler.spawn(move || {
+            let _turn = slot.inspect(|slot| slot.take());
+            work()
+        });
+        Ok(running
+            .await
+            .map_err(|_| ApiError::new(Kind::Internal, "the comparison was lost"))?)
+    }
+}

@@ -1,0 +1,268 @@
+//! `/api/compare` and its clients against a whole node, with the traffic of `vivace load --rollout`.
+
+use std::path::Path;
+
+use clap::Parser as _;
+use serde_json::{Value, json};
+use server::cli::{Cli, Command};
+use traffic::rollout::{BASELINE_NANOS, Rollout};
+use traffic::template::{PREFIX_BYTES, Templates};
+
+use crate::live_limits::now_unix_nanos;
+use crate::strict;
+use crate::whole::{Running, start_with};
+
+const SECOND: u64 = 1_000_000_000;
+const SETTINGS: &str = "limits: {defaults: {ingest_rate: 1GB, ingest_burst: 1GB}}\nquery: {mcp_enabled: true}\n";
+
+/// A minute of old pods and 200 seconds of a rollout, up to now.
+fn traffic(scenario: &str, requests_per_second: f64, hashes: [&str; 2]) -> Templates {
+    let mut scenario: traffic::scenarios::Scenario = scenario.parse().unwrap();
+    scenario.requests_per_second = requests_per_second;
+    let mut rollout = Rollout::new(scenario, 1, Some(hashes.map(str::to_owned)));
+    let end = BASELINE_NANOS + 200 * SECOND;
+    let visits = rollout.visits(BASELINE_NANOS - 60 * SECOND..end);
+    rollout.record(&visits, now_unix_nanos() as u64 - end)
+}
+
+async fn send(node: &Running, templates: &Templates, is_sent: impl Fn(usize) -> bool) {
+    let (client, base) = (reqwest::Client::new(), templates.base_in_the_past(0, 0).unwrap());
+    for request in (0..templates.len()).filter(|request| is_sent(*request)) {
+        let body = templates.copy(0, request, base).split_off(PREFIX_BYTES);
+        let post = client.post(format!("http://{}/v1/traces", node.otlp_http));
+        let answer = post
+            .header("content-type", "application/x-protobuf")
+            .body(body)
+            .send()
+            .await;
+        assert_eq!(answer.unwrap().status(), 200);
+    }
+}
+
+async fn post(node: &Running, path: &str, body: Value) -> (u16, String) {
+    let answer = reqwest::Client::new()
+        .post(format!("http://{}{path}", node.http))
+        .json(&body)
+        .send()
+        .await
+        .unwrap();
+    (answer.status().as_u16(), answer.text().await.unwrap())
+}
+
+async fn command(node: &Running, words: &str) -> (i32, String) {
+    let words = format!("vivace compare --url http://{} {words}", node.http);
+    let Command::Compare(args) = Cli::parse_from(words.split(' ')).command else {
+        panic!()
+    };
+    let mut out = Vec::new();
+    (
+        server::client::compare::command(args, &mut out).await,
+        String::from_utf8(out).unwrap(),
+    )
+}
+
+/// The paths that an example of the chart asks for.
+fn paths(example: &str) -> Vec<&str> {
+    example
+        .split(":3200")
+        .skip(1)
+        .map(|rest| rest.split('"').next().unwrap())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_client_gets_the_verdict() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), SETTINGS).await;
+    send(
+        &node,
+        &traffic("catalog=query-per-product", 4.0, ["aaaaaaaa", "bbbbbbbb"]),
+        |_| true,
+    )
+    .await;
+    send(
+        &node,
+        &traffic("fulfilment=none", 2.0, ["cccccccc", "dddddddd"]),
+        |_| true,
+    )
+    .await;
+
+    let argo = paths(include_str!("../../../../charts/vivace/examples/argo-rollouts.yaml"))[0];
+    let flagger = paths(include_str!("../../../../charts/vivace/examples/flagger.yaml"));
+    for (service, [old, new], verdict, codes, status) in [
+        ("catalog", ["aaaaaaaa", "bbbbbbbb"], "fail", [409, 409], 1),
+        ("fulfilment", ["cccccccc", "dddddddd"], "pass", [200, 200], 0),
+        ("cart", ["eeeeeeee", "ffffffff"], "inconclusive", [200, 409], 3),
+    ] {
+        let answer = node
+            .json(&argo.replace("{{args.new}}", new).replace("{{args.namespace}}", "shop"))
+            .await;
+        assert_eq!(answer["result"]["verdict"], verdict, "{answer}");
+        for (path, code) in flagger.iter().zip(codes) {
+            let canary = json!({"name": service, "namespace": "shop", "phase": "Progressing", "checksum": "1"});
+            let (got, text) = post(&node, &format!("{path}&old={old}"), canary).await;
+            assert!(got == code && text.contains(verdict), "{path}: {got} {text}");
+        }
+        let (got, text) = command(&node, service).await;
+        assert!(
+            got == status && text.starts_with(&verdict.to_uppercase()),
+            "{got} {text}"
+        );
+        let call = json!({"name": "compare-requests", "arguments": {"service": service}});
+        let (_, text) = post(
+            &node,
+            "/api/mcp",
+            json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}),
+        )
+        .await;
+        assert!(text.contains(&format!(r#"\"verdict\":\"{verdict}\""#)), "{text}");
+    }
+    let (_, text) = post(&node, flagger[1], json!({"name": "catalog", "namespace": "shop"})).await;
+    assert!(
+        text.starts_with("inconclusive: catalog-primary sent no spans"),
+        "{text}"
+    );
+    assert_eq!(command(&node, "catalog --times 0").await.0, 2);
+    assert_eq!(command(&node, "catalog --namespace other").await.0, 3);
+
+    // The examples are what the finding says, however the sides are named.
+    for sides in [
+        "service=catalog",
+        "new=3.19.0&old=3.18.4",
+        "new=3.19.0&ago=2m",
+        "new={resource.service.version=\"3.19.0\"}",
+    ] {
+        let finding = node.json(&format!("/api/compare?{sides}")).await["findings"][0].take();
+        for side in ["old", "new"] {
+            let id = finding["traces"][side].as_str().expect(sides);
+            let trace = node.json(&format!("/api/traces/{id}")).await.to_string();
+            assert_eq!(
+                finding[side],
+                trace.matches(r#""name":"SELECT prices""#).count() as f64,
+                "{sides}"
+            );
+        }
+    }
+    for (query, reason) in [
+        ("", "one of the parameters service, new and q"),
+        ("service=a&okay=pass", "invalid okay"),
+        ("service=a&ok=passed", "invalid ok"),
+        ("service=a&errors=5", "invalid errors"),
+        ("service=a&times=NaN", "invalid times"),
+        ("service=a&since=20y", "metrics_range_max"),
+        ("service=a&q={}", "invalid service"),
+        ("new={nam=1}", "invalid TraceQL query in new"),
+    ] {
+        let answer = strict::get(format!("http://{}/api/compare?{query}", node.http))
+            .await
+            .unwrap();
+        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        assert!(status == 400 && text.contains(reason), "{query}: {status} {text}");
+    }
+    node.stop().await;
+}
+
+async fn until_flushed(node: &Running) {
+    for _ in 0..600 {
+        let metrics = strict::get(format!("http://{}/metrics", node.http))
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
+        let is_zero = |name: &str| {
+            metrics.lines().any(|line| {
+                line.strip_prefix(name)
+                    .is_some_and(|value| value.parse::<f64>() == Ok(0.0))
+            })
+        };
+        if is_zero("vivace_live_spans ") && is_zero("vivace_spooled_blocks ") {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    panic!("spans are still live");
+}
+
+fn remove_a_block(folder: &Path) -> bool {
+    folder
+        .read_dir()
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .any(|path| match path.is_dir() {
+            true => remove_a_block(&path),
+            false => std::fs::read(&path).unwrap().starts_with(b"PAR1") && std::fs::remove_file(&path).is_ok(),
+        })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn split_traces_change_nothing_and_a_lost_block_is_inconclusive() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let flushing = format!("{SETTINGS}flush: {{tail_age: 1s}}\ncompaction: {{enabled: false}}\n");
+    let (live, split) = (
+        start_with(folders[0].path(), SETTINGS).await,
+        start_with(folders[1].path(), &flushing).await,
+    );
+    let templates = traffic("checkout=charge-twice", 3.0, ["aaaaaaaa", "bbbbbbbb"]);
+    send(&live, &templates, |_| true).await;
+    // The first block has whole traces and parts; one request is stored twice.
+    let is_late = |request| request > templates.len() / 2 && request % 2 == 0;
+    send(&split, &templates, |request| !is_late(request)).await;
+    until_flushed(&split).await;
+    send(&split, &templates, |request| is_late(request) || request == 0).await;
+
+    let questions = ["/api/compare?service=checkout", "/api/compare?q={status=error}"];
+    for (question, verdict) in questions.into_iter().zip(["fail", "different"]) {
+        let expected = live.json(question).await;
+        assert_eq!(expected["result"]["verdict"], verdict, "{expected}");
+        let found = split.json(question).await;
+        for part in [
+            "/operations",
+            "/findings/0/message",
+            "/findings/0/traces",
+            "/findings/0/requests",
+        ] {
+            assert_eq!(found.pointer(part), expected.pointer(part), "{question}");
+        }
+    }
+    live.stop().await;
+    split.stop().await;
+
+    assert!(remove_a_block(&folders[1].path().join("objects")));
+    let _ = std::fs::remove_dir_all(folders[1].path().join("cache"));
+    let damaged = start_with(folders[1].path(), &flushing).await;
+    for question in questions {
+        let answer = damaged.json(question).await;
+        assert!(
+            answer["result"]["verdict"] == "inconclusive" && answer["missing"][0].is_string(),
+            "{answer}"
+        );
+    }
+    damaged.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_verdict_is_only_for_its_tenant() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(
+        folder.path(),
+        &format!("{SETTINGS}tenancy: {{multitenancy_enabled: true}}\n"),
+    )
+    .await;
+    let words = format!(
+        "vivace load --rollout storefront=slow-render --requests 2 --tenant shop --endpoint {}",
+        node.otlp_grpc
+    );
+    let Command::Load(args) = Cli::parse_from(words.split(' ')).command else {
+        panic!()
+    };
+    server::load::command(args, &mut Vec::new()).await.unwrap();
+    let (_, text) = command(&node, "storefront --tenant shop").await;
+    assert!(
+        text.contains("storefront 2026.51.0 against 2026.50.2, after 5 minutes"),
+        "{text}"
+    );
+    let (_, text) = command(&node, "storefront --tenant bank").await;
+    assert!(text.contains("no spans of storefront"), "{text}");
+    node.stop().await;
+}
