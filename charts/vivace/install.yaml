@@ -2658,6 +2658,21 @@ spec:
                     - 1)) * (self.default.endsWith(''w'') ? 604800 : self.default.endsWith(''d'')
                     ? 86400 : self.default.endsWith(''h'') ? 3600 : self.default.endsWith(''m'')
                     ? 60 : 1)) >= 3600'
+              rollouts:
+                description: Applications whose rollouts are judged by their traces.
+                properties:
+                  workloads:
+                    description: 'Deployments and Argo Rollouts as NAMESPACE/NAME
+                      or NAMESPACE/*, in a cluster without tenants. Needs the chart''s
+                      rbac.rollouts. Default: none. Change: live.'
+                    items:
+                      maxLength: 317
+                      pattern: ^[a-z0-9][-a-z0-9]*/([*]|[a-z0-9][-a-z0-9.]*)$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
               serviceAccount:
                 description: The account the nodes run as.
                 properties:
@@ -4186,6 +4201,52 @@ spec:
                     maxItems: 10
                     type: array
                 type: object
+              rollouts:
+                description: Rollouts of applications in their first hour, and failed
+                  ones; the worst first.
+                items:
+                  description: The latest rollout of a workload.
+                  properties:
+                    checkedAt:
+                      description: When a node was last asked.
+                      format: date-time
+                      type: string
+                    hash:
+                      description: Pod-template hash of the new pods.
+                      maxLength: 1024
+                      type: string
+                    kind:
+                      description: Deployment or Rollout.
+                      maxLength: 1024
+                      type: string
+                    message:
+                      description: The reason. A cluster lists the rollouts of its
+                        tenants without it.
+                      maxLength: 1000
+                      type: string
+                    namespace:
+                      description: Namespace of the workload.
+                      maxLength: 1024
+                      type: string
+                    uid:
+                      description: uid of the workload.
+                      maxLength: 1024
+                      type: string
+                    verdict:
+                      description: 'The latest verdict. Default: Inconclusive.'
+                      enum:
+                      - Fail
+                      - Inconclusive
+                      - Pass
+                      type: string
+                    workload:
+                      description: Name of the workload.
+                      maxLength: 1024
+                      type: string
+                  type: object
+                maxItems: 200
+                type: array
+                x-kubernetes-list-type: atomic
               selector:
                 description: Label selector of the pods, for the scale subresource.
                 maxLength: 1024
@@ -4518,6 +4579,21 @@ spec:
                     - 1)) * (self.default.endsWith(''w'') ? 604800 : self.default.endsWith(''d'')
                     ? 86400 : self.default.endsWith(''h'') ? 3600 : self.default.endsWith(''m'')
                     ? 60 : 1)) >= 3600'
+              rollouts:
+                description: Applications whose rollouts are judged by their traces.
+                properties:
+                  workloads:
+                    description: 'Deployments and Argo Rollouts of the tenant''s namespace,
+                      * for all. Needs the chart''s rbac.rollouts. Default: none.
+                      Change: live.'
+                    items:
+                      maxLength: 253
+                      pattern: ^([*]|[a-z0-9][-a-z0-9.]*)$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
               spanMetrics:
                 description: Metrics from its spans.
                 properties:
@@ -4862,6 +4938,52 @@ spec:
                 description: Generation of the spec that this status is about.
                 format: int64
                 type: integer
+              rollouts:
+                description: Rollouts of applications in their first hour, and failed
+                  ones; the worst first.
+                items:
+                  description: The latest rollout of a workload.
+                  properties:
+                    checkedAt:
+                      description: When a node was last asked.
+                      format: date-time
+                      type: string
+                    hash:
+                      description: Pod-template hash of the new pods.
+                      maxLength: 1024
+                      type: string
+                    kind:
+                      description: Deployment or Rollout.
+                      maxLength: 1024
+                      type: string
+                    message:
+                      description: The reason. A cluster lists the rollouts of its
+                        tenants without it.
+                      maxLength: 1000
+                      type: string
+                    namespace:
+                      description: Namespace of the workload.
+                      maxLength: 1024
+                      type: string
+                    uid:
+                      description: uid of the workload.
+                      maxLength: 1024
+                      type: string
+                    verdict:
+                      description: 'The latest verdict. Default: Inconclusive.'
+                      enum:
+                      - Fail
+                      - Inconclusive
+                      - Pass
+                      type: string
+                    workload:
+                      description: Name of the workload.
+                      maxLength: 1024
+                      type: string
+                  type: object
+                maxItems: 200
+                type: array
+                x-kubernetes-list-type: atomic
               spanMetrics:
                 description: Metrics from its spans, while they are made.
                 properties:

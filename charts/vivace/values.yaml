@@ -40,6 +40,8 @@ rbac:
   create: true
   # Roles for people, added to the usual view, edit and admin.
   aggregate: true
+  # Lets the operator list ReplicaSets, which spec.rollouts of a TracingCluster or TracingTenant needs.
+  rollouts: false
 
 # Whether `kubectl scale statefulset` is refused for StatefulSets of TracingClusters, which are scaled themselves.
 scalePolicy: true

@@ -13,6 +13,7 @@ pub mod observability;
 pub mod placement;
 pub mod policy;
 pub mod protocols;
+pub mod rollouts;
 pub mod security;
 pub mod span_metrics;
 pub mod status;
@@ -33,6 +34,7 @@ use grafana::Grafana;
 use observability::Observability;
 use placement::{ClusterSize, Image, Persistence, PodTemplate, Raft, Resources, Topology};
 use policy::{Limits, Retention};
+use rollouts::Rollouts;
 use security::{Auth, ServiceAccount, Tls};
 use span_metrics::SpanMetrics;
 use status::TracingClusterStatus;
@@ -201,6 +203,10 @@ pub struct TracingClusterSpec {
     /// Metrics from spans, for Prometheus.
     #[serde(default)]
     pub span_metrics: SpanMetrics,
+
+    /// Applications whose rollouts are judged by their traces.
+    #[serde(default)]
+    pub rollouts: Rollouts,
 
     /// How the store itself is watched.
     #[serde(default)]

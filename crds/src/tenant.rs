@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::access::JwtProof;
 use crate::cluster::grafana::Correlations;
+use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::SpanMetricsStatus;
 use crate::quantity::{Period, Size};
@@ -93,6 +94,9 @@ pub struct TracingTenantSpec {
     /// Metrics from its spans.
     #[serde(default)]
     pub span_metrics: TenantSpanMetrics,
+    /// Applications whose rollouts are judged by their traces.
+    #[serde(default)]
+    pub rollouts: TenantRollouts,
     /// Who gets in beside the tokens in its Secrets.
     #[serde(default)]
     pub access: TenantAccess,
@@ -198,6 +202,10 @@ pub struct TracingTenantStatus {
     /// Metrics from its spans, while they are made.
     // Null where there are none: the status is merged into the former one.
     pub span_metrics: Option<SpanMetricsStatus>,
+    /// Rollouts of applications in their first hour, and failed ones; the worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = ROLLOUTS_MAX), extend("x-kubernetes-list-type" = "atomic"))]
+    pub rollouts: Vec<RolloutStatus>,
     /// uid of its data source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datasource_uid: Option<String>,

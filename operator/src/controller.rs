@@ -34,7 +34,7 @@ use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply, deletion};
 use crate::names;
 use crate::objects::DiscoveredKinds;
-use crate::observe::{ObserveError, observe};
+use crate::observe::{ObserveError, observe, rollouts};
 use crate::orphans;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
@@ -203,8 +203,10 @@ async fn reconcile_cluster(
     api: &Api<TracingCluster>,
     resource: &TracingCluster,
 ) -> Result<Action, ReconcileError> {
-    let observed = Box::pin(observe(context, resource, Timestamp::now())).await?;
+    let mut observed = Box::pin(observe(context, resource, Timestamp::now())).await?;
     let cluster = validate(resource, &observed.lookups, &context.environment).map_err(ReconcileError::Invalid)?;
+    // Only now is it known which tenants are accepted, and may learn about their spans.
+    observed.rollouts = Box::pin(rollouts::read(context, resource, &cluster, &observed)).await;
     let plan = plan(&cluster, &observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
     let applied = apply(context, &plan).await?;
     let status = status::after_apply(resource, &plan, &applied);

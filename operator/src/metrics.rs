@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crds::TracingCluster;
+use crds::cluster::rollouts::RolloutVerdict;
 use kube::ResourceExt as _;
 
 use crate::controller::Counters;
@@ -88,7 +89,31 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
             page.add("certificate_expiry_timestamp_seconds", &labels, end);
         }
     }
+    add_rollouts(&mut page, &clusters);
     page.0
+}
+
+fn add_rollouts(page: &mut Page, clusters: &[LabelledCluster<'_>]) {
+    page.family(
+        "rollout_failing",
+        "gauge",
+        "1 if the traces of a workload's latest rollout show a regression.",
+    );
+    // Two tenants may name one workload. A status lists the worst verdict first.
+    let mut seen = std::collections::BTreeSet::new();
+    for (cluster, rollout) in each(clusters, |status| &status.rollouts) {
+        let labels = cluster.with(&format!(
+            "workload_namespace=\"{}\",workload=\"{}\"",
+            rollout.namespace, rollout.workload
+        ));
+        if seen.insert(labels.clone()) {
+            page.add(
+                "rollout_failing",
+                &labels,
+                u64::from(rollout.verdict == RolloutVerdict::Fail),
+            );
+        }
+    }
 }
 
 /// A cluster with the labels of its lines.

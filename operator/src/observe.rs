@@ -14,6 +14,7 @@ pub mod client_tls;
 pub mod lookup;
 pub mod name_conflicts;
 pub mod nodes;
+pub mod rollouts;
 pub mod state;
 pub mod store_pods;
 pub mod tokens;
@@ -99,6 +100,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
         token_secrets,
         service_accounts,
         lookups: Lookups::default(),
+        rollouts: Vec::new(),
     };
     lookups.smallest_volume = observed.smallest_volume();
     lookups.stored_tenants = observed.stored_tenants();

@@ -7,6 +7,7 @@
 //! Not here: what is remembered ([`crate::observe::state::SavedState`]), which is written into the same status.
 
 pub mod events;
+pub mod rollouts;
 pub mod status_writer;
 pub mod tenant_status;
 
@@ -121,6 +122,9 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status.storage = storage(observed, before.storage.as_ref());
     let mut conditions = Conditions::new(&before.conditions, Some(cluster.generation), observed.now);
     let phase = conditions_of(&mut conditions, &view, decision, applied);
+    let workloads = &cluster.spec.rollouts.workloads;
+    status.rollouts = rollouts::report(&mut conditions, &observed.rollouts, &cluster.uid, workloads);
+    status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
     status

@@ -6,7 +6,7 @@ sections:
   image: {registry: "", repository: vivace-operator, tag: "", digest: "", pullPolicy: IfNotPresent}
   nodeImage: {registry: "", repository: vivace, tag: ""}
   crds: {enabled: true, keep: true}
-  rbac: {create: true, aggregate: true}
+  rbac: {create: true, aggregate: true, rollouts: false}
   serviceAccount: {create: true, name: "", annotations: {}}
   metrics:
     serviceMonitor: {enabled: auto, labels: {}, interval: 30s}

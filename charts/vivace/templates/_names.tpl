@@ -100,6 +100,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+{{- if .Values.rbac.rollouts }}
+- apiGroups: [apps]
+  resources: [replicasets]
+  verbs: [list]
+{{- end }}
 # The Job that empties a bucket's prefix, where a cluster is deleted with everything.
 - apiGroups: [batch]
   resources: [jobs]

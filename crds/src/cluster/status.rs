@@ -13,6 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::placement::ClusterSize;
+use super::rollouts::{ROLLOUTS_MAX, RolloutStatus};
 
 /// Declares a part of the status: every field may be absent.
 macro_rules! part {
@@ -125,6 +126,9 @@ part! {
         tenants: Option<TenantsStatus>,
         /// Metrics from spans, while they are made.
         span_metrics: Option<SpanMetricsStatus>,
+        /// Rollouts of applications in their first hour, and failed ones; the worst first.
+        #[schemars(length(max = ROLLOUTS_MAX), extend("x-kubernetes-list-type" = "atomic"))]
+        rollouts: Vec<RolloutStatus>,
         /// Value of the annotation tracing.vivace.dev/restart that the running pods carry.
         restarted_at: Option<String>,
     }

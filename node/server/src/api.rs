@@ -7,8 +7,8 @@
 //! answer that is not complete says so.
 
 mod answer;
-pub(crate) mod compat;
 mod compare;
+pub(crate) mod compat;
 mod compression;
 mod consistency;
 mod diff;

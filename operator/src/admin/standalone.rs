@@ -53,28 +53,8 @@ impl StandaloneAdmin {
         }
     }
 
-    /// The client and the address for a node. The address is the pod's; the name is what its certificate is held against.
-    fn way(&self, node: &NodeAddress) -> Result<(reqwest::Client, String), AdminError> {
-        let port = self.port;
-        let Some(host) = &node.client_host else {
-            return Ok((self.http.clone(), format!("http://{}:{port}", bracketed(&node.ip))));
-        };
-        let ip: IpAddr = node.ip.parse().map_err(|error| unreachable(node, error))?;
-        let mut builder = reqwest::Client::builder()
-            .timeout(TIMEOUT)
-            .no_proxy()
-            // Port 0: that of the address.
-            .resolve(host, SocketAddr::new(ip, 0));
-        if let Some(pem) = &self.ca.0 {
-            let certificates = reqwest::Certificate::from_pem_bundle(pem.as_bytes());
-            builder = builder.tls_certs_only(certificates.map_err(|error| unreachable(node, error))?);
-        }
-        let http = builder.build().map_err(|error| unreachable(node, error))?;
-        Ok((http, format!("https://{host}:{port}")))
-    }
-
     async fn ask(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
-        let (http, url) = self.way(node)?;
+        let (http, url) = query_endpoint(&self.http, &self.ca, node, self.port)?;
         let mut request = http.get(format!("{url}{path}"));
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.as_str());
@@ -118,6 +98,30 @@ impl StandaloneAdmin {
             }
         }
     }
+}
+
+/// The client and the address for a node. The address is the pod's; the name is what its certificate is held against.
+pub(crate) fn query_endpoint(
+    http: &reqwest::Client,
+    ca: &ClientCa,
+    node: &NodeAddress,
+    port: i32,
+) -> Result<(reqwest::Client, String), AdminError> {
+    let Some(host) = &node.client_host else {
+        return Ok((http.clone(), format!("http://{}:{port}", bracketed(&node.ip))));
+    };
+    let ip: IpAddr = node.ip.parse().map_err(|error| unreachable(node, error))?;
+    let mut builder = reqwest::Client::builder()
+        .timeout(TIMEOUT)
+        .no_proxy()
+        // Port 0: that of the address.
+        .resolve(host, SocketAddr::new(ip, 0));
+    if let Some(pem) = &ca.0 {
+        let certificates = reqwest::Certificate::from_pem_bundle(pem.as_bytes());
+        builder = builder.tls_certs_only(certificates.map_err(|error| unreachable(node, error))?);
+    }
+    let http = builder.build().map_err(|error| unreachable(node, error))?;
+    Ok((http, format!("https://{host}:{port}")))
 }
 
 fn bracketed(ip: &str) -> String {

@@ -16,6 +16,7 @@ use crate::objects::DiscoveredKinds;
 use crate::objects::client_tls::ClientCa;
 use crate::observe::certificates::CertificateSecrets;
 use crate::observe::client_tls::ClientTlsSecrets;
+use crate::observe::rollouts::Subscriber;
 use crate::observe::store_pods::StorePods;
 use crate::observe::tokens::TokenSecrets;
 use crate::plan::certificates::CertificateState;
@@ -158,6 +159,8 @@ pub struct Observed {
     pub lookups: Lookups,
     /// What objects depend on.
     pub external_state: ExternalState,
+    /// Rollouts of applications, by the resource that names them.
+    pub rollouts: Vec<Subscriber>,
 }
 
 /// What there is around a cluster.
@@ -315,6 +318,7 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
 pub(crate) fn nothing_seen() -> Observed {
     Observed {
         now: Timestamp::UNIX_EPOCH,
+        rollouts: Vec::new(),
         memory: SavedState::default(),
         sets: BTreeMap::new(),
         pods: BTreeMap::new(),

@@ -245,7 +245,7 @@ fn kubernetes(
 }
 
 /// Tenants that count. The oldest come first, so that nobody loses his room to one that comes later.
-pub(super) fn oldest_first<'a>(
+pub(crate) fn oldest_first<'a>(
     cluster: &'a Cluster,
     candidates: &'a [Candidate],
 ) -> Vec<(&'a Verdict, &'a TracingTenant)> {

@@ -19,6 +19,7 @@ use crate::names;
 use crate::plan::Plan;
 use crate::status::events;
 use crate::status::events::NewEvent;
+use crate::status::rollouts::publish_failures;
 use crate::status::tenant_status;
 use crate::status::{is_news, refused_by_api};
 
@@ -36,6 +37,7 @@ pub(crate) async fn write_status(
     let mut written = resource.clone();
     written.metadata.managed_fields = None;
     let new_events = events::between(&before, &status);
+    let rollouts = status.rollouts.clone();
     written.status = Some(status);
     let params = PostParams {
         field_manager: Some(names::MANAGER.to_owned()),
@@ -47,6 +49,7 @@ pub(crate) async fn write_status(
         Err(error) => return Err(error),
     }
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
+    publish_failures(&context.recorder, &before.rollouts, &rollouts).await;
     for event in new_events {
         publish(context, event, &resource.object_ref(&())).await;
     }
@@ -183,6 +186,8 @@ pub(crate) async fn write_tenant_status(
         Err(error) => return Err(error),
     }
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
+    let before = tenant.status.as_ref().map_or(&[][..], |status| &status.rollouts);
+    publish_failures(&context.recorder, before, &status.rollouts).await;
     if let Some(event) = events::of_tenant(tenant.status.as_ref(), status) {
         publish(context, event, &tenant.object_ref(&())).await;
     }

@@ -15,7 +15,7 @@ use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
 use crate::plan::jwt;
 use crate::plan::tokens::{READ, WRITE};
-use crate::status::{Conditions, span_metrics, synced};
+use crate::status::{Conditions, rollouts, span_metrics, synced};
 use crate::validate::Cluster;
 use crate::validate::adoption::accepted_at;
 use crate::validate::tenants::{Rejection, Verdict};
@@ -111,6 +111,7 @@ pub fn of_tenant(
     };
     let mut effective = None;
     let mut metrics = None;
+    let mut rollouts = Vec::new();
     match &verdict.outcome {
         Ok(limits) => {
             effective = Some(limits.clone());
@@ -151,6 +152,8 @@ pub fn of_tenant(
             }
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
             metrics = span_metrics::tenant_status(observed, &verdict.tenant_id, before.span_metrics.as_ref());
+            let workloads = &tenant.spec.rollouts.workloads;
+            rollouts = rollouts::report(&mut conditions, &observed.rollouts, &verdict.uid, workloads);
             let tokens = tokens(verdict, cluster, applied.access());
             if let Some((are_ready, reason, said)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, said.clone());
@@ -193,6 +196,7 @@ pub fn of_tenant(
         applied_on: verdict.outcome.is_ok().then(|| format!("{have}/{of}")),
         usage,
         span_metrics: metrics,
+        rollouts,
         datasource_uid,
     }
 }

@@ -408,6 +408,7 @@ impl FakeCluster {
             .map(|pod| (pod.clone(), self.status(pod)));
         Observed {
             now: self.now,
+            rollouts: Vec::new(),
             memory: self.memory.clone(),
             sets: sets.collect(),
             pods: pods.collect(),

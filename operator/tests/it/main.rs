@@ -18,6 +18,7 @@ mod ownership;
 mod platforms;
 mod protocols;
 mod recreated;
+mod rollouts;
 mod sim;
 mod span_metrics;
 mod status;
