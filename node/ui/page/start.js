@@ -5,15 +5,15 @@
  * query or window) and told of every other change of the address by `update`.
  */
 
-import { between, go, href, parse, read } from './address.js';
-import { endRequests } from './ask.js';
-import { box } from './box.js';
-import { closeButton, el, hasModifier, replace, set, table } from './element.js';
-import { clock, iso, isUtc, store, stored, zoneName } from './format.js';
-import { problem } from './problem.js';
-import { idIn, queryOf } from './traceql.js';
+import { between, go, href, parse, read } from './core/url_state.js';
+import { endRequests } from './core/api_client.js';
+import { queryInput } from './components/query_input.js';
+import { closeButton, el, hasModifier, replace, set, table } from './core/dom.js';
+import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
+import { errorView } from './components/error_view.js';
+import { idIn, queryOf } from './core/traceql.js';
 
-/** @import { State } from './address.js' */
+/** @import { State } from './core/url_state.js' */
 
 /**
  * What a screen is given.
@@ -32,12 +32,12 @@ import { idIn, queryOf } from './traceql.js';
 
 /** @type {Record<string, () => Promise<Module>>} */
 const MODULES = {
-  home: () => import('./home.js'),
-  search: () => import('./search.js'),
-  trace: () => import('./trace.js'),
-  compare: () => import('./compare.js'),
-  map: () => import('./map.js'),
-  status: () => import('./status.js'),
+  home: () => import('./overview/overview.js'),
+  search: () => import('./search/search.js'),
+  trace: () => import('./trace/trace.js'),
+  compare: () => import('./compare/compare.js'),
+  map: () => import('./map/map.js'),
+  status: () => import('./status/status.js'),
 };
 
 /** @type {Record<string, string>} */
@@ -60,7 +60,7 @@ function screenOf({ trace, with: other, map, status, q, service, since, start, e
 
 /** @type {(id: string) => any} */
 const byId = (id) => document.getElementById(id);
-const queryBox = box('Trace id or TraceQL', (text) => go(idIn(text) ?? { q: queryOf(text) }));
+const queryBox = queryInput('Trace id or TraceQL', (text) => go(idIn(text) ?? { q: queryOf(text) }));
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 
@@ -99,7 +99,7 @@ async function draw() {
   } catch (error) {
     replace(
       byId('screen'),
-      problem(error, () => location.reload()),
+      errorView(error, () => location.reload()),
     );
   }
 }
@@ -132,7 +132,7 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
 /**
  * A dialog that is gone when it is closed.
  * @param {string} title
- * @param {...import('./element.js').Child} children
+ * @param {...import('./core/dom.js').Child} children
  */
 function dialog(title, ...children) {
   /** @type {HTMLDialogElement} */

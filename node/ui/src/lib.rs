@@ -4,6 +4,9 @@
 //! comments ([`slim`]). Files are asked for under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
 //! may keep each for ever. Not here: routes and HTTP, which are the server's.
 //!
+//! Each screen has a folder in `page/`. `core/` has URL state, the API client and formatting; `components/` has the widgets
+//! that several screens use. `start.js` is the entry point.
+//!
 //! In debug builds `VIVACE_UI_DIR=node/ui/page` reads the files from disk at each request.
 
 use std::borrow::Cow;
@@ -24,54 +27,54 @@ macro_rules! files {
 }
 
 files![
-    "address.js",
-    "ask.js",
-    "box.js",
-    "canvas.js",
-    "colour.js",
-    "compare.js",
-    "copy.js",
-    "curve.js",
-    "details.js",
-    "different.js",
-    "dots.js",
-    "element.js",
-    "empty.js",
-    "events.js",
-    "find.js",
-    "flame.js",
-    "format.js",
-    "graph.js",
-    "home.js",
+    "compare/compare.js",
+    "compare/span_pairs.js",
+    "components/canvas.js",
+    "components/clipboard.js",
+    "components/colour.js",
+    "components/empty_state.js",
+    "components/error_view.js",
+    "components/line_chart.js",
+    "components/plot.js",
+    "components/query_input.js",
+    "components/virtual_list.js",
+    "core/api_client.js",
+    "core/dom.js",
+    "core/format.js",
+    "core/metrics.js",
+    "core/traceql.js",
+    "core/url_state.js",
+    "overview/overview.js",
     "icon.svg",
-    "map.js",
-    "metrics.js",
-    "minimap.js",
+    "map/layout.js",
+    "map/map.js",
     "page.css",
-    "pairs.js",
-    "path.js",
-    "plot.js",
-    "problem.js",
-    "rows.js",
-    "search.js",
-    "series.js",
-    "shade.js",
-    "spans.js",
+    "search/differences.js",
+    "search/scatter_plot.js",
+    "search/search.js",
+    "search/series.js",
     "start.js",
-    "status.js",
-    "timeline.js",
-    "trace.js",
-    "traceql.js",
-    "tree.js",
-    "usual.js",
-    "value.js",
-    "view.js",
+    "status/status.js",
+    "theme.js",
+    "trace/attribute_value.js",
+    "trace/baseline.js",
+    "trace/critical_path.js",
+    "trace/details.js",
+    "trace/events.js",
+    "trace/find.js",
+    "trace/flame.js",
+    "trace/minimap.js",
+    "trace/spans.js",
+    "trace/timeline.js",
+    "trace/trace.js",
+    "trace/tree.js",
+    "trace/view_state.js",
 ];
 
 const DOCUMENT: &str = include_str!("../page/index.html");
 
 /// The only script that is no module: the document waits for it.
-const FIRST: &str = "shade.js";
+const FIRST: &str = "theme.js";
 
 /// Where the document names the folder of its files, and where the modules are announced that the first one needs.
 const FOLDER: &str = "{folder}";
@@ -186,8 +189,8 @@ fn folder() -> Option<&'static std::path::Path> {
 
 /// A file as it is on disk now; only plain names, which lead nowhere else.
 fn from_disk(name: &str) -> Option<Vec<u8>> {
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.') && !name.starts_with('.');
-    let folder = folder().filter(|_| is_plain)?;
+    let is_plain = |segment: &str| segment.starts_with(|first: char| first.is_ascii_alphanumeric());
+    let folder = folder().filter(|_| name.split('/').all(is_plain))?;
     std::fs::read(folder.join(name)).ok()
 }
 
@@ -208,10 +211,15 @@ mod tests {
 
     #[test]
     fn every_file_of_the_folder_is_embedded() {
-        let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/page")).unwrap();
-        let there: BTreeSet<String> = folder
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect();
+        let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/page"));
+        let (mut there, mut paths) = (BTreeSet::new(), vec![root.to_owned()]);
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else {
+                there.insert(path.strip_prefix(root).unwrap().display().to_string());
+            }
+        }
         let embedded: BTreeSet<String> = texts().map(|(name, _)| name.to_owned()).collect();
         assert_eq!(there, embedded);
     }

@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findText, firstFailure, nextOf } from '../page/find.js';
+import { findText, firstFailure, nextOf } from '../page/trace/find.js';
 import { load, rowOf } from './traces.js';
 
 test('the first failure is the one that no failed span below explains', () => {

@@ -4,9 +4,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toLanes } from '../page/flame.js';
-import { toTrace } from '../page/spans.js';
-import { toRows } from '../page/tree.js';
+import { toLanes } from '../page/trace/flame.js';
+import { toTrace } from '../page/trace/spans.js';
+import { toRows } from '../page/trace/tree.js';
 import { load, rowOf } from './traces.js';
 
 test('what runs at the same time is below each other, with all that belongs to it', () => {

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { colourAt, placeOf } from '../page/colour.js';
-import { pathOf } from '../page/curve.js';
-import { clock, count, duration, idOf, moment, msOf, percent, short, store, zoneName } from '../page/format.js';
+import { colourAt, placeOf } from '../page/components/colour.js';
+import { pathOf } from '../page/components/line_chart.js';
+import { clock, count, duration, idOf, moment, msOf, percent, short, store, zoneName } from '../page/core/format.js';
 
 test('durations have three digits that matter', () => {
   for (const [ns, text] of /** @type {const} */ ([

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
-import { commonest, sides, slower, unlike } from '../page/different.js';
-import { measured, stepOf, trimmed } from '../page/metrics.js';
+import { commonest, sides, slower, unlike } from '../page/search/differences.js';
+import { measured, stepOf, trimmed } from '../page/core/metrics.js';
 
 /** @param {Record<string, string | number>} labels @param {number} value */
 const series = (labels, value) => ({ labels, value, points: [] });

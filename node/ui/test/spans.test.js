@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { nanosSince, toTrace } from '../page/spans.js';
+import { nanosSince, toTrace } from '../page/trace/spans.js';
 import { answer } from './traces.js';
 
 test('times are exact to the nanosecond', () => {

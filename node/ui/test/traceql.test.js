@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { conditions, filtersOf, hasFilter, idIn, literal, placeAt, queryOf, tokens, withFilter, withoutFilter } from '../page/traceql.js';
+import { conditions, filtersOf, hasFilter, idIn, literal, placeAt, queryOf, tokens, withFilter, withoutFilter } from '../page/core/traceql.js';
 
 const ID = '4bf92f3577b34da6a3ce929d0e0e4736';
 const SPAN = '00f067aa0ba902b7';

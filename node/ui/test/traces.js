@@ -3,10 +3,10 @@
  */
 
 import './browser.js';
-import { toTrace } from '../page/spans.js';
-import { toRows } from '../page/tree.js';
+import { toTrace } from '../page/trace/spans.js';
+import { toRows } from '../page/trace/tree.js';
 
-/** @import { Sent } from "../page/spans.js" */
+/** @import { Sent } from "../page/trace/spans.js" */
 
 const BASE = 1_797_801_262_350_036_100n;
 

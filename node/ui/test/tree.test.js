@@ -4,8 +4,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toTrace } from '../page/spans.js';
-import { ALIKE, MISSING, openRows, rowAt, toRows } from '../page/tree.js';
+import { toTrace } from '../page/trace/spans.js';
+import { ALIKE, MISSING, openRows, rowAt, toRows } from '../page/trace/tree.js';
 import { load, rowOf } from './traces.js';
 
 /**

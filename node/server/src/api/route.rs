@@ -80,7 +80,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
                 Route::TagValues(name)
             } else if let Some(file) = path.strip_prefix("/ui/") {
                 let (revision, name) = file.split_once('/')?;
-                Route::PageFile(one_segment(revision)?, one_segment(name)?)
+                Route::PageFile(one_segment(revision)?, percent_decode(name)?)
             } else {
                 Route::StatusOverrides(Some(one_segment(path.strip_prefix("/status/overrides/")?)?))
             }
@@ -328,7 +328,7 @@ mod tests {
             ("/", Some(Route::Page)),
             ("/ui/1f/start.js", Some(Route::PageFile(name("1f"), name("start.js")))),
             ("/ui/start.js", None),
-            ("/ui/1f/a/start.js", None),
+            ("/ui/1f/a/b.js", Some(Route::PageFile(name("1f"), name("a/b.js")))),
             ("/api/status/ingest", Some(Route::IngestStatus)),
             ("", None),
             ("/api", None),

@@ -1,0 +1,80 @@
+/**
+ * Service to colour: ten hues in two tones, none of them red, which means an error. A service takes the place that its
+ * name's hash gives, or the next free one, and keeps it in this browser.
+ */
+
+import { el } from '../core/dom.js';
+import { store, stored } from '../core/format.js';
+
+const HUES = 10;
+const PLACES = 2 * HUES;
+/** Names remembered at most, and letters of one. */
+const NAMES_MAX = 500;
+const LETTERS_MAX = 200;
+
+/** @type {Map<string, number> | undefined} */
+let places;
+
+/** @returns {Map<string, number>} */
+function remembered() {
+  try {
+    return new Map(Object.entries(JSON.parse(stored('colours') ?? '{}')));
+  } catch {
+    // Somebody else wrote there: colours are chosen anew.
+    return new Map();
+  }
+}
+
+/**
+ * Which of the 20 colours a name gets beside those that are taken.
+ * @param {string} name
+ * @param {Set<number>} taken
+ * @returns {number}
+ */
+export function placeOf(name, taken) {
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < name.length; at += 1) hash = Math.imul(hash ^ name.charCodeAt(at), 0x01000193) >>> 0;
+  const all = Array.from({ length: PLACES }, (_, step) => (hash + step) % PLACES);
+  return all.find((place) => !taken.has(place)) ?? hash % PLACES;
+}
+
+/**
+ * The colour of a service in CSS, right in light and in dark.
+ * @param {string} service
+ * @returns {string}
+ */
+export function colourOf(service) {
+  places ??= remembered();
+  const place = places.get(service) ?? placeOf(service, new Set(places.values()));
+  if (!places.has(service) && places.size < NAMES_MAX && service.length <= LETTERS_MAX) {
+    places.set(service, place);
+    store('colours', JSON.stringify(Object.fromEntries(places)));
+  }
+  return colourAt(place);
+}
+
+/**
+ * One of the 20 colours.
+ * @param {number} place
+ * @returns {string}
+ */
+export function colourAt(place) {
+  // Neighbours are three hues apart, since a taken place gives the next one.
+  const hue = 55 + ((place * 3) % HUES) * 30;
+  const [light, dark] = place % PLACES < HUES ? [0.46, 0.66] : [0.62, 0.82];
+  return `light-dark(oklch(${light} 0.14 ${hue}), oklch(${dark} 0.12 ${hue}))`;
+}
+
+/**
+ * A service as it is always shown: a chip of its colour, its name, and what it did.
+ * @param {string} service
+ * @param {string} [name]
+ */
+export const serviceLabel = (service, name) => [
+  tone(colourOf(service)),
+  el('span.service', service || '(no service)'),
+  name !== undefined && ` ${name || '(no name)'}`.slice(0, 300),
+];
+
+/** @param {string} colour */
+export const tone = (colour) => el('span.tone', { style: { '--service': colour } });

@@ -1,0 +1,187 @@
+/**
+ * The box for a trace id or TraceQL, with proposals from the data while one types: names and their values, each asked with
+ * the conditions that were typed before.
+ *
+ * Tab or Enter takes the marked proposal, Esc closes the list, Enter without a mark submits.
+ */
+
+import { read, windowOf } from '../core/url_state.js';
+import { fetchJson, pause } from '../core/api_client.js';
+import { el, replace, set } from '../core/dom.js';
+import { attribute, literal, placeAt } from '../core/traceql.js';
+
+/** @import { Place } from '../core/traceql.js' */
+
+/** @typedef {[text: string, note: string]} Proposal */
+
+const SHOWN_MAX = 50;
+/** After the last key. */
+const WAIT_MS = 80;
+/** Asked often, seldom different: the last answer of each kind, by what was asked. @type {Record<string, [string, Promise<Proposal[]>]>} */
+const last = {};
+
+/** @param {Place} place @returns {Promise<Proposal[]>} */
+async function proposals({ kind, name, before }) {
+  if (kind === 'none') return [];
+  const params = { q: before, ...windowOf(read()).params };
+  const key = JSON.stringify([name, params, read().tenant]);
+  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? names(params) : values(name, params)];
+  return last[kind][1].catch((error) => {
+    delete last[kind];
+    throw error;
+  });
+}
+
+/** @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
+async function names(params) {
+  /** @type {{ scopes?: { name: string, tags: string[] }[] }} */
+  const { scopes = [] } = await fetchJson('/api/v2/search/tags', params);
+  return scopes.flatMap(({ name: scope, tags }) => tags.map((tag) => (scope === 'intrinsic' ? [tag, ''] : [attribute(scope, tag), scope])));
+}
+
+/** @param {string} name @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
+async function values(name, params) {
+  /** @type {{ tagValues?: { type: string, value: string }[] }} */
+  const { tagValues = [] } = await fetchJson(`/api/v2/search/tag/${encodeURIComponent(name)}/values`, params);
+  return tagValues.map(({ type, value }) => (type === 'string' ? [literal(value), ''] : [value, type]));
+}
+
+/**
+ * Those that hold what was typed: the nearer to their beginning the earlier, and then the shorter.
+ * @param {Proposal[]} all
+ * @param {string} typed
+ */
+function matching(all, typed) {
+  const wanted = typed.replace(/^["\x60]/, '').toLowerCase();
+  /** @param {Proposal} one */
+  const rank = ([text]) => text.toLowerCase().indexOf(wanted) + text.length / 1000;
+  const found = all.filter(([text]) => text.toLowerCase().includes(wanted));
+  return found.sort((a, b) => rank(a) - rank(b)).slice(0, SHOWN_MAX);
+}
+
+let boxes = 0;
+
+/** @param {string} label @param {(text: string) => void} submit */
+export function queryInput(label, submit) {
+  boxes += 1;
+  const id = `proposals${boxes}`;
+  const list = el('ul.proposals', { id, role: 'listbox', 'aria-label': 'Proposals', hidden: true });
+  const input = el('input.box', {
+    role: 'combobox',
+    'aria-label': label,
+    placeholder: label,
+    'aria-autocomplete': 'list',
+    'aria-expanded': 'false',
+    'aria-controls': id,
+    autocomplete: 'off',
+    autocapitalize: 'off',
+    spellcheck: false,
+    enterkeyhint: 'search',
+    oninput: propose,
+    onclick: propose,
+    onblur: close,
+    onkeydown: pressed,
+  });
+  /** @type {Proposal[]} */
+  let offered = [];
+  /** @type {Place} */
+  let place;
+  let marked = -1;
+  let keys = 0;
+
+  /** @param {Proposal[]} proposals */
+  function offer(proposals) {
+    offered = proposals;
+    list.hidden = offered.length === 0;
+    set(input, { 'aria-expanded': !list.hidden });
+    replace(
+      list,
+      offered.map(([text, note], at) => {
+        /** @param {Event} event */
+        const onmousedown = (event) => {
+          event.preventDefault();
+          take(at);
+        };
+        return el('li', { id: `${id}-${at}`, role: 'option', onmousedown }, el('code.cut', text), el('span', note));
+      }),
+    );
+    // With nothing typed Tab must lead on, and Enter submit.
+    mark(offered.length > 0 && place.typed ? 0 : -1);
+  }
+
+  function close() {
+    keys += 1;
+    offer([]);
+  }
+
+  /** @param {number} to */
+  function mark(to) {
+    marked = to;
+    [...list.children].forEach((option, at) => set(option, { 'aria-selected': at === to }));
+    list.children[to]?.scrollIntoView({ block: 'nearest' });
+    set(input, { 'aria-activedescendant': to < 0 ? null : `${id}-${to}` });
+  }
+
+  async function propose() {
+    keys += 1;
+    const mine = keys;
+    try {
+      await pause(WAIT_MS);
+      if (mine !== keys) return;
+      place = placeAt(input.value, input.selectionStart ?? input.value.length);
+      const found = matching(await proposals(place), place.typed);
+      // What stands there already need not be offered.
+      if (mine === keys) offer(found.length === 1 && found[0][0] === place.typed ? [] : found);
+    } catch {
+      // Proposals are a help: without them one types on, and the search says what is wrong.
+      close();
+    }
+  }
+
+  /** @param {number} at */
+  function take(at) {
+    const [text] = offered[at];
+    const rest = input.value.slice(place.to);
+    // An opened text is closed by the proposal; its old end goes.
+    const after = place.typed.startsWith('"') ? rest.replace(/^"/, '') : rest;
+    const before = `${input.value.slice(0, place.from)}${text}${after.startsWith(' ') ? '' : ' '}`;
+    input.value = before + after;
+    input.setSelectionRange(before.length, before.length);
+    close();
+  }
+
+  /** @param {KeyboardEvent} event */
+  function pressed(event) {
+    const { key } = event;
+    const isOpen = offered.length > 0;
+    const step = { ArrowDown: 1, ArrowUp: -1 }[key];
+    if (key === 'Escape' && isOpen) close();
+    else if (key === 'Escape') input.blur();
+    else if (step && isOpen) mark((Math.max(marked, step < 0 ? 0 : -1) + step + offered.length) % offered.length);
+    else if (key === 'ArrowDown') propose();
+    else if (marked >= 0 && !event.shiftKey && (key === 'Tab' || key === 'Enter')) take(marked);
+    else if (key === 'Enter') {
+      close();
+      submit(input.value);
+    } else return;
+    event.preventDefault();
+  }
+
+  return {
+    element: el('div.combo', input, list),
+    input,
+    /** @param {string} text */
+    set(text) {
+      input.value = text;
+    },
+    /** Makes place for one more condition in the first filter. @param {string} query */
+    extend(query) {
+      const end = query.indexOf('}');
+      const before = query.slice(0, end).trimEnd() + (/\{\s*$/.test(query.slice(0, end)) ? ' ' : ' && ');
+      input.value = `${before} ${query.slice(end)}`;
+      input.focus();
+      input.setSelectionRange(before.length, before.length);
+      propose();
+    },
+  };
+}

@@ -1,0 +1,129 @@
+/**
+ * Requests to the node: tenant and token are added, a node that is busy is asked again, and what went wrong comes as an
+ * `ApiError` with the node's own words. Only `/api/…` is asked, relative to the page, so that any prefix works.
+ *
+ * Requests and pauses belong to the screen that is open when they begin. When it is left they end with an `AbortError`,
+ * and the node drops its queries.
+ */
+
+import { read } from './url_state.js';
+
+/** @typedef {'tenant' | 'token' | 'session'} Wanted What is missing for an answer. */
+
+/** What the API says of a trace whose root has not come yet, in the place of its service. */
+const ROOTLESS = '<root span not yet received>';
+
+/** Whether the root of a listed trace is known. @param {string} [service] */
+export const hasRoot = (service) => !!service && service !== ROOTLESS;
+
+/** How often a request is sent in all when the node says that it is busy. */
+const TRIES_MAX = 4;
+const TOKEN = 'vivace.token';
+
+let screen = new AbortController();
+
+/** Ends what the screen that is left has begun. */
+export function endRequests() {
+  screen.abort();
+  screen = new AbortController();
+}
+
+export class ApiError extends Error {
+  /**
+   * @param {number} status 0: no answer
+   * @param {string} message the node's own words
+   * @param {Wanted} [wants]
+   */
+  constructor(status, message, wants) {
+    super(message);
+    this.status = status;
+    this.wants = wants;
+    /** Where the query is wrong, counted from 1; 0: not said. */
+    this.column = Number(/\bcol (\d+)/.exec(message)?.[1] ?? 0);
+  }
+}
+
+/**
+ * The JSON that the node answers. Its `lack` says in the node's words what is missing in it; with its `cursor` the next page is asked.
+ * @param {string} path as in `/api/search`
+ * @param {Record<string, string | number | undefined>} [params]
+ * @param {unknown} [body] sent as JSON, with POST
+ * @returns {Promise<any>}
+ */
+export async function fetchJson(path, params = {}, body) {
+  const { signal } = screen;
+  // JSON leaves out what is undefined.
+  const given = JSON.parse(JSON.stringify(params));
+  const { tenant } = read();
+  const token = sessionToken();
+  /** @type {any} */
+  const headers = {
+    // Without it a refusal opens the browser's own prompt for a password, where the page asks for a token.
+    'X-Requested-With': 'fetch',
+    ...(body ? { 'Content-Type': 'application/json' } : {}),
+    ...(tenant && { 'X-Scope-OrgID': tenant }),
+    ...(token && { Authorization: `Bearer ${token}` }),
+  };
+  /** @type {RequestInit} */
+  const request = {
+    headers,
+    signal,
+    redirect: 'manual',
+    cache: 'no-store',
+    ...(body ? { method: 'POST', body: JSON.stringify(body) } : {}),
+  };
+  /** @param {unknown} error @returns {never} */
+  const unanswered = (error) => {
+    throw signal.aborted ? error : new ApiError(0, 'The node does not answer.');
+  };
+  for (let tries = 1; ; tries += 1) {
+    const response = await fetch(`.${path}?${new URLSearchParams(given)}`, request).catch(unanswered);
+    const text = (await response.text().catch(unanswered)).trim();
+    if (response.ok) return answerOf(text, response);
+    if (![429, 503].includes(response.status) || tries === TRIES_MAX) throw refusal(text, response);
+    await pause(1000 * (Number(response.headers.get('Retry-After')) || 1));
+  }
+}
+
+/** @param {string} text @param {Response} response */
+function answerOf(text, { headers, status }) {
+  try {
+    const answer = JSON.parse(text);
+    const lack = headers.get('X-Vivace-Partial') ?? (answer.status === 'PARTIAL' ? answer.message : '');
+    return Object.assign(answer, { lack, cursor: headers.get('X-Vivace-Cursor') });
+  } catch {
+    // A proxy that shows its login page instead.
+    throw new ApiError(status, 'This is not an answer of the node: something before it has answered.', 'session');
+  }
+}
+
+/** @param {string} text @param {Response} response */
+function refusal(text, { type, status, statusText, headers }) {
+  const isTenant = /^credential is (for several|not for that) tenant/.test(text);
+  if (isTenant || (status === 401 && text.includes('org id'))) return new ApiError(status, text, 'tenant');
+  if (/^bearer/i.test(headers.get('WWW-Authenticate') ?? '')) return new ApiError(status, text, 'token');
+  if (status === 401 || type === 'opaqueredirect') return new ApiError(status, 'Your session has ended.', 'session');
+  const isPlain = headers.get('Content-Type')?.startsWith('text/plain');
+  return new ApiError(status, isPlain && text ? text : `The answer was ${status} ${statusText}.`);
+}
+
+/** Waits, unless the screen is left meanwhile. @param {number} ms */
+export async function pause(ms) {
+  const { signal } = screen;
+  await new Promise((resolve) => setTimeout(resolve, ms));
+  signal.throwIfAborted();
+}
+
+/** @returns {string | null} */
+function sessionToken() {
+  try {
+    return sessionStorage.getItem(TOKEN);
+  } catch {
+    return null;
+  }
+}
+
+/** Keeps a token until the tab is closed; it is never part of an address. @param {string} token */
+export function keepToken(token) {
+  sessionStorage.setItem(TOKEN, token);
+}

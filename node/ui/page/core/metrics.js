@@ -1,0 +1,106 @@
+/** What the metrics API answers, as series of numbers. A sample is of the interval that ends at its time. */
+
+import { fetchJson } from './api_client.js';
+
+/**
+ * @typedef {object} Series
+ * @property {Record<string, any>} labels
+ * @property {number} [value] Of an instant query
+ * @property {(number | undefined)[]} points Of a query over a range; `undefined`: no value
+ */
+
+/** @typedef {{ series: Series[], ends: number[] }} Measured `ends`: Unix milliseconds of the points */
+
+/**
+ * @param {string} q
+ * @param {Record<string, string | number>} when
+ * @param {number} [step] seconds; without it there is one value for the whole window
+ * @returns {Promise<Measured & { lack: string }>}
+ */
+export async function queryMetrics(q, when, step) {
+  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: 0 });
+  return { ...measured(answer), lack: answer.lack };
+}
+
+/**
+ * @param {{ series?: { labels?: { key: string, value?: any }[], samples?: { timestampMs: string, value?: number }[], value?: number }[] }} answer
+ * @returns {Measured}
+ */
+export function measured({ series = [] }) {
+  /** @type {number[]} */
+  let ends = [];
+  const all = series.map(({ labels = [], samples = [], value }) => {
+    if (samples.length > ends.length) ends = samples.map(({ timestampMs }) => Number(timestampMs));
+    const named = labels.map(({ key, value = {} }) => [
+      key,
+      value.stringValue ?? value.doubleValue ?? value.boolValue ?? Number(value.intValue ?? NaN),
+    ]);
+    return { labels: Object.fromEntries(named), value, points: samples.map(({ value }) => value) };
+  });
+  return { series: all, ends };
+}
+
+/** @typedef {(series: Pick<Series, 'labels'>) => string} Key */
+
+/**
+ * What tells series apart: the values of these labels.
+ * @param {...string} names
+ * @returns {Key}
+ */
+export const keyOf =
+  (...names) =>
+  ({ labels }) =>
+    names.map((name) => labels[name] ?? '').join('\n');
+
+/** The same of an operation. */
+export const BY_OPERATION = 'by (resource.service.name, name)';
+export const operationOf = keyOf('resource.service.name', 'name');
+
+/** @param {Series[]} series @param {Key} key */
+export const valuesBy = (series, key) => new Map(series.map((one) => [key(one), one.value ?? 0]));
+
+const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
+
+/**
+ * Seconds of an interval so that a window has about `count` of them.
+ * @param {number} seconds
+ * @param {number} [count]
+ * @returns {number}
+ */
+export const stepOf = (seconds, count = 30) => STEPS.find((step) => step * count >= seconds) ?? 86400;
+
+/**
+ * The sum of several series, point by point.
+ * @param {Series[]} series
+ * @param {number} length
+ * @returns {number[]}
+ */
+export function sum(series, length) {
+  return Array.from({ length }, (_, at) => series.reduce((total, { points }) => total + (points[at] ?? 0), 0));
+}
+
+/**
+ * All points together.
+ * @param {Pick<Series, 'points'>} series
+ */
+export const totalOf = ({ points }) => points.reduce((/** @type {number} */ total, point) => total + (point ?? 0), 0);
+
+/**
+ * Rates without the false slopes at the edges of a window: its first and its last interval are there in part only, and count as if
+ * they were whole. The last one is made up for what has yet to come, once a third of it is over; the others are left out.
+ * @param {Measured} measured
+ * @param {number} fromMs where the window begins
+ * @param {number} toMs where it ends, or now
+ * @param {boolean} [areRates] Percentiles are right however much of an interval is there
+ * @returns {Measured}
+ */
+export function trimmed({ series, ends }, fromMs, toMs, areRates = true) {
+  const step = (ends[1] ?? 0) - (ends[0] ?? 0);
+  const first = ends.findIndex((end) => end - step >= fromMs - 1000);
+  const part = (toMs - ((ends.at(-1) ?? 0) - step)) / step;
+  const last = part < 1 / 3 ? ends.length - 1 : ends.length;
+  if (first < 0 || last - first < 3) return { series, ends };
+  /** @param {number | undefined} point @param {number} at */
+  const scale = (point, at) => (areRates && point && part < 1 && at === ends.length - 1 ? point / part : point);
+  return { series: series.map((one) => ({ ...one, points: one.points.map(scale).slice(first, last) })), ends: ends.slice(first, last) };
+}

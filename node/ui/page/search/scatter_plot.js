@@ -1,0 +1,107 @@
+/**
+ * The plot of a search: time across, the time that a trace took upwards on a logarithmic scale. Grey cells are all matches, dots the
+ * traces of the list. Drag chooses a window and a range of durations at once.
+ */
+
+import { el, replace, svg } from '../core/dom.js';
+import { clock, inSeconds, moment } from '../core/format.js';
+import { ordered, plot, trackPointer } from '../components/plot.js';
+
+/** @typedef {{ id: string, startMs: number, seconds: number, errors: number }} Dot A trace */
+
+/** @typedef {{ fromMs: number, toMs: number, low: number, high: number, count: number }} Cell Durations in seconds */
+
+/** Pixels from a dot. */
+const NEAR = 8;
+
+/**
+ * @param {(fromMs: number, toMs: number, low: number, high: number) => void} drag durations in seconds; 0 and infinity where they have no bound
+ * @param {(id: string) => void} click
+ * @returns {{ element: HTMLElement, show: (dots: Dot[], cells: Cell[], edges: [fromMs: number, toMs: number]) => void }}
+ */
+export function scatterPlot(drag, click) {
+  /** @type {Dot[]} */
+  let all = [];
+  let [from, to, low, high] = [0, 1, 0.001, 1];
+
+  /** @param {number} ms */
+  const xOf = (ms) => (ms - from) / (to - from);
+  /** @param {number} seconds */
+  const yOf = (seconds) => 1 - Math.log(Math.max(seconds, low) / low) / Math.log(high / low);
+  /** @param {number} x */
+  const msAt = (x) => from + x * (to - from);
+  /** @param {number} y */
+  const secondsAt = (y) => low * (high / low) ** (1 - y);
+  /** To the edge means without an end. @type {(a: number, b: number) => [number, number]} */
+  const range = (a, b) => {
+    const [top, bottom] = ordered(a, b);
+    return [bottom > 0.98 ? 0 : secondsAt(bottom), top < 0.02 ? Infinity : secondsAt(top)];
+  };
+
+  const { element, area, draw } = plot({ role: 'img', 'aria-label': 'Durations over time. The list below says the same.' });
+  const scale = el('div.scale', { 'aria-hidden': true });
+  element.classList.add('dots');
+  area.append(scale);
+
+  /** @param {import('../components/plot.js').Place} place */
+  function near([x, y]) {
+    /** @param {Dot} dot */
+    const distance = (dot) => Math.hypot((xOf(dot.startMs) - x) * area.clientWidth, (yOf(dot.seconds) - y) * area.clientHeight);
+    const nearest = all.reduce(
+      (/** @type {Dot | undefined} */ best, dot) => (best && distance(best) <= distance(dot) ? best : dot),
+      undefined,
+    );
+    return nearest && distance(nearest) < NEAR ? nearest : undefined;
+  }
+
+  trackPointer(
+    area,
+    {
+      say(at, pressed) {
+        const dot = pressed ? undefined : near(at);
+        area.style.cursor = dot ? 'pointer' : '';
+        if (dot) return `${moment(dot.startMs)}  ${inSeconds(dot.seconds)}`;
+        if (!pressed) return `${clock(msAt(at[0]))}  ${inSeconds(secondsAt(at[1]))}`;
+        const [least, most] = range(pressed[1], at[1]);
+        const window = ordered(pressed[0], at[0]).map((x) => clock(msAt(x)));
+        return `${window.join(' – ')}  ${inSeconds(least)} – ${inSeconds(most) || '…'}`;
+      },
+      drag: (a, b) => drag(msAt(a[0]), msAt(b[0]), ...range(a[1], b[1])),
+      click(at) {
+        const dot = near(at);
+        if (dot) click(dot.id);
+      },
+    },
+    false,
+  );
+
+  return {
+    element,
+    show(dots, cells, edges) {
+      [all, [from, to]] = [dots, edges];
+      const seconds = [...dots.map((dot) => dot.seconds), ...cells.flatMap((cell) => [cell.low * 1.01, cell.high])];
+      low = 10 ** Math.floor(Math.log10(Math.max(1e-6, Math.min(...seconds, 1)) * 1.0001));
+      high = Math.max(...seconds, low * 10) * 1.2;
+      const most = Math.max(...cells.map(({ count }) => count));
+      /** @param {number} seconds */
+      const y = (seconds) => (yOf(seconds) * 100).toFixed(1);
+      /** @param {number} ms */
+      const x = (ms) => (Math.max(0, Math.min(1, xOf(ms))) * 1000).toFixed(1);
+      const grey = cells.map((cell) =>
+        svg('path.cell', {
+          d: `M${x(cell.fromMs)} ${y(cell.high)}H${x(cell.toMs)}V${y(cell.low)}H${x(cell.fromMs)}z`,
+          opacity: 0.1 + (0.4 * cell.count) / most,
+        }),
+      );
+      // A line of no length is a dot, as wide as the line.
+      const points = ['accent', 'failed'].map((name) => {
+        const some = dots.filter(({ errors }) => errors > 0 === (name === 'failed'));
+        return svg(`path.line.dot.${name}`, { d: some.map((dot) => `M${x(dot.startMs)} ${y(dot.seconds)}h0`).join('') });
+      });
+      draw([...grey, ...points], from, to);
+      const ticks = [];
+      for (let tick = low; tick < high; tick *= 10) ticks.push(el('span', { style: { top: `${yOf(tick) * 100}%` } }, inSeconds(tick)));
+      replace(scale, ticks);
+    },
+  };
+}

@@ -1,0 +1,46 @@
+/** The answer of a metrics query: curves, and a table of the series, since colours alone tell nobody which is which. */
+
+import { read, windowOf } from '../core/url_state.js';
+import { colourAt, colourOf, tone } from '../components/colour.js';
+import { lineChart } from '../components/line_chart.js';
+import { el, replace, table } from '../core/dom.js';
+import { short } from '../core/format.js';
+import { queryMetrics, stepOf, totalOf } from '../core/metrics.js';
+import { partialNotice } from '../components/error_view.js';
+import { tokens } from '../core/traceql.js';
+
+const CURVES_MAX = 20;
+
+/** Whether the answer of a query is numbers over time and not traces. @param {string} query */
+export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|compare|.*_over_time)$/.test(text));
+
+/** @param {HTMLElement} root @param {string} q */
+export async function showSeries(root, q) {
+  const window = windowOf(read());
+  const { series, ends, lack } = await queryMetrics(q, window.params, stepOf(window.seconds, 120));
+  const names = Object.keys(series[0]?.labels ?? {}).join(', ');
+  const all = series
+    .map(({ labels, points }) => ({
+      name: Object.values(labels).join(', '),
+      points,
+      mean: totalOf({ points }) / (ends.length || 1),
+    }))
+    .sort((a, b) => b.mean - a.mean)
+    .slice(0, CURVES_MAX)
+    .map((one, at) => ({ ...one, colour: names === 'resource.service.name' ? colourOf(one.name) : colourAt(at) }));
+  const plot = lineChart('Series over time', short, () => {});
+  plot.show(all, ends);
+  replace(
+    root,
+    partialNotice(lack),
+    el('div.series', plot.element),
+    all.length > 0
+      ? table(
+          'values',
+          { [names]: '', Mean: 'number' },
+          all.map(({ name, mean, colour }) => [[tone(colour), name], short(mean)]),
+        )
+      : el('p', 'No series: nothing in this window matches.'),
+    series.length > CURVES_MAX && el('p.soft', `The ${CURVES_MAX} largest of ${series.length}.`),
+  );
+}

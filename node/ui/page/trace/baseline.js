@@ -1,0 +1,138 @@
+/**
+ * What other traces say about this one: usual durations and the spans that took longer, a usual trace, who links to a span, and what
+ * a search had matched.
+ *
+ * Unusual is more than the 95th percentile and twice the median. A slow span makes all above it slow as well, so one is
+ * marked only if less than half of what it took too long is explained by marked spans below it.
+ */
+
+/** @import { Series } from '../core/metrics.js' */
+/** @import { ResourceSpans, Trace } from './spans.js' */
+/** @import { Row } from './tree.js' */
+import { fetchJson } from '../core/api_client.js';
+import { idOf } from '../core/format.js';
+import { BY_OPERATION, queryMetrics, operationOf } from '../core/metrics.js';
+import { textOf } from './spans.js';
+import { rootIs } from '../core/traceql.js';
+import { SPAN } from './tree.js';
+
+/** @typedef {{p50: number, p95: number}} Usual Nanoseconds. */
+/** @typedef {{ service: string, name: string }} Operation */
+
+/** "Usual" is what the hour before the trace shows, and links to it are searched for in the hour after it. */
+const HOUR = 3600;
+const FACTOR_MIN = 2;
+/** A usual trace took as long as the median, give or take this part. */
+const USUAL_PART = 0.15;
+
+/** The name of an operation in what `usualDurations` gives. @param {Operation} of */
+export const operation = ({ service, name }) => `${service}\n${name}`;
+
+/** From the hour before a trace to the hour after it, in seconds. @param {Trace} trace */
+function around({ base, end }) {
+  const start = Math.floor(Number(base) / 1e9);
+  return { before: start - HOUR, start, after: start + Math.ceil(end / 1e9) + HOUR };
+}
+
+/**
+ * Reads `quantile_over_time(duration, .5, .95) by (resource.service.name, name)`.
+ * @param {Series[]} series
+ * @returns {Map<string, Usual>}
+ */
+export function usualDurations(series) {
+  /** @type {Map<string, Usual>} */
+  const usual = new Map();
+  for (const one of series) {
+    const known = usual.get(operationOf(one)) ?? { p50: NaN, p95: NaN };
+    known[Number(one.labels.p) > 0.9 ? 'p95' : 'p50'] = (one.value ?? NaN) * 1e9;
+    usual.set(operationOf(one), known);
+  }
+  return usual;
+}
+
+/**
+ * How long the operations of such traces took in the hour before.
+ * @param {Trace} trace
+ * @param {Operation} root
+ */
+export async function usualOf(trace, root) {
+  const { before, start } = around(trace);
+  const { series } = await queryMetrics(`{ ${rootIs(root)} } | quantile_over_time(duration, .5, .95) ${BY_OPERATION}`, {
+    start: before,
+    end: start,
+  });
+  return usualDurations(series);
+}
+
+/**
+ * How many times their usual duration the unusual spans took.
+ * @param {Row[]} rows
+ * @param {Map<string, Usual>} usual
+ */
+export function unusualRows(rows, usual) {
+  /** @type {Map<Row, number>} */
+  const factors = new Map();
+  // What marked spans below each row took too long together.
+  const explained = new Float64Array(rows.length);
+  for (const row of rows.toReversed()) {
+    const { at, kind, span, parent } = row;
+    const { p50, p95 } = usual.get(operation(span)) ?? { p50: Infinity, p95: Infinity };
+    const excess = span.duration - p50;
+    if (kind === SPAN && span.duration > Math.max(p95, FACTOR_MIN * p50) && explained[at] < excess / 2) {
+      factors.set(row, span.duration / p50);
+      explained[at] = excess;
+    }
+    if (parent) explained[parent.at] += explained[at];
+  }
+  return factors;
+}
+
+/**
+ * The id of another trace with this root that took about as long as the median and did not fail.
+ * @param {Trace} trace
+ * @param {Operation} root
+ * @param {number} median Nanoseconds.
+ * @returns {Promise<string | undefined>}
+ */
+export async function usualTrace(trace, root, median) {
+  const [least, most] = [1 - USUAL_PART, 1 + USUAL_PART].map((part) => `${Math.round(median * part)}ns`);
+  const q = `{ nestedSetParent < 0 && ${rootIs(root)} && duration >= ${least} && duration <= ${most} && status != error }`;
+  const { before, after } = around(trace);
+  /** @type {{ traces?: { traceID: string }[] }} */
+  const { traces = [] } = await fetchJson('/api/search', { q, limit: 2, spss: 1, start: before, end: after });
+  const ids = traces.map(({ traceID }) => traceID.padStart(32, '0'));
+  return ids.find((id) => id !== idOf(trace.spans[0]?.sent.traceId));
+}
+
+/**
+ * Spans that link to one of this trace.
+ * @param {Trace} trace
+ * @param {string} spanId
+ * @returns {Promise<{ trace: string, span: string, text: string }[]>}
+ */
+export async function linksTo(trace, spanId) {
+  const { start, after } = around(trace);
+  const q = `{ link:traceID = "${idOf(trace.spans[0]?.sent.traceId)}" && link:spanID = "${spanId}" } | select(resource.service.name)`;
+  /** @type {{ traces?: { traceID: string, spanSets?: { spans: any[] }[] }[] }} */
+  const { traces = [] } = await fetchJson('/api/search', { q, limit: 20, spss: 3, start, end: after });
+  return traces.flatMap(({ traceID, spanSets }) =>
+    (spanSets?.[0]?.spans ?? []).map(({ spanID, name = '', attributes }) => ({
+      trace: traceID,
+      span: spanID,
+      text: `${textOf(attributes, 'service.name')} ${name}`.trim() || spanID,
+    })),
+  );
+}
+
+/**
+ * Ids of the spans that a filter matches, as the trace has them.
+ * @param {Trace} trace
+ * @param {string} filter
+ * @returns {Promise<Set<string>>}
+ */
+export async function matchesOf({ spans }, filter) {
+  const answer = await fetchJson(`/api/v2/traces/${idOf(spans[0]?.sent.traceId)}`, { q: filter });
+  /** @type {ResourceSpans[]} */
+  const groups = answer.trace?.resourceSpans ?? [];
+  return new Set(groups.flatMap(({ scopeSpans = [] }) => scopeSpans.flatMap(({ spans = [] }) => spans.map(({ spanId }) => spanId))));
+}

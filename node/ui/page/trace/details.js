@@ -1,0 +1,257 @@
+/**
+ * One span with all that is known of it: its way up to the root, attributes, events, links both ways, ids.
+ *
+ * Copy, filter and exclude are seen in the attribute that has the pointer or the focus. Up and down go from one to the next, Tab into
+ * its buttons and out of the list, so that 30 attributes are one stop.
+ */
+
+/** @import { Child } from '../core/dom.js' */
+/** @import { KeyValue, Sent, Source } from './spans.js' */
+/** @import { Row } from './tree.js' */
+/** @import { View } from './view_state.js' */
+import { href, read } from '../core/url_state.js';
+import { pause } from '../core/api_client.js';
+import { serviceLabel } from '../components/colour.js';
+import { copyButton } from '../components/clipboard.js';
+import { button, closeButton, el, replace } from '../core/dom.js';
+import { count, duration, idOf, moment, msOf, times } from '../core/format.js';
+import { attempt } from '../components/error_view.js';
+import { nanosSince } from './spans.js';
+import { ALIKE, extentOf, MISSING, parentOf, skewOf } from './tree.js';
+import { linksTo, operation } from './baseline.js';
+import { condition, plainText, readable } from './attribute_value.js';
+
+/** Ancestors shown: the root and the nearest ones. */
+const PATH_MAX = 8;
+const PASSING_MS = 150;
+/** What a condition of an attribute is used for. @type {['filter' | 'exclude', '=' | '!='][]} */
+const FILTERS = [
+  ['filter', '='],
+  ['exclude', '!='],
+];
+/** More is shown on request. */
+const SHOWN_CHARS_MAX = 1000;
+const SHOWN_LINES_MAX = 16;
+
+/** Its title is hidden where nothing follows. @param {string} title @param {...Child} children */
+const section = (title, ...children) => el('section', el('h3', title), children);
+
+/** @param {number | undefined} number @param {string} what */
+const dropped = (number, what) => !!number && el('p.soft', `${count(number)} more ${what} were dropped by the SDK.`);
+
+/** @param {View} view @param {{ select: (row: Row) => void, filter: (condition: string) => void, close: () => void }} on */
+export function details(view, on) {
+  const { trace } = view;
+  const since = nanosSince(trace.base);
+  const element = el('aside.details', {
+    'aria-label': 'Selected span',
+    tabindex: -1,
+    onkeydown: ({ key }) => key === 'Escape' && on.close(),
+  });
+
+  /** @param {Parameters<typeof attributeRows>[0]} scope @param {Source} source */
+  const attributesOf = (scope, { attributes = [], droppedAttributesCount }) => [
+    attributes.length > 0 && attributeRows(scope, attributes, on.filter),
+    dropped(droppedAttributesCount, 'attributes'),
+  ];
+
+  /** @param {Row} row */
+  function path(row) {
+    /** @type {Row[]} */
+    const above = [];
+    for (let each = parentOf(row); each; each = parentOf(each)) above.unshift(each);
+    const hidden = above.splice(1, above.length - PATH_MAX).length;
+    const items = above.map((each) =>
+      el(
+        'li',
+        button(serviceLabel(each.span.service, each.span.name), () => on.select(each), { class: 'jump' }),
+      ),
+    );
+    if (hidden > 0) items.splice(1, 0, el('li.soft', `${count(hidden)} more`));
+    return above.length > 0 && el('ol.path', { 'aria-label': 'Path from the root' }, items);
+  }
+
+  /** @param {Sent} span @param {number} start */
+  const eventsOf = ({ events = [], droppedEventsCount }, start) =>
+    section(
+      'Events',
+      events.map((event) => [
+        el(
+          `h4.${event.name === 'exception' ? 'error' : ''}`,
+          event.name || '(no name)',
+          el('span.soft', ` +${duration(since(event.timeUnixNano ?? '') - start)}`),
+        ),
+        attributesOf('event', event),
+      ]),
+      dropped(droppedEventsCount, 'events'),
+    );
+
+  /** @param {Sent} span */
+  const linksOf = ({ traceId, links = [], droppedLinksCount }) =>
+    section(
+      'Links to',
+      links.map((link) => {
+        const [of, span] = [idOf(link.traceId), idOf(link.spanId)];
+        const isHere = link.traceId === traceId;
+        return [
+          el(
+            'a',
+            { href: href({ ...(isHere ? read() : { trace: of }), span }) },
+            `span ${span} of ${isHere ? 'this trace' : `trace ${of.slice(0, 8)}…`}`,
+          ),
+          attributesOf('link', link),
+        ];
+      }),
+      dropped(droppedLinksCount, 'links'),
+    );
+
+  /** Who links to this span is a search, which is made for what others usually link to, and else on request. @param {Sent} span */
+  function linksIn({ spanId, kind }) {
+    const place = el('div');
+    const search = () =>
+      attempt(place, async () => {
+        replace(place, el('p.soft', 'Searching…'));
+        // Not for each span that an arrow key passes.
+        await pause(PASSING_MS);
+        if (!place.isConnected) return;
+        const links = await linksTo(trace, idOf(spanId));
+        replace(
+          place,
+          links.length > 0
+            ? links.map(({ text, ...to }) => el('p', el('a', { href: href(to) }, text)))
+            : el('p.soft', 'None in the hour after it.'),
+        );
+      });
+    if (kind === 'SPAN_KIND_PRODUCER') search();
+    else replace(place, button('Search for them', search));
+    return section('Linked from', place);
+  }
+
+  /** @param {Row} row */
+  function usually({ span }) {
+    const { p50 = 0, p95 = 0 } = view.usual.get(operation(span)) ?? {};
+    const factor = view.unusual.get(view.selected);
+    return (
+      p50 > 0 &&
+      el(
+        `p.${factor ? 'warning' : 'soft'}`,
+        factor ? [el('b', times(factor)), ' the usual'] : 'Usually',
+        ` ${duration(p50)}, 95 % within ${duration(p95)}`,
+      )
+    );
+  }
+
+  /** @param {Row} row */
+  function spanOf(row) {
+    const { span } = row;
+    const { sent, scope, start } = span;
+    const skew = skewOf(row, trace.end);
+    const ids = Object.entries({ 'trace id': sent.traceId, 'span id': sent.spanId, 'parent id': sent.parentSpanId }).flatMap(([key, id]) =>
+      id ? [{ key, value: { stringValue: idOf(id) } }] : [],
+    );
+    return [
+      el(
+        'p.facts',
+        serviceLabel(span.service),
+        el('span', sent.kind?.replace('SPAN_KIND_', '').toLowerCase() ?? 'no kind'),
+        el('b', duration(span.duration) || 'no duration'),
+        el(
+          'span.soft',
+          { title: start < 0 ? '' : moment(msOf(trace.base) + start / 1e6) },
+          start < 0 ? 'no start' : start === 0 ? 'starts first' : `starts at ${duration(start)}`,
+        ),
+      ),
+      Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
+      span.isFailed && el('p.error', '! ', shownValue(sent.status?.message || 'Failed, without a message')),
+      skew > 0 &&
+        el('p.warning', `It begins ${duration(skew)} before its parent: the clocks of the two hosts differ by that much or more.`),
+      path(row),
+      section('Attributes', attributesOf('span', sent)),
+      eventsOf(sent, start),
+      linksOf(sent),
+      linksIn(sent),
+      section('Resource', attributesOf('resource', span.resource)),
+      scope.name &&
+        section('Scope', el('p.value', `${scope.name} ${scope.version ?? ''}`), scope.attributes && attributesOf('instrumentation', scope)),
+      section('Ids', attributesOf('', { attributes: ids })),
+    ];
+  }
+
+  function show() {
+    const row = view.selected;
+    const { kind, span, size } = row;
+    const name = span.name || '(no name)';
+    const title = kind === MISSING ? 'Parent not received' : kind === ALIKE ? `${count(size - 1)} × ${name}` : name;
+    replace(
+      element,
+      closeButton(on.close),
+      el('h2', { title: title.slice(0, 2000) }, title.slice(0, 300)),
+      kind === MISSING
+        ? el(
+            'p',
+            `The spans below name the parent ${idOf(span.sent.parentSpanId)}, which is not here: it was sampled away, is late, or was never sent.`,
+          )
+        : kind === ALIKE
+          ? [
+              el('p.facts', serviceLabel(span.service), el('b', duration(extentOf(row).took))),
+              el('p', `${count(size - 1)} spans of one name without children, below one parent.`),
+              path(row),
+            ]
+          : spanOf(row),
+    );
+    element.scrollTop = 0;
+  }
+  return { element, show };
+}
+
+/**
+ * @param {Parameters<typeof condition>[0] | ''} scope Without one they can only be copied.
+ * @param {KeyValue[]} attributes
+ * @param {(condition: string) => void} filter
+ */
+function attributeRows(scope, attributes, filter) {
+  const rows = attributes.map((attribute, at) => {
+    const text = plainText(attribute.value);
+    const filters = FILTERS.map(([label, operator]) => {
+      const wanted = scope && condition(scope, attribute, operator);
+      return wanted && button(label, () => filter(wanted));
+    });
+    return el(
+      'div.attribute',
+      { role: 'row', tabindex: at === 0 ? 0 : -1 },
+      el('span.key', { role: 'rowheader' }, breakable(attribute.key)),
+      el('span.value', { role: 'gridcell' }, shownValue(text)),
+      el('span.actions', { role: 'gridcell' }, copyButton(text, 'copy'), filters),
+    );
+  });
+  return el('div', { role: 'grid', 'aria-label': 'Attributes', onkeydown: move }, rows);
+}
+
+/** A name that may go on in the next line after its dots. @param {string} name */
+const breakable = (name) => (name.length > 80 ? name : name.split(/(?<=[._])/).map((part) => [part, el('wbr')]));
+
+/** @param {KeyboardEvent} event */
+function move(event) {
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  /** @type {NodeListOf<HTMLElement>} */
+  const attributes = document.querySelectorAll('.attribute');
+  const all = [...attributes];
+  if (!step) return;
+  all[all.findIndex((each) => each.contains(document.activeElement)) + step]?.focus();
+  event.preventDefault();
+}
+
+/** @param {string} text */
+function shownValue(text) {
+  if (/^https?:\/\/\S+$/i.test(text) && text.length <= SHOWN_CHARS_MAX)
+    return el('a', { href: text, target: '_blank', rel: 'noopener noreferrer' }, text);
+  const whole = readable(text);
+  const short = whole.slice(0, SHOWN_CHARS_MAX).split('\n', SHOWN_LINES_MAX).join('\n');
+  const shown = el('span', short);
+  if (short.length < whole.length)
+    shown.append(
+      '…',
+      button(`all ${count(whole.length)} characters`, () => replace(shown, whole), { class: 'more' }),
+    );
+  return shown;
+}

@@ -1,0 +1,354 @@
+/**
+ * The screen of one trace: fetches it, puts the parts around it together, and keeps what is selected, folded and
+ * zoomed, which the address says.
+ */
+
+/** @import { Changes } from '../core/url_state.js' */
+/** @import { Context } from '../start.js' */
+/** @import { Trace } from './spans.js' */
+/** @import { Row } from './tree.js' */
+/** @import { View } from './view_state.js' */
+import { go, read } from '../core/url_state.js';
+import { fetchJson, pause } from '../core/api_client.js';
+import { serviceLabel } from '../components/colour.js';
+import { copyButton } from '../components/clipboard.js';
+import { details } from './details.js';
+import { button, el, replace, set } from '../core/dom.js';
+import { events } from './events.js';
+import { findText, firstFailure, nextOf } from './find.js';
+import { flame } from './flame.js';
+import { count, counted, duration, moment, msOf, zoneName } from '../core/format.js';
+import { minimap } from './minimap.js';
+import { criticalPath } from './critical_path.js';
+import { attempt } from '../components/error_view.js';
+import { toTrace } from './spans.js';
+import { timeline } from './timeline.js';
+import { onlyFilter, withFilter } from '../core/traceql.js';
+import { rootOf, SPAN, toRows } from './tree.js';
+import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
+import { isClosed, rowId, rowsOf } from './view_state.js';
+
+/** A trace that may be on its way is asked for so often. */
+const TRIES_MAX = 15;
+const TRY_AGAIN_MS = 2000;
+/** More folds would not fit into an address. */
+const FOLDS_MAX = 100;
+/** Browsers refuse an address that changes with every repeat of a key. */
+const WRITE_AFTER_MS = 200;
+/** By their name in the address. */
+/** @type {[string, string, typeof timeline | typeof flame | typeof events][]} */
+const VIEWS = [
+  ['', 'Timeline', timeline],
+  ['flame', 'Flame', flame],
+  ['events', 'Events', events],
+];
+
+/** @type {import('../start.js').Module['open']} */
+export function open(root, state, context) {
+  /** @type {ReturnType<typeof shownTrace> | undefined} */
+  let shown;
+
+  const load = () =>
+    attempt(root, async () => {
+      replace(root, el('p.absent', 'Loading the trace…'));
+      for (let tries = 1; ; tries += 1) {
+        const answer = await fetchJson(`/api/v2/traces/${encodeURIComponent(state.trace ?? '')}`);
+        const trace = toTrace(answer.trace ?? {});
+        if (trace.spans.length > 0) {
+          shown = shownTrace(root, context, trace, answer.lack);
+          return;
+        }
+        const isLast = tries === TRIES_MAX;
+        replace(
+          root,
+          el(
+            'div.absent',
+            el('h1', 'No span of this trace is here'),
+            el('p', 'It may be on its way, sampled away, or older than what this node keeps.'),
+            isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
+          ),
+        );
+        if (isLast) return;
+        await pause(TRY_AGAIN_MS);
+      }
+    });
+
+  load();
+  return { update: () => shown?.update(), close: () => shown?.close() };
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {Context} context
+ * @param {Trace} trace
+ * @param {string} lack Why spans are missing, in the node's words.
+ */
+function shownTrace(root, { announce, keys, title }, trace, lack) {
+  const rows = toRows(trace.spans);
+  const length = Math.max(1, trace.end);
+  const spans = rows.filter(({ kind }) => kind === SPAN);
+  const begin = rootOf(rows);
+  // Without a root, the first span that is here.
+  const top = begin ?? spans[0];
+  /** @type {View} */
+  const view = {
+    trace,
+    rows,
+    path: criticalPath(rows),
+    showsPath: true,
+    usual: new Map(),
+    unusual: new Map(),
+    failed: spans.filter(({ span }) => span.isFailed),
+    found: [],
+    matched: [],
+    toggled: new Set(),
+    selected: top,
+    from: 0,
+    to: length,
+  };
+
+  /** @type {ReturnType<typeof timeline> | ReturnType<typeof flame> | ReturnType<typeof events> | undefined} */
+  let current;
+  /** What is drawn. @type {Record<string, any>} */
+  let drawn = { view: 'none' };
+  /** What the address does not say yet. @type {Changes} */
+  let pending = {};
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let timer;
+
+  /** @type {HTMLInputElement} */
+  const find = el('input', {
+    type: 'search',
+    placeholder: 'Find',
+    'aria-label': 'Find in names, ids, keys and values',
+    oninput: () => change({ find: find.value || null }),
+    onkeydown(event) {
+      if (event.key === 'Enter') step(view.found, event.shiftKey ? -1 : 1);
+      else if (event.key === 'Escape') focusView();
+      else return;
+      event.preventDefault();
+    },
+  });
+  const found = el('output.soft');
+  const problems = el('div');
+  const { reason } = view.path;
+  const pathButton = button(reason ? `No critical path: ${reason}` : 'Critical path', togglePath, {
+    disabled: !!reason,
+    'aria-pressed': !reason,
+  });
+  const compareButton = button('Compare with a usual one', compare, { disabled: true });
+  const copies = copyButton(() => {
+    write();
+    return location.href;
+  }, 'Copy link');
+  const viewButtons = VIEWS.map(([name, text]) => button(text, () => change({ view: name || null })));
+  const map = minimap(view, zoom);
+  const place = el('div.view');
+  const pane = details(view, { select, filter, close: endReading });
+  const body = el('div.trace-body', place, pane.element);
+
+  /** Draws changes now and writes them to the address soon. @param {Changes} changes */
+  function change(changes) {
+    pending = { ...pending, ...changes };
+    clearTimeout(timer);
+    timer = setTimeout(write, WRITE_AFTER_MS);
+    update();
+  }
+
+  function write() {
+    clearTimeout(timer);
+    const changes = { ...read(), ...pending };
+    pending = {};
+    go(changes, { push: false });
+  }
+
+  function update() {
+    const before = drawn;
+    drawn = { ...read(), ...pending };
+    const { closed, from, to, find: text, view: name, span } = drawn;
+    /** @param {(keyof Changes)[]} fields */
+    const differs = (...fields) => fields.some((field) => (before[field] ?? '') !== (drawn[field] ?? ''));
+    if (differs('closed')) view.toggled = new Set(rowsOf(rows, closed, { ofFolds: true }));
+    if (differs('from', 'to')) {
+      [view.from, view.to] = [Number(from ?? 0), Number(to ?? length)];
+      if (!(view.to > view.from && view.from >= 0)) [view.from, view.to] = [0, length];
+    }
+    map.drawZoom();
+    if (differs('find')) {
+      if (find.value !== (text ?? '')) find.value = text ?? '';
+      view.found = findText(rows, text ?? '');
+    }
+    if (differs('view')) {
+      const chosen = VIEWS.find((each) => each[0] === name) ?? VIEWS[0];
+      current?.close();
+      current = chosen[2](view, { select, fold, zoom, enter: startReading });
+      replace(place, current.element);
+      current.draw();
+      current.select();
+      viewButtons.forEach((each, at) => set(each, { 'aria-pressed': VIEWS[at] === chosen }));
+    } else if (differs('closed', 'from', 'to', 'find')) current?.draw();
+    if (differs('span') && span && span !== rowId(view.selected)) rowsOf(rows, span).forEach(show);
+    showFound();
+  }
+
+  /** Shows a row, opening what it is hidden in. @param {Row} row */
+  function show(row) {
+    view.selected = row;
+    const closed = [];
+    for (let above = row.parent; above; above = above.parent) if (isClosed(view, above)) closed.push(above);
+    closed.forEach(toggle);
+    if (closed.length > 0) current?.draw();
+    current?.select();
+    pane.show();
+    showFound();
+  }
+
+  /** @param {Row} row */
+  function select(row) {
+    show(row);
+    body.classList.add('reading');
+    change({ span: rowId(row) });
+  }
+
+  /** @param {Row} row */
+  const toggle = (row) => view.toggled.delete(row) || view.toggled.add(row);
+
+  /** @param {Row} row */
+  function fold(row) {
+    toggle(row);
+    change({ closed: [...view.toggled].slice(-FOLDS_MAX).map(rowId).join(',') || null });
+  }
+
+  /** @param {number} from @param {number} to */
+  function zoom(from, to) {
+    const isAll = from <= 0 && to >= length;
+    change({ from: isAll ? null : Math.floor(Math.max(0, from)), to: isAll ? null : Math.ceil(Math.max(to, from + 1)) });
+  }
+
+  function zoomToSelected() {
+    const { start, end } = view.selected.span;
+    const took = end - start || length / 1000;
+    zoom(start - took / 20, Math.min(length, start + took * 1.05));
+  }
+
+  /** @param {Row[]} among @param {1 | -1} direction */
+  function step(among, direction) {
+    const next = nextOf(among, view.selected, direction);
+    if (next) select(next);
+  }
+  /** @param {1 | -1} direction */
+  const stepMatch = (direction) => step(view.found.length > 0 ? view.found : view.matched, direction);
+
+  function togglePath() {
+    view.showsPath = !view.showsPath;
+    set(pathButton, { 'aria-pressed': view.showsPath });
+    current?.draw();
+  }
+
+  function showFound() {
+    const [at, { length }] = [view.found.indexOf(view.selected) + 1, view.found];
+    const text = !drawn.find ? '' : length === 0 ? 'Nothing found' : at > 0 ? `${count(at)} of ${count(length)}` : `${count(length)} found`;
+    // Screen readers are told of each change.
+    if (found.textContent !== text) found.textContent = text;
+  }
+
+  /** Where the window is narrow the details lie over the view while they are read. */
+  function startReading() {
+    body.classList.add('reading');
+    /** @type {HTMLElement} */ (pane.element.querySelector('.attribute') ?? pane.element).focus();
+  }
+  function endReading() {
+    body.classList.remove('reading');
+    focusView();
+  }
+  const focusView = () => /** @type {HTMLElement | null} */ (place.firstElementChild)?.focus();
+
+  /** @param {string} condition */
+  function filter(condition) {
+    const query = drawn.q ?? '';
+    go({ q: withFilter(onlyFilter(query) ? query : '', condition) });
+  }
+
+  function compare() {
+    attempt(problems, async () => {
+      const usual = await usualTrace(trace, top.span, view.usual.get(operation(top.span))?.p50 ?? 0);
+      if (usual) go({ trace: read().trace ?? '', with: usual });
+      else replace(problems, 'There was no usual trace in the hour before.');
+    });
+  }
+
+  /** What other traces say comes later; without it the trace is still whole. */
+  async function addUsual() {
+    view.usual = await usualOf(trace, top.span);
+    view.unusual = unusualRows(rows, view.usual);
+    const isKnown = view.usual.has(operation(top.span));
+    set(compareButton, { disabled: !isKnown, title: isKnown ? null : 'There was no other trace of this kind in the hour before' });
+    current?.draw();
+    // Nobody's place is taken away while they read.
+    if (!pane.element.contains(document.activeElement)) pane.show();
+  }
+
+  /** @param {string} query */
+  async function addMatches(query) {
+    const ids = await matchesOf(trace, query);
+    // Where all match, no mark says anything.
+    if (ids.size < spans.length) view.matched = spans.filter(({ span }) => ids.has(span.sent.spanId));
+    if (!drawn.span && view.failed.length === 0 && view.selected === top && view.matched[0]) show(view.matched[0]);
+    else current?.draw();
+  }
+
+  const errors = view.failed.length;
+  title(`${top.span.service} ${top.span.name}`.slice(0, 100));
+  replace(
+    root,
+    el(
+      'div.trace-head',
+      el('h1', serviceLabel(top.span.service, top.span.name)),
+      el('b', duration(length)),
+      el('span', counted(spans.length, 'span')),
+      el('span', counted(new Set(spans.map(({ span }) => span.service)).size, 'service')),
+      errors > 0 && el('span.error', `! ${counted(errors, 'error')}`),
+      el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
+    ),
+    lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
+    map.element,
+    el(
+      'div.tools',
+      find,
+      found,
+      pathButton,
+      errors > 0 && button('Next error', () => step(view.failed, 1)),
+      el('span.choice', { role: 'group', 'aria-label': 'View' }, viewButtons),
+      compareButton,
+      copies,
+    ),
+    problems,
+    body,
+  );
+  keys({
+    f: ['Find in this trace', () => find.focus()],
+    n: ['Next match', () => stepMatch(1)],
+    N: ['Previous match', () => stepMatch(-1)],
+    e: ['Next error', () => step(view.failed, 1)],
+    E: ['Previous error', () => step(view.failed, -1)],
+    c: ['Critical path', () => !reason && togglePath()],
+    z: ['Fit the time to the selected span', zoomToSelected],
+    0: ['Show all of the time', () => zoom(0, length)],
+    y: ['Copy the link', () => copies.click()],
+  });
+  update();
+  show(drawn.span ? view.selected : (firstFailure(view.failed) ?? top));
+  focusView();
+  announce(`${counted(spans.length, 'span')}, ${counted(errors, 'error')}`);
+  if (begin) attempt(problems, addUsual);
+  const { q } = read();
+  if (q && onlyFilter(q)) attempt(problems, () => addMatches(q));
+  return {
+    update,
+    close() {
+      clearTimeout(timer);
+      current?.close();
+      map.close();
+    },
+  };
+}
