@@ -295,6 +295,7 @@ query:
   compare_requests_max: 100000 # of each side of /api/compare; beyond it a sample of the traces
   path_prefix: "" # /tempo: /tempo/api/... is answered as /api/... is, and the page for browsers is at /tempo/ as well
   ui_enabled: true # browsers are shown a page at /
+  # ui_logs_url: https://logs.example/?q={trace_id}&from={start_ms}&to={end_ms} # the page links each span to its logs
   mcp_enabled: false # true: /api/mcp answers, and what is found may reach a language model
   mcp_origins: [] # https://host of web pages that may ask it; others are refused by 403. Programs that are no browsers need none
   share_after: 50ms # a query that runs for longer is shared with the other nodes

@@ -1,6 +1,6 @@
-//! What a search finds, as plain data: traces with their spansets, and how such finds merge.
+//! Search results as plain data: traces with their spansets, their order, and how they merge.
 //!
-//! The door (`server`) turns these into Tempo's JSON and protobuf. Everything here is whole and owned, so that it can
+//! The API (`server`) turns these into Tempo's JSON and protobuf. Everything here is whole and owned, so that it can
 //! travel between nodes.
 //!
 //! Invariants: spansets of a trace are in the order of their group values; spans of a spanset are by start, then
@@ -70,18 +70,46 @@ pub struct SpanMatch {
     pub start_unix_nanos: u64,
     /// End minus start.
     pub duration_nanos: u64,
-    /// What the query mentions or selects and the span has.
+    /// The span's values of the fields that the query mentions or selects.
     pub attributes: Vec<(String, Static)>,
 }
 
-/// Place of a trace in the order of answers: newest first, then by id.
+/// Sort order of search results. Ties are broken by trace id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Order {
+    /// By the start of the trace, descending.
+    #[default]
+    Newest,
+    /// By the duration of the trace, descending: `with(slowest=true)`. Always scans the whole window.
+    Slowest,
+}
+
+impl Order {
+    /// The hint that selects [`Order::Slowest`].
+    pub const SLOWEST_HINT: &str = "slowest";
+
+    /// The place of a trace in this order.
+    pub fn place(self, found: &TraceMatch) -> Place {
+        match self {
+            Order::Newest => found.place(),
+            Order::Slowest => Place::new(found.duration_nanos, found.trace_id),
+        }
+    }
+}
+
+/// Position of a trace in an [`Order`]: by sort key (start or duration in nanoseconds) descending, then by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place(Reverse<u64>, TraceId);
 
 impl Place {
-    /// The place of a trace that starts then.
-    pub fn new(start_unix_nanos: u64, trace_id: TraceId) -> Place {
-        Place(Reverse(start_unix_nanos), trace_id)
+    /// The place of a trace with this sort key.
+    pub fn new(key: u64, trace_id: TraceId) -> Place {
+        Place(Reverse(key), trace_id)
+    }
+
+    /// The sort key.
+    pub fn key(&self) -> u64 {
+        self.0.0
     }
 
     /// The trace at this place.
@@ -89,14 +117,14 @@ impl Place {
         self.1
     }
 
-    /// When the trace at this place starts.
+    /// The sort key of a place in [`Order::Newest`].
     pub fn start_unix_nanos(&self) -> u64 {
         self.0.0
     }
 }
 
 impl TraceMatch {
-    /// Its place in the order of answers.
+    /// The place in [`Order::Newest`].
     pub fn place(&self) -> Place {
         Place::new(self.start_unix_nanos, self.trace_id)
     }
@@ -180,12 +208,13 @@ fn same_group(a: &SpansetMatch, b: &SpansetMatch) -> bool {
     groups(a) == groups(b)
 }
 
-/// The newest traces of a search, merged from any number of chunks in any order.
+/// The first traces of a search in an [`Order`], merged from any number of chunks in any order.
 ///
 /// As long as each trace is pushed once, the result does not depend on the order of [`TopTraces::push`].
 #[derive(Clone, Debug)]
 pub struct TopTraces {
     limit: usize,
+    order: Order,
     by_place: BTreeMap<Place, TraceMatch>,
     places: BTreeMap<TraceId, Place>,
     held_bytes: usize,
@@ -194,15 +223,21 @@ pub struct TopTraces {
 impl TopTraces {
     /// Keeps the `limit` newest.
     pub fn new(limit: usize) -> TopTraces {
+        TopTraces::in_order(limit, Order::Newest)
+    }
+
+    /// Keeps the first `limit` in this order.
+    pub fn in_order(limit: usize, order: Order) -> TopTraces {
         TopTraces {
             limit,
+            order,
             by_place: BTreeMap::new(),
             places: BTreeMap::new(),
             held_bytes: 0,
         }
     }
 
-    /// Takes in one find. Returns whether it is among the newest now.
+    /// Takes in one find. Returns whether it is kept.
     pub fn push(&mut self, found: TraceMatch) -> bool {
         self.insert(found, TraceMatch::absorb)
     }
@@ -220,7 +255,7 @@ impl TopTraces {
             merge(&mut known, found);
             found = known;
         }
-        let (trace_id, place) = (found.trace_id, found.place());
+        let (trace_id, place) = (found.trace_id, self.order.place(&found));
         self.places.insert(trace_id, place);
         self.held_bytes += found.held_bytes();
         self.by_place.insert(place, found);
@@ -256,12 +291,12 @@ impl TopTraces {
         self.by_place.is_empty()
     }
 
-    /// The traces held, newest first.
+    /// The traces held, in order.
     pub fn iter(&self) -> impl Iterator<Item = &TraceMatch> {
         self.by_place.values()
     }
 
-    /// The traces, newest first.
+    /// The traces, in order.
     pub fn into_vec(self) -> Vec<TraceMatch> {
         self.by_place.into_values().collect()
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use model::proto::write_varint;
 use model::{BlockId, ByteReader, SpanId, TraceId};
 
-use crate::answer::{Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
+use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use crate::ast::Function;
 use crate::metrics::exemplars::ExemplarTraces;
 use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
@@ -288,10 +288,10 @@ impl Codec for Marks {
 
 impl Codec for Place {
     fn write(&self, out: &mut Vec<u8>) {
-        (self.start_unix_nanos(), self.trace_id()).write(out);
+        (self.key(), self.trace_id()).write(out);
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
-        <(u64, TraceId)>::read(from).map(|(start, trace)| Self::new(start, trace))
+        <(u64, TraceId)>::read(from).map(|(key, trace)| Self::new(key, trace))
     }
 }
 
@@ -413,14 +413,28 @@ impl Codec for Static {
     }
 }
 
+/// Precedes the text of a plan in [`Order::Slowest`]. A peer of an older version would ignore the hint and return the newest
+/// traces; it fails to parse this prefix instead, and the coordinator scans that share itself.
+const SLOWEST_PREFIX: &str = "slowest:";
+
 impl Codec for SearchPlan {
     fn write(&self, out: &mut Vec<u8>) {
-        write_text(self.text(), out);
+        match self.order {
+            Order::Newest => write_text(self.text(), out),
+            Order::Slowest => write_text(&format!("{SLOWEST_PREFIX}{}", self.text()), out),
+        }
         self.request().write(out);
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
-        let query = crate::parse(read_text(from)?).map_err(|_| Malformed)?;
-        Self::new(&query, Codec::read(from)?).map_err(|_| Malformed)
+        let text = read_text(from)?;
+        let (text, order) = match text.strip_prefix(SLOWEST_PREFIX) {
+            Some(text) => (text, Order::Slowest),
+            None => (text, Order::Newest),
+        };
+        let query = crate::parse(text).map_err(|_| Malformed)?;
+        let mut plan = Self::new(&query, Codec::read(from)?).map_err(|_| Malformed)?;
+        plan.order = order;
+        Ok(plan)
     }
 }
 
@@ -588,6 +602,15 @@ mod tests {
         plan.write(&mut out);
         let there = SearchPlan::read(&mut &out[..]).unwrap();
         assert_eq!((there.explain(), there.request()), (plan.explain(), plan.request()));
+
+        let slowest = SearchPlan::new(&crate::parse("{ } with(slowest=true)").unwrap(), request).unwrap();
+        let mut out = Vec::new();
+        slowest.write(&mut out);
+        assert_eq!(SearchPlan::read(&mut &out[..]).unwrap().order(), Order::Slowest);
+        assert!(
+            crate::parse(read_text(&mut &out[..]).unwrap()).is_err(),
+            "older peers refuse it"
+        );
 
         let text = "{ } | quantile_over_time(duration, .9) by (name) with(exemplars=true)";
         let request = MetricsRequest {

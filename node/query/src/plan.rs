@@ -8,7 +8,7 @@ pub(crate) mod explain;
 
 use model::TraceId;
 
-use crate::answer::Place;
+use crate::answer::{Order, Place};
 use crate::ast::{
     Aggregate, ArithOp, Body, Expr, Flavour, Pipeline, Query, ScalarExpr, ScalarFilter, SpansetExpr, SpansetOp, Stage,
 };
@@ -25,11 +25,11 @@ use crate::value::{CompareOp, Static};
 pub struct SearchRequest {
     /// Only traces with a span that overlaps it. Such a trace is then looked at whole.
     pub window: TimeRange,
-    /// Most traces answered, the newest first. At least 1.
+    /// Most traces answered, in the plan's [`Order`]. At least 1.
     pub limit: usize,
     /// Most spans answered per spanset; 0 for all.
     pub spans_per_spanset: usize,
-    /// Only traces behind this place, the last of an answer that was given before. None for the newest.
+    /// Only traces behind this place, the last of an answer that was given before. None for the first page.
     pub after: Option<Place>,
 }
 
@@ -37,6 +37,7 @@ pub struct SearchRequest {
 #[derive(Clone, Debug)]
 pub struct SearchPlan {
     pub(crate) request: SearchRequest,
+    pub(crate) order: Order,
     pub(crate) plan: Plan,
     /// Fields shown with each span, in order of mention.
     pub(crate) shown: Vec<Field>,
@@ -285,12 +286,27 @@ impl SearchPlan {
         let mut shown = Vec::new();
         mentioned(pipeline, &mut shown);
         shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_place_in_answer()));
+        let mut hints = query.hints.iter();
+        let is_slowest = hints.any(|hint| hint.key == Order::SLOWEST_HINT && hint.value == Static::Bool(true));
         Ok(SearchPlan {
             request,
+            order: if is_slowest { Order::Slowest } else { Order::Newest },
             plan,
             shown,
             text: query.to_string(),
         })
+    }
+
+    /// The sort order of the results.
+    pub fn order(&self) -> Order {
+        self.order
+    }
+
+    /// The same search from its first page on.
+    pub fn without_cursor(&self) -> SearchPlan {
+        let mut plan = self.clone();
+        plan.request.after = None;
+        plan
     }
 
     /// The query as text, from which [`crate::parse`] gives the same query.
@@ -314,7 +330,8 @@ impl SearchPlan {
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
         let range = chunk.time_range();
         // A trace that stands whole in the chunk starts no earlier than its first span.
-        let is_behind = |after: Place| range.start_unix_nanos <= after.start_unix_nanos();
+        let is_behind =
+            |after: Place| self.order == Order::Slowest || range.start_unix_nanos <= after.start_unix_nanos();
         (range.overlaps(&self.request.window) && self.request.after.is_none_or(is_behind) && self.plan.may_match(chunk))
             || (has_split && self.plan.part_may_match(chunk))
     }

@@ -7,11 +7,14 @@
 //! ```
 //! A stage is not begun when enough is found that is newer than all of it.
 //!
-//! Threads share the newest finds so far: a chunk whose every span starts before the oldest of enough finds is not looked
-//! at. What is shown of a find is read last, when most finds have been overtaken by newer ones. While the search runs, an
-//! observer is shown those finds that are certain: traces that start later than anything that is still to be scanned. So
-//! what was shown stays in the answer, at the place where it was shown.
+//! Threads share the top list: a chunk whose spans all start before its last entry is skipped. Result columns are read last,
+//! when most matches have been displaced. An observer sees only final results, traces that start later than anything still
+//! to be scanned, so a streamed result keeps its place.
+//!
+//! In [`Order::Slowest`] times give no bound: every stage is scanned, every split candidate is joined, and no result is final
+//! before the end.
 
+mod cross_tenant;
 mod deferred;
 
 use std::collections::BTreeMap;
@@ -19,12 +22,13 @@ use std::sync::Arc;
 
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
-use query::answer::{Place, TopTraces, TraceMatch};
+use query::answer::{Order, Place, TopTraces, TraceMatch};
 use query::budget::Budget;
 use query::source::Chunk;
 use query::{ChunkFinds, Find, Finds, Kind, Marks, SearchPlan, SplitCandidate};
 use shard::blocks::OpenBlock;
 
+pub use self::cross_tenant::{SearchPage, search_tenants};
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, expect_of_all};
 use crate::error::Result;
@@ -41,19 +45,19 @@ use crate::stage::{Stage, StageRange, Stages};
 /// job has three times as many as all before it, so that row groups are not read again and again.
 const JOINED_FIRST: usize = 16;
 
-/// What a search found and what it scanned.
+/// One tenant's search results.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SearchAnswer {
-    /// Newest first.
+    /// In the plan's order.
     pub traces: Vec<TraceMatch>,
-    /// What that took.
+    /// The cost of the scan.
     pub stats: ScanStats,
 }
 
 /// Watches a search.
 pub type SearchObserver = Arc<dyn ProgressObserver<SearchAnswer>>;
 
-/// What all threads share.
+/// State shared by the threads of one search.
 struct Search {
     plan: Arc<SearchPlan>,
     stages: Stages,
@@ -129,13 +133,14 @@ async fn search_once(
                 break;
             }
             // A search that has found something may end before it has seen everything.
-            if !search.has_found() {
+            if plan.order() == Order::Slowest || !search.has_found() {
                 planner.foresee(&context.budget)?;
             }
         }
     }
     {
         let found = search.found.lock();
+        context.budget.release(found.split.len() * search.candidate_bytes());
         if found.has_lost {
             context.budget.release(found.top.held_bytes());
             return Ok(None);
@@ -180,11 +185,11 @@ pub(crate) async fn look(
 
 impl Found {
     /// The last place that still counts, once there are enough finds.
-    fn floor(&self, limit: usize) -> Option<Place> {
-        let mut read = self.top.iter().map(TraceMatch::place).peekable();
+    fn floor(&self, plan: &SearchPlan) -> Option<Place> {
+        let mut read = self.top.iter().map(|found| plan.order().place(found)).peekable();
         let mut deferred = self.deferred.places().peekable();
         let mut last = None;
-        for _ in 0..limit {
+        for _ in 0..plan.request().limit {
             last = match (read.peek(), deferred.peek()) {
                 (Some(one), Some(other)) if one < other => read.next(),
                 (_, Some(_)) => deferred.next(),
@@ -203,7 +208,7 @@ impl Search {
             stages: Stages::default(),
             floor,
             found: Mutex::new(Found {
-                top: TopTraces::new(plan.request().limit),
+                top: TopTraces::in_order(plan.request().limit, plan.order()),
                 deferred: DeferredFinds::default(),
                 has_lost: false,
                 split: BTreeMap::new(),
@@ -215,7 +220,7 @@ impl Search {
 
     /// A trace behind this place is not wanted.
     fn floor(&self) -> Option<Place> {
-        let here = self.found.lock().floor(self.plan.request().limit);
+        let here = self.found.lock().floor(&self.plan);
         [here, self.floor].into_iter().flatten().min()
     }
 
@@ -226,8 +231,18 @@ impl Search {
 
     /// Whether no trace that starts at this time or earlier is wanted any more.
     fn is_behind(&self, latest_start: u64) -> bool {
-        let floor = self.floor();
-        floor.is_some_and(|floor| latest_start < floor.start_unix_nanos())
+        self.plan.order() == Order::Newest
+            && self
+                .floor()
+                .is_some_and(|floor| latest_start < floor.start_unix_nanos())
+    }
+
+    /// Memory charged per split candidate. No floor limits their number in [`Order::Slowest`], so the budget has to.
+    fn candidate_bytes(&self) -> usize {
+        match self.plan.order() {
+            Order::Newest => 0,
+            Order::Slowest => 2 * size_of::<(TraceId, Candidate)>(),
+        }
     }
 
     /// The traces that lie in several places, newest first by what was seen of them; a whole trace starts no later.
@@ -264,7 +279,7 @@ impl Search {
         budget.hold(finds.iter().map(Find::held_bytes).sum())?;
         let mut found = self.found.lock();
         budget.release(found.deferred.add(block, group, finds));
-        if let Some(floor) = found.floor(self.plan.request().limit) {
+        if let Some(floor) = found.floor(&self.plan) {
             budget.release(found.deferred.let_go(floor));
         }
         Ok(())
@@ -309,7 +324,8 @@ impl Search {
     fn take_in_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         found.deferred.read(places);
-        let before = found.top.held_bytes();
+        let held = |found: &Found| found.top.held_bytes() + found.split.len() * self.candidate_bytes();
+        let before = held(&found);
         for trace in finds.traces {
             found.top.push(trace);
         }
@@ -331,7 +347,7 @@ impl Search {
         }
         // From the finds of a chunk to the finds of the search; under the lock, so that nobody gives back what another
         // has yet to count.
-        let (before, after) = (before + finds.held_bytes, found.top.held_bytes());
+        let (before, after) = (before + finds.held_bytes, held(&found));
         budget.release(before.saturating_sub(after));
         budget.hold(after.saturating_sub(before))
     }
@@ -344,7 +360,9 @@ impl Search {
         let read_later = found.deferred.places().next().map(|place| place.start_unix_nanos());
         let scanned_later = standing.horizon.max(self.stages.current().later);
         let horizon = scanned_later.max(joined_later).max(read_later);
-        let is_certain = |trace: &&TraceMatch| horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon);
+        let is_certain = |trace: &&TraceMatch| {
+            self.plan.order() == Order::Newest && horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon)
+        };
         SearchAnswer {
             traces: found.top.iter().take_while(is_certain).cloned().collect(),
             stats: standing.stats,

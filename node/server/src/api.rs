@@ -375,6 +375,7 @@ impl Api {
         Ok(match route {
             Route::Echo => status::text("echo").into(),
             Route::BuildInfo => status::build_info().into(),
+            Route::PageSettings => self.ui_settings(headers)?.into(),
             Route::IngestStatus => self.ingest_status(headers)?.into(),
             Route::Page => self.ui_document()?.into(),
             Route::PageFile(revision, name) => self.ui_file(&revision, &name)?.into(),
@@ -476,16 +477,10 @@ impl Api {
             return Ok(explain::search(&plan, &answer, begun.elapsed()));
         }
         let weight = answer.traces.iter().map(TraceMatch::held_bytes).sum();
-        let (limit, ids, bytes_max) = (
-            params.limit as usize,
-            ids(&caller.limits),
-            self.settings.query.response_bytes_max,
-        );
+        let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
         let held = answer.held.clone();
-        self.spell_held(weight, held, move || {
-            answer::search(&answer, limit, ids, form, bytes_max)
-        })
-        .await
+        self.spell_held(weight, held, move || answer::search(&answer, ids, form, bytes_max))
+            .await
     }
 
     async fn metrics(

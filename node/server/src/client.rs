@@ -17,7 +17,9 @@ use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use model::TraceId;
 use prost::Message as _;
-use query::ast::Body;
+use query::answer::Order;
+use query::ast::{Body, Hint};
+use query::value::Static;
 use settings::Period;
 use wire::tempopb;
 
@@ -53,6 +55,9 @@ pub struct QueryArgs {
     /// Most traces, names or values
     #[arg(long, default_value_t = 20)]
     pub limit: u32,
+    /// List the slowest traces of the whole range instead of the newest
+    #[arg(long)]
+    pub slowest: bool,
     /// Most spans per trace of a search
     #[arg(long, default_value_t = 3)]
     pub spss: u32,
@@ -135,6 +140,18 @@ impl Operation {
 /// What does not parse is sent as a search: the node says what is wrong with it, and so do we.
 fn is_metrics(query: &str) -> bool {
     query::parse(query).is_ok_and(|query| matches!(query.body, Body::Metrics(_)))
+}
+
+/// Adds the hint for [`Order::Slowest`]. An invalid query is left for the node to report.
+fn slowest_first(text: &str) -> String {
+    let Ok(mut query) = query::parse(text) else {
+        return text.to_owned();
+    };
+    query.hints.push(Hint {
+        key: Order::SLOWEST_HINT.to_owned(),
+        value: Static::Bool(true),
+    });
+    query.to_string()
 }
 
 /// Asks and prints.
@@ -228,7 +245,14 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
         .step
         .map(|step| ("step", step.duration().as_secs_f64().to_string()));
     let search = |query: &str| {
-        let query = ("q", query.to_owned());
+        let query = (
+            "q",
+            if args.slowest {
+                slowest_first(query)
+            } else {
+                query.to_owned()
+            },
+        );
         with(vec![query, limit.clone(), ("spss", args.spss.to_string())])
     };
     let measure = |query: &str| with(std::iter::once(("q", query.to_owned())).chain(step.clone()).collect());

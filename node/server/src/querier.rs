@@ -11,7 +11,7 @@ pub use comparison::answer::Answer as CompareAnswer;
 use futures::future::BoxFuture;
 use model::{Scope, TenantId, TraceId};
 use query::SearchPlan;
-use query::answer::TraceMatch;
+use query::answer::{Place, TraceMatch};
 use query::ast::Expr;
 use query::budget::{Budget, Limits};
 use query::field::Field;
@@ -136,10 +136,12 @@ pub struct SearchQuery {
     pub plan: Arc<SearchPlan>,
 }
 
-/// Traces, newest first, at most as many as the plan's limit.
+/// Traces in the plan's order, at most as many as the plan's limit.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SearchAnswer {
     pub traces: Vec<TraceMatch>,
+    /// The cursor of the next page; `None` on the last one.
+    pub next: Option<Place>,
     pub stats: ScanStats,
     pub held: HeldMemory,
 }

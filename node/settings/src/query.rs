@@ -41,6 +41,10 @@ section! {
         path_prefix: String = String::new(),
         /// Whether browsers are shown a page at `/`, and its files at `/ui/`. It asks what everybody may ask at `/api/`.
         ui_enabled: bool = true,
+        /// Link from each span on the page to its logs; empty for none. The page fills in `{trace_id}`, `{span_id}`,
+        /// `{service}`, `{tenant}`, `{start_ms}`, `{end_ms}`, `{start_iso}`, `{end_iso}`, `{span.KEY}` and `{resource.KEY}`.
+        #[serde(skip_serializing_if = "String::is_empty")]
+        ui_logs_url: String = String::new(),
         /// Whether `/api/mcp` answers: queries by the Model Context Protocol, so that what is found may reach a language
         /// model.
         mcp_enabled: bool = false,
@@ -106,6 +110,10 @@ impl QuerySettings {
             );
             problems.add("path_prefix", message);
         }
+        let url = &self.ui_logs_url;
+        if !(url.is_empty() || url.starts_with("http://") || url.starts_with("https://")) {
+            problems.add("ui_logs_url", "must begin with http:// or https://");
+        }
         if self.mcp_origins.len() > ORIGINS_MAX {
             problems.add("mcp_origins", format!("must name at most {ORIGINS_MAX} origins"));
         }
@@ -164,6 +172,12 @@ mod tests {
         ] {
             assert_eq!(named(origin), ["query.mcp_origins.0"], "{origin}");
         }
+    }
+
+    #[test]
+    fn the_link_to_logs_is_a_web_address() {
+        assert!(parse("query: {ui_logs_url: 'https://logs.example/?q={trace_id}'}").is_ok());
+        assert!(parse("query: {ui_logs_url: 'logs.example/{trace_id}'}").is_err());
     }
 
     #[test]

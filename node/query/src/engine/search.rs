@@ -8,7 +8,7 @@ use super::context::{Context, Ints, Summary, TraceRun, service_column, text_or_e
 use super::physical::{Meaning, Physical, row_values};
 use super::pipeline::{Marks, Run, Spanset};
 use super::read::Reader;
-use crate::answer::{Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
+use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use crate::budget::{BATCH, Budget};
 use crate::error::Result;
 use crate::field::Field;
@@ -17,14 +17,14 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Expected, TimeRange};
 use crate::value::{Static, Status};
 
-/// What one chunk contributes to a search.
+/// The search results of one chunk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChunkFinds {
-    /// Found traces that stand whole in the chunk, newest first, at most as many as the search wants.
+    /// Found traces that stand whole in the chunk, in the plan's order, at most as many as the search wants.
     pub traces: Vec<TraceMatch>,
     /// Traces that are also elsewhere and may be in the answer: to be loaded whole and searched again.
     pub split: Vec<SplitCandidate>,
-    /// What was looked at.
+    /// Spans and traces scanned.
     pub inspected: Inspected,
     /// Memory of the finds, held in the budget until whoever takes them gives it back.
     pub held_bytes: usize,
@@ -38,7 +38,7 @@ pub struct SplitCandidate {
     /// Earliest start seen of it in this chunk; the whole trace starts no later. A candidate whose place by this start is
     /// already behind the floor of the answer need not be loaded.
     pub start_unix_nanos: u64,
-    /// What this chunk has of it. Chunks add up; see [`SearchPlan::may_join`].
+    /// The filters that its spans in this chunk match. Chunks add up; see [`SearchPlan::may_join`].
     pub marks: Marks,
 }
 
@@ -59,7 +59,7 @@ impl Inspected {
     }
 }
 
-/// What every answer shows of its spans, read once there is one.
+/// Columns of every result, read only for traces that match.
 const SHOWN: [ColumnRef; 6] = [
     ColumnRef::SpanId,
     ColumnRef::Start,
@@ -69,7 +69,7 @@ const SHOWN: [ColumnRef; 6] = [
     ColumnRef::Status,
 ];
 
-/// A trace that stands whole in a chunk and is in its answer. What is shown of it is still to be read.
+/// A trace that stands whole in a chunk and is in its answer. Its result columns are not read yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Find {
     place: Place,
@@ -109,14 +109,14 @@ impl Find {
     }
 }
 
-/// What one chunk contributes to a search before anything is read to be shown.
+/// The matches of one chunk before their result columns are read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Finds {
-    /// Newest first, at most as many as the search wants.
+    /// In the plan's order, at most as many as the search wants.
     pub whole: Vec<Find>,
     /// See [`ChunkFinds::split`].
     pub split: Vec<SplitCandidate>,
-    /// What was looked at.
+    /// Spans and traces scanned.
     pub inspected: Inspected,
 }
 
@@ -172,8 +172,11 @@ pub(crate) fn find(
         traces: traces.ids.len() as u64,
     };
     let place_of = |ordinal: u32| Place::new(trace_starts[ordinal as usize], traces.ids[ordinal as usize]);
-    // What stands behind enough finds need not be looked at. A trace that is also elsewhere starts no later than here.
-    let wanted = floor.map(|floor| RowSet::from_fn(traces.ids.len(), |ordinal| place_of(ordinal as u32) <= floor));
+    // Traces behind the floor are not filtered at all. That needs a bound from one part of a split trace: the whole starts no
+    // later than the part, but it may last any time longer.
+    let wanted = floor
+        .filter(|_| search.order == Order::Newest)
+        .map(|floor| RowSet::from_fn(traces.ids.len(), |ordinal| place_of(ordinal as u32) <= floor));
     if wanted.as_ref().is_some_and(RowSet::is_empty) {
         return Ok(finds);
     }
@@ -199,9 +202,12 @@ pub(crate) fn find(
         if i % BATCH == 0 {
             budget.check()?;
         }
-        let place = place_of(*ordinal);
+        let place = match search.order {
+            Order::Newest => place_of(*ordinal),
+            Order::Slowest => Place::new(trace_duration(ctx, *ordinal)?, traces.ids[*ordinal as usize]),
+        };
         let is_answered = search.request.after.is_some_and(|after| place <= after);
-        if !is_answered && is_wanted(*ordinal) && (covered || touches(ctx, *ordinal, window)?) {
+        if !is_answered && floor.is_none_or(|floor| place <= floor) && (covered || touches(ctx, *ordinal, window)?) {
             places.push((place, *ordinal));
         }
     }
@@ -223,6 +229,18 @@ pub(crate) fn find(
     Ok(finds)
 }
 
+/// Nanoseconds from the first start to the last end of a trace's spans.
+fn trace_duration(ctx: &Context<'_>, ordinal: u32) -> Result<u64> {
+    let (starts, durations) = (ctx.starts()?, ctx.durations()?);
+    let (mut first, mut last) = (u64::MAX, 0);
+    for row in ctx.run(ordinal)?.iter() {
+        let start = starts.get(row).cast_unsigned();
+        first = first.min(start);
+        last = last.max(start.saturating_add(durations.get(row).max(0).cast_unsigned()));
+    }
+    Ok(last.saturating_sub(first))
+}
+
 /// Whether any span of the trace overlaps the window.
 fn touches(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
     let (starts, durations) = (ctx.starts()?, ctx.durations()?);
@@ -233,7 +251,7 @@ fn touches(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
     }))
 }
 
-/// What [`show_finds`] reads of each of them, besides what the query mentions.
+/// The columns that [`show_finds`] reads besides those that the query mentions.
 pub(crate) fn expected_of_finds(in_preorder: bool) -> Expected {
     let mut expected = Expected {
         columns: SHOWN.to_vec(),
@@ -355,7 +373,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     Ok(traces)
 }
 
-/// What is known of a trace as a whole; the root is the earliest span without a parent, of several the smallest id.
+/// Start, end and root of a trace; the root is the earliest span without a parent, of several the smallest id.
 fn summary(
     ctx: &Context<'_>,
     run: TraceRun<'_>,

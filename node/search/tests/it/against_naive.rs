@@ -15,7 +15,7 @@ use proptest::sample::Index;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use prost::Message;
 use query::SearchRequest;
-use query::answer::TraceMatch;
+use query::answer::{Order, TraceMatch};
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use shard::catalog_client::CatalogClient;
@@ -241,6 +241,22 @@ async fn check(case: &Case) -> Result<(), TestCaseError> {
             prop_assert_eq!(answer.stats.missing, Vec::<String>::new());
             prop_assert_eq!(&answer.traces, &expected, "page {} of {}", page, text);
             request.after = expected.last().map(TraceMatch::place);
+        }
+        request.after = None;
+        let mut all = naive::search(
+            &query,
+            &SearchRequest {
+                limit: usize::MAX,
+                ..request
+            },
+            &case.spans,
+        );
+        all.sort_by_key(|found| (std::cmp::Reverse(found.duration_nanos), found.trace_id));
+        let slowest = format!("{text} with(slowest=true)");
+        for expected in all.chunks(request.limit).take(2) {
+            let answer = world.ask(&slowest, request, None).await;
+            prop_assert_eq!(answer.traces.as_slice(), expected, "{}", slowest);
+            request.after = expected.last().map(|last| Order::Slowest.place(last));
         }
     }
     for (text, step) in &case.metrics {

@@ -10,6 +10,7 @@ mod against_naive;
 mod corpus;
 mod counted;
 mod counting;
+mod cross_tenant;
 mod cut_anywhere;
 mod faults;
 mod fixture;

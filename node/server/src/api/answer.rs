@@ -212,10 +212,8 @@ pub(crate) enum Ids {
     Trimmed,
 }
 
-/// `limit` is that of the search: an answer with so many traces says where the next page begins.
 pub(crate) fn search(
     answer: &SearchAnswer,
-    limit: usize,
     ids: Ids,
     form: ResponseFormat,
     bytes_max: ByteSize,
@@ -226,14 +224,15 @@ pub(crate) fn search(
     }
     let message = within(message, bytes_max)?;
     let mut spelled = spell(&table::SEARCH_RESPONSE, message, form, &answer.stats.missing)?;
-    spelled.headers.extend(cursor(answer, limit));
+    spelled.headers.extend(cursor(answer));
     Ok(spelled)
 }
 
 /// Where the next page begins, if there may be one.
-pub(super) fn cursor(answer: &SearchAnswer, limit: usize) -> HeaderMap {
-    let last = answer.traces.last().filter(|_| answer.traces.len() >= limit);
-    last.and_then(|last| HeaderValue::from_str(&cursor_text(last.place())).ok())
+pub(super) fn cursor(answer: &SearchAnswer) -> HeaderMap {
+    answer
+        .next
+        .and_then(|next| HeaderValue::from_str(&cursor_text(next)).ok())
         .map(|value| (CURSOR_HEADER, value))
         .into_iter()
         .collect()

@@ -340,9 +340,9 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
     })
 }
 
-/// The place of the last trace of a page, as the header of its answer writes it: start in nanoseconds, trace id.
+/// The place of the last trace of a page, as the header of its answer writes it: sort key in nanoseconds, trace id.
 pub(crate) fn cursor_text(place: Place) -> String {
-    format!("{}-{}", place.start_unix_nanos(), place.trace_id())
+    format!("{}-{}", place.key(), place.trace_id())
 }
 
 fn parse_cursor(text: &str) -> Result<Place, ApiError> {

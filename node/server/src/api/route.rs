@@ -14,6 +14,7 @@ pub(crate) enum Route {
     Echo,
     BuildInfo,
     IngestStatus,
+    PageSettings,
     TraceV1(String),
     TraceV2(String),
     Search,
@@ -49,6 +50,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         "/api/echo" => Route::Echo,
         "/api/status/buildinfo" => Route::BuildInfo,
         "/api/status/ingest" => Route::IngestStatus,
+        "/api/status/ui" => Route::PageSettings,
         "/api/search" => Route::Search,
         "/api/search/tags" => Route::Tags,
         "/api/v2/search/tags" => Route::TagsV2,
@@ -162,6 +164,7 @@ impl Route {
             Self::Echo
             | Self::BuildInfo
             | Self::IngestStatus
+            | Self::PageSettings
             | Self::TraceV1(_)
             | Self::TraceV2(_)
             | Self::Search
@@ -185,6 +188,7 @@ impl Route {
             Self::Echo => "/api/echo",
             Self::BuildInfo => "/api/status/buildinfo",
             Self::IngestStatus => "/api/status/ingest",
+            Self::PageSettings => "/api/status/ui",
             Self::TraceV1(_) => "/api/traces/{traceID}",
             Self::TraceV2(_) => "/api/v2/traces/{traceID}",
             Self::Search => "/api/search",
@@ -222,6 +226,7 @@ impl Route {
             Self::Echo,
             Self::BuildInfo,
             Self::IngestStatus,
+            Self::PageSettings,
             Self::TraceV1(name()),
             Self::TraceV2(name()),
             Self::Search,

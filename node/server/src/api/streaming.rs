@@ -170,7 +170,7 @@ impl StreamingQuerier for Streaming {
         let params = search_params(request.into_inner());
         let params = params::parse_search(&params, &self.api.rules(&caller.limits))?;
         let plan = self.api.plan_search(&params)?;
-        let difference = Traces::new(ids(&caller.limits), params.limit as usize);
+        let difference = Traces::new(ids(&caller.limits));
         let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
         let watching = Some(Arc::clone(&preview));
         let work: Work<_> = Box::pin(async move { api.run_search(&caller, plan, watching).await });

@@ -1,10 +1,12 @@
-//! The page for browsers: the document at `/`, its files at `/ui/REVISION/FILE`. What is in them is the crate `ui`'s.
+//! The page for browsers: the document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`.
+//! The crate `ui` has the files.
 
 use ::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use ::http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::Api;
 use super::answer::EncodedAnswer;
+use super::status::json_page;
 use crate::api_error::{ApiError, Kind};
 
 /// A file never changes under its revision.
@@ -16,7 +18,7 @@ const NEVER: HeaderValue = HeaderValue::from_static("no-store");
 impl Api {
     pub(super) fn ui_document(&self) -> Result<EncodedAnswer, ApiError> {
         self.check_ui()?;
-        Ok(spell(ui::document(), ASK_AGAIN))
+        Ok(encode(ui::document(), ASK_AGAIN))
     }
 
     /// While nodes are upgraded one after the other, a document of one asks another for its files: it gives its own, and
@@ -25,7 +27,17 @@ impl Api {
         self.check_ui()?;
         let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the page has no such file"))?;
         let is_lasting = revision == ui::revision() && !ui::is_from_disk();
-        Ok(spell(file, if is_lasting { FOR_EVER } else { NEVER }))
+        Ok(encode(file, if is_lasting { FOR_EVER } else { NEVER }))
+    }
+
+    /// The settings that the page needs, with the limits of the caller's tenant.
+    pub(super) fn ui_settings(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
+        let limits = self.caller(headers)?.limits;
+        Ok(json_page(&serde_json::json!({
+            "logs_url": self.settings.query.ui_logs_url,
+            "search_range_max_seconds": limits.search_range_max.duration().as_secs(),
+            "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
+        })))
     }
 
     fn check_ui(&self) -> Result<(), ApiError> {
@@ -37,7 +49,7 @@ impl Api {
     }
 }
 
-fn spell(file: ui::File, caching: HeaderValue) -> EncodedAnswer {
+fn encode(file: ui::File, caching: HeaderValue) -> EncodedAnswer {
     let mut headers = HeaderMap::new();
     for (name, value) in ui::HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));

@@ -45,6 +45,10 @@ fn words_become_requests() {
             "{ status = error }",
             "/api/search?q={ status = error }&limit=20&spss=3&since=1h",
         ),
+        (
+            "{ }|--slowest",
+            "/api/search?q={ } with(slowest=true)&limit=20&spss=3&since=1h",
+        ),
         ("{", "/api/search?q={&limit=20&spss=3&since=1h"),
         (
             "{ }|--limit|5|--spss|1|--since|5m",

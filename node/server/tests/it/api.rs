@@ -530,9 +530,9 @@ async fn a_search_is_asked_as_it_was_meant() {
 async fn a_search_is_read_page_by_page() {
     let server = open("").await;
     *server.script.search.lock() = found();
-    // Fewer than asked for: there is no more.
     let all = server.get("/api/search?limit=3", &[]).await;
     assert!(!all.headers().contains_key("x-vivace-cursor"));
+    server.script.search.lock().next = Some(found().traces[1].place());
     let page = server.get("/api/search?limit=2", &[]).await;
     let cursor = page.headers()["x-vivace-cursor"].to_str().unwrap().to_owned();
     assert_eq!(cursor, "5000000000-00000000000000000000000000000abc");

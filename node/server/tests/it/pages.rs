@@ -106,3 +106,15 @@ async fn a_tenant_is_told_what_arrived_and_what_did_not() {
     assert_eq!(of("acme|other").await["received"]["spans"], 3);
     assert_eq!(server.page("/api/status/ingest").await.0, 401);
 }
+
+#[tokio::test]
+async fn the_page_gets_its_settings() {
+    let server = open("query: {ui_logs_url: 'https://logs.example/{trace_id}'}").await;
+    let settings: Value = serde_json::from_str(&server.page("/api/status/ui").await.1).unwrap();
+    let expected = json!({
+        "logs_url": "https://logs.example/{trace_id}",
+        "search_range_max_seconds": 604_800,
+        "metrics_range_max_seconds": 86_400,
+    });
+    assert_eq!(settings, expected);
+}

@@ -197,6 +197,7 @@ async fn what_was_not_read_and_where_the_next_page_begins_are_in_the_trailers() 
     };
     *server.script.search.lock() = searched(&[9, 8], 9);
     assert_eq!(said(&call(&server, "Search", &search(3)).await), [None, None]);
+    server.script.search.lock().next = Some(searched(&[8], 9).traces[0].place());
     let cursor = format!("8000000000-{}", "08".repeat(16));
     assert_eq!(
         said(&call(&server, "Search", &search(2)).await),

@@ -54,7 +54,7 @@ const COMPARE: &[(&str, bool, &str)] = &[
 const TOOLS: [Tool; 10] = [
     (
         "traceql-search",
-        "Finds traces by a TraceQL query, newest first, and shows the spans that match.",
+        "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
         &[("query", true, "TraceQL without a metrics function"), START, END],
     ),
     (

@@ -47,14 +47,12 @@ fn pieces<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
 /// Traces of a search, of which the first so many were said.
 pub(super) struct Traces {
     ids: Ids,
-    /// That of the search.
-    limit: usize,
     said: usize,
 }
 
 impl Traces {
-    pub(super) fn new(ids: Ids, limit: usize) -> Self {
-        Self { ids, limit, said: 0 }
+    pub(super) fn new(ids: Ids) -> Self {
+        Self { ids, said: 0 }
     }
 }
 
@@ -79,7 +77,7 @@ impl Difference<SearchAnswer> for Traces {
 
     fn trailers(&self, answer: &SearchAnswer) -> HeaderMap {
         let mut trailers = answer::partial(&answer.stats.missing);
-        trailers.extend(answer::cursor(answer, self.limit));
+        trailers.extend(answer::cursor(answer));
         trailers
     }
 }

@@ -37,6 +37,7 @@ impl ProgressObserver<search::search::SearchAnswer> for Progress<SearchAnswer> {
     fn show(&self, so_far: search::search::SearchAnswer) {
         let answer = SearchAnswer {
             traces: so_far.traces,
+            next: None,
             stats: so_far.stats,
             held: HeldMemory::default(),
         };

@@ -14,7 +14,6 @@ use catalog::CatalogView;
 use futures::future::BoxFuture;
 use model::{TenantId, TraceId};
 use parking_lot::Mutex;
-use query::answer::TopTraces;
 use query::budget::{Budget, Limits, SharedMemory};
 use query::metrics::MetricsPartial;
 use search::executor::QueryContext;
@@ -259,24 +258,21 @@ impl Reader {
     ) -> Result<SearchAnswer, ApiError> {
         let (mut context, _cancel) = self.context(&query.tenants, query.limits);
         context.scanners = self.scanners();
-        let mut top = TopTraces::new(query.plan.request().limit);
-        let mut answer = SearchAnswer::default();
-        // What one tenant shows as the newest could be pushed out by the next one's.
-        let observer = watching
-            .filter(|_| query.tenants.len() == 1)
-            .map(|preview| preview as _);
+        let mut snapshots = Vec::new();
         for tenant in query.tenants.iter() {
-            let snapshot = self.snapshot(tenant, query.consistency).await?;
-            let found = search::search::search(&snapshot, &query.plan, &context, Option::clone(&observer)).await?;
-            for trace in found.traces {
-                top.push_of_other_tenant(trace, query.plan.request().spans_per_spanset);
-            }
-            answer.stats.add(found.stats);
+            snapshots.push(self.snapshot(tenant, query.consistency).await?);
         }
-        answer.stats.memory_bytes = context.budget.held_most();
-        answer.traces = top.into_vec();
-        answer.held = context.budget.into();
-        Ok(answer)
+        let observer = watching.map(|preview| preview as _);
+        let page = search::search::search_tenants(&snapshots, &query.plan, &context, observer).await?;
+        let mut stats = ScanStats::default();
+        stats.add(page.stats);
+        stats.memory_bytes = context.budget.held_most();
+        Ok(SearchAnswer {
+            traces: page.traces,
+            next: page.next,
+            stats,
+            held: context.budget.into(),
+        })
     }
 
     async fn run_metrics(
