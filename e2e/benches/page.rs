@@ -28,7 +28,7 @@ const SCREENS: &[(&str, &str, &str, u32)] = &[
     (
         "home",
         "?",
-        "document.querySelectorAll('.services tr').length > 5 && document.querySelectorAll('.traces a').length > 10 && document.querySelector('.line.p99')",
+        "document.querySelectorAll('.services tr').length > 5 && document.querySelector('.overview[aria-busy=false]') && document.querySelector('.line.p99')",
         300,
     ),
     ("search", "?q=%7B+%7D", "document.querySelector('.row.found')", 300),

@@ -50,7 +50,7 @@ pub struct Options {
     pub size: Option<(u32, u32)>,
 }
 
-/// A browser with one tab. Dropping it kills it.
+/// A browser. Dropping it kills it.
 #[derive(Debug)]
 pub struct Browser {
     _driver: Process,
@@ -138,6 +138,12 @@ impl Browser {
             tokio::time::sleep(LOOK_EVERY).await;
         }
         Ok(())
+    }
+
+    /// Opens an empty tab and goes on in it. The former tab stays open.
+    pub async fn new_tab(&self) -> anyhow::Result<()> {
+        let tab = self.post("/window/new", &json!({"type": "tab"})).await?;
+        self.post("/window", &json!({"handle": tab["handle"]})).await.map(drop)
     }
 
     /// Runs the body of a function in the page; `arguments` are its arguments.

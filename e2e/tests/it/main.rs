@@ -55,4 +55,5 @@ mod stores;
 mod tempo_clients;
 mod tidy;
 mod ui;
+mod ui_causes;
 mod ui_trace;

@@ -41,6 +41,23 @@ pub(crate) async fn send_shop(node: &Node, tenant: Option<&str>) {
     assert_eq!(otlp.export(shop_now()).await, Reply::Accepted);
 }
 
+/// Clicks the highest point of a chart's line.
+pub(crate) async fn click_peak(browser: &Browser, line: &str) {
+    // The error groups above the charts move them when they arrive.
+    browser
+        .until("document.querySelector('.overview[aria-busy=false]')")
+        .await
+        .unwrap();
+    let script = "const path = document.querySelector(arguments[0]); \
+        const points = [...path.getAttribute('d').matchAll(/[ML]([\\d.]+) ([\\d.]+)/g)]; \
+        const [, x, y] = points.sort((a, b) => a[2] - b[2])[0]; \
+        const box = path.ownerSVGElement.getBoundingClientRect(); \
+        return [box.x + (x / 1000) * box.width, box.y + (y / 100) * box.height]";
+    let peak = browser.run(script, &[json!(line)]).await.unwrap();
+    let peak = (peak[0].as_f64().unwrap(), peak[1].as_f64().unwrap());
+    browser.drag(peak, peak).await.unwrap();
+}
+
 fn shop_now() -> ExportTraceServiceRequest {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     shop(u64::try_from(now.as_nanos()).unwrap())
@@ -95,19 +112,7 @@ async fn the_peak_of_the_errors_leads_to_failed_traces() {
         return;
     };
     browser.open(&format!("{}/?since=15m", node.http_url())).await.unwrap();
-    // The highest point of the red line, in pixels of the page.
-    let peak = browser
-        .until(
-            "(() => { const path = document.querySelector('.line.failed'); const text = path?.getAttribute('d') ?? ''; \
-             const points = [...text.matchAll(/[ML]([\\d.]+) ([\\d.]+)/g)].map((point) => [Number(point[1]), Number(point[2])]); \
-             const top = points.sort((a, b) => a[1] - b[1])[0]; if (!top || top[1] > 50) return null; \
-             const box = path.ownerSVGElement.getBoundingClientRect(); \
-             return [box.x + (top[0] / 1000) * box.width, box.y + (top[1] / 100) * box.height] })()",
-        )
-        .await
-        .unwrap();
-    let peak = (peak[0].as_f64().unwrap(), peak[1].as_f64().unwrap());
-    browser.drag(peak, peak).await.unwrap();
+    click_peak(&browser, ".card .line.failed").await;
     browser
         .until("location.search.includes('status+%3D+error')")
         .await
@@ -227,7 +232,7 @@ async fn what_is_different_in_the_slow_ones_is_the_insert() {
         .unwrap();
     browser.run("[...document.querySelectorAll('.tools button')].find((one) => one.innerText.startsWith('What is')).click()", &[]).await.unwrap();
     let first = browser
-        .until("document.querySelector('.different li')?.innerText")
+        .until("document.querySelector('.findings li')?.innerText")
         .await
         .unwrap();
     assert!(first.as_str().unwrap().starts_with("orders INSERT orders"), "{first}");
@@ -241,19 +246,13 @@ async fn the_slowest_are_right_where_there_are_more_traces_than_the_node_compare
         return;
     };
     send_shop(&node, None).await;
-    browser.open(&node.http_url()).await.unwrap();
-    let took = "[...document.querySelectorAll('.two section:last-child a')].map((one) => one.lastChild.data)";
-    let took = browser
-        .until(&format!("(({took}).length === 10 && {took})"))
-        .await
-        .unwrap();
-    // Ten orders waited for their INSERT.
-    let seconds = took
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|one| one.as_str().unwrap().starts_with("1.3"));
-    assert_eq!(seconds.count(), 10, "{took}");
+    for page in ["", "?service=frontend"] {
+        browser.open(&format!("{}/{page}", node.http_url())).await.unwrap();
+        let link = "document.querySelector('.slowest a')?.search";
+        let link = browser.until(link).await.unwrap();
+        // Of the orders that waited for their INSERT, this one has the most jitter.
+        assert!(link.as_str().unwrap().contains(&hex(&shop::trace_id(179))), "{link}");
+    }
     browser.end().await.unwrap();
 }
 
@@ -281,6 +280,10 @@ async fn all_works_behind_a_prefix() {
         browser.click(&format!("nav [data-screen={screen}]")).await.unwrap();
         browser.until(seen).await.unwrap();
     }
+    browser
+        .until("document.querySelector('.overview[aria-busy=false]')")
+        .await
+        .unwrap();
     browser.click(".traces a").await.unwrap();
     browser.until("location.search.includes('trace=')").await.unwrap();
     let elsewhere = "return performance.getEntriesByType('resource').map(({ name }) => new URL(name).pathname).filter((path) => !path.startsWith('/tempo/'))";
@@ -366,39 +369,57 @@ async fn a_token_is_asked_for_until_it_is_right() {
     // The tab keeps it.
     browser.open(&node.http_url()).await.unwrap();
     browser.until(shown).await.unwrap();
+    // A new tab, as after Ctrl+click, gets it from this one.
+    browser.new_tab().await.unwrap();
+    browser
+        .open(&format!("{}/?trace={}", node.http_url(), hex(&shop::trace_id(3))))
+        .await
+        .unwrap();
+    browser.text("INSERT orders").await.unwrap();
+    let complaints = browser.complaints().await.unwrap();
+    assert!(
+        complaints.iter().all(|line| line.contains("status of 401")),
+        "{complaints:?}"
+    );
     browser.end().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_went_away_is_asked_until_it_is_back() {
-    let Some((node, browser, fixture)) = open_shop("ui::away", Options::default()).await else {
+    let Some((mut node, browser, fixture)) = open_shop("ui::away", Options::default()).await else {
         return;
     };
-    browser.open(&node.http_url()).await.unwrap();
-    browser
-        .until("document.querySelector('.services tbody tr')")
-        .await
-        .unwrap();
-    let address = node.http;
-    node.stop().await.unwrap();
-    browser.text("The node does not answer.").await.unwrap();
-    let mut command = Command::new(&fixture.options.bin);
-    command
-        .arg("standalone")
-        .arg("--data-dir")
-        .arg(&fixture.options.data_dir);
-    command.args(["--otlp-grpc-listen", "127.0.0.1:0", "--otlp-http-listen", "127.0.0.1:0"]);
-    command.arg("--http-listen").arg(address.to_string());
-    let again = Process::start("again", command, fixture.scratch.path()).await.unwrap();
-    let again = Node::announced(again).await.unwrap();
-    browser
-        .until("!document.body.innerText.includes('does not answer') && document.querySelector('.services tbody tr')")
-        .await
-        .unwrap();
+    let live = "[...document.querySelectorAll('button')].find((one) => one.innerText === 'Live')";
+    for (page, drawn) in [("", ".services tbody tr"), ("?q", ".row.found")] {
+        let drawn = format!("document.querySelector('{drawn}')");
+        browser.open(&format!("{}/{page}", node.http_url())).await.unwrap();
+        browser.until(&drawn).await.unwrap();
+        browser
+            .run(&format!("{live}?.focus(); {live}?.click()"), &[])
+            .await
+            .unwrap();
+        let address = node.http;
+        node.stop().await.unwrap();
+        browser.text("The node does not answer.").await.unwrap();
+        let mut command = Command::new(&fixture.options.bin);
+        command
+            .arg("standalone")
+            .arg("--data-dir")
+            .arg(&fixture.options.data_dir);
+        command.args(["--otlp-grpc-listen", "127.0.0.1:0", "--otlp-http-listen", "127.0.0.1:0"]);
+        command.arg("--http-listen").arg(address.to_string());
+        let name = format!("again-{}", page.len());
+        let again = Process::start(&name, command, fixture.scratch.path()).await.unwrap();
+        node = Node::announced(again).await.unwrap();
+        browser
+            .until(&format!("!document.querySelector('.problem') && {drawn}"))
+            .await
+            .unwrap();
+    }
     // What was asked in between had no answer, and the browser says so.
     browser.complaints().await.unwrap();
     browser.end().await.unwrap();
-    again.stop().await.unwrap();
+    node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

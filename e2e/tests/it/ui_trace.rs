@@ -14,19 +14,19 @@ use vivace_e2e::shop::{self, of_service, text};
 
 use crate::ui::{PALE, open_node, open_shop};
 
-const TRACE: [u8; 16] = [0xab; 16];
-const MILLI: u64 = 1_000_000;
+pub(crate) const TRACE: [u8; 16] = [0xab; 16];
+pub(crate) const MILLI: u64 = 1_000_000;
 /// The row of the timeline that is selected, as a screen reader says it.
-const SELECTED: &str =
+pub(crate) const SELECTED: &str =
     "document.getElementById(document.querySelector('.rows')?.getAttribute('aria-activedescendant'))";
 
-fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     u64::try_from(now.as_nanos()).unwrap()
 }
 
 /// A span of [`TRACE`]: numbers are span ids, times are milliseconds after `start`.
-fn span((id, parent): (u32, u32), name: &str, start: u64, (from, to): (u64, u64)) -> Span {
+pub(crate) fn span((id, parent): (u32, u32), name: &str, start: u64, (from, to): (u64, u64)) -> Span {
     let id_of = |id: u32| {
         if id == 0 {
             Vec::new()
@@ -46,7 +46,7 @@ fn span((id, parent): (u32, u32), name: &str, start: u64, (from, to): (u64, u64)
     }
 }
 
-async fn send(node: &Node, service: &str, spans: Vec<Span>) {
+pub(crate) async fn send(node: &Node, service: &str, spans: Vec<Span>) {
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
     let resource_spans = vec![of_service(service, spans)];
     let request = ExportTraceServiceRequest { resource_spans };
@@ -288,9 +288,9 @@ async fn the_map_leads_to_neighbours_and_then_to_traces() {
     };
     let address = format!("{}/?map=rootName+%3D+%22POST+/checkout%22&since=1h", node.http_url());
     browser.open(&address).await.unwrap();
-    // Frontend, checkout, and the four that it asks.
+    // Frontend, checkout, the four that it asks, and a database.
     browser
-        .until("document.querySelectorAll('.service-node').length === 6")
+        .until("document.querySelectorAll('.service-node').length === 7")
         .await
         .unwrap();
     browser.text("4 %").await.unwrap();

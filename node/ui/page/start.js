@@ -1,14 +1,18 @@
 /**
  * Reads the address and opens the screen that it names; the frame around the screens, keys and paste.
  *
- * A screen is a module with `open(root, state, context)`. It is opened anew when what it is about changes (another trace, another
+ * A screen is a module with `open(root, state, context)`. A screen is reopened when its subject changes (another trace, another
  * query or window) and told of every other change of the address by `update`.
  */
 
-import { between, go, href, parse, read } from './core/url_state.js';
+import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
-import { queryInput } from './components/query_input.js';
-import { closeButton, el, hasModifier, replace, set, table } from './core/dom.js';
+import { loadSettings } from './core/settings.js';
+import { shareToken } from './core/token.js';
+import { copyButton } from './components/clipboard.js';
+import { dialog } from './components/dialog.js';
+import { queryInput, rememberSearch } from './components/query_input.js';
+import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
 import { idIn, queryOf } from './core/traceql.js';
@@ -16,11 +20,11 @@ import { idIn, queryOf } from './core/traceql.js';
 /** @import { State } from './core/url_state.js' */
 
 /**
- * What a screen is given.
+ * The frame's services for a screen.
  * @typedef {object} Context
  * @property {(text: string) => void} announce Tells it to screen readers
  * @property {(keys: Keys) => void} keys The screen's own keys while it is open, by `KeyboardEvent.key`
- * @property {(text: string) => void} title What the window is called
+ * @property {(text: string) => void} title Sets the title of the tab
  * @property {(query: string) => void} edit Puts a query into the box, ready for one more condition
  */
 
@@ -37,20 +41,27 @@ const MODULES = {
   trace: () => import('./trace/trace.js'),
   compare: () => import('./compare/compare.js'),
   map: () => import('./map/map.js'),
+  versions: () => import('./versions/versions.js'),
   status: () => import('./status/status.js'),
 };
 
 /** @type {Record<string, string>} */
-const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h' };
+const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '30d': '30 days' };
+/** Longer windows wait for the tenant's range limits. */
+const SHORT_WINDOW_SECONDS = 3600;
+
+/** @param {string} screen */
+const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
 
 /**
- * Which screen an address shows, and what it is about.
+ * The screen that an address names, and the parameters whose change reopens it.
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
-function screenOf({ trace, with: other, map, status, q, service, since, start, end }) {
+function screenOf({ trace, with: other, map, status, q, service, versions, old, new: next, since, start, end }) {
   if (trace !== undefined) return other === undefined ? ['trace', trace] : ['compare', trace, other];
   if (status !== undefined) return ['status'];
+  if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
   return map !== undefined
     ? ['map', map, since, start, end]
     : q !== undefined
@@ -60,11 +71,26 @@ function screenOf({ trace, with: other, map, status, q, service, since, start, e
 
 /** @type {(id: string) => any} */
 const byId = (id) => document.getElementById(id);
-const queryBox = queryInput('Trace id or TraceQL', (text) => go(idIn(text) ?? { q: queryOf(text) }));
+const queryBox = queryInput('Trace id or TraceQL', submit, true);
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 
-/** What is open. @type {{ about: string, screen?: Screen, keys: Keys }} */
+/** @param {string} text */
+function submit(text) {
+  const id = idIn(text);
+  if (!id) rememberSearch(text.trim());
+  go(id ?? { q: queryOf(text) });
+}
+
+/** The address with absolute times, so that it shows the same data later. */
+function permalink() {
+  const state = read();
+  const window = windowOf(state, defaultWindow(screenOf(state)[0]));
+  const end = Math.ceil(edges(window)[1] / 1000);
+  return new URL(href({ ...state, since: null, start: end - window.seconds, end }), location.href).href;
+}
+
+/** The open screen. @type {{ about: string, screen?: Screen, keys: Keys }} */
 let open = { about: '', keys: {} };
 
 async function draw() {
@@ -91,6 +117,7 @@ async function draw() {
   context.title('');
   try {
     const module = await MODULES[name]();
+    if (windowOf(state).seconds > SHORT_WINDOW_SECONDS) await loadSettings();
     if (open !== mine) return;
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);
@@ -105,7 +132,7 @@ async function draw() {
 }
 
 /**
- * The frame says what the address says.
+ * Updates the header from the address.
  * @param {State} state
  * @param {string} name
  */
@@ -117,38 +144,17 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
     set(link, { href: href({ q, map, status }), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
+  byId('share').hidden = trace !== undefined || name === 'status';
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
   const fixed = start && end && `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}`;
-  const chosen = fixed || (since ?? (name === 'map' ? '15m' : '1h'));
+  const chosen = fixed || (since ?? defaultWindow(name));
   const options = { ...WINDOWS, [chosen]: WINDOWS[chosen] ?? chosen, choose: 'From – to …' };
   replace(
     byId('window'),
     Object.entries(options).map(([value, text]) => el('option', { value, selected: value === chosen }, text)),
   );
   byId('zone').textContent = zoneName();
-}
-
-/**
- * A dialog that is gone when it is closed.
- * @param {string} title
- * @param {...import('./core/dom.js').Child} children
- */
-function dialog(title, ...children) {
-  /** @type {HTMLDialogElement} */
-  const shown = el(
-    'dialog',
-    { 'aria-label': title, onclose: () => shown.remove() },
-    el(
-      'h2',
-      title,
-      closeButton(() => shown.close()),
-    ),
-    children,
-  );
-  document.body.append(shown);
-  shown.showModal();
-  return shown;
 }
 
 function chooseWindow() {
@@ -222,7 +228,7 @@ addEventListener('keydown', (event) => {
 
 addEventListener('paste', (event) => {
   const { target } = event;
-  // A field takes what is pasted, unless it is the empty box and a trace.
+  // Fields keep pasted text, except for a trace id in the empty query box.
   if (target instanceof Element && target.matches('input, textarea') && (target !== queryBox.input || queryBox.input.value)) return;
   const id = idIn(event.clipboardData?.getData('text') ?? '');
   if (!id) return;
@@ -261,7 +267,7 @@ set(byId('theme'), {
 set(byId('zone'), {
   onclick() {
     store('zone', isUtc() ? 'local' : 'utc');
-    // Times stand everywhere.
+    // Every screen shows times, so it is reopened.
     open.about = '';
     draw();
   },
@@ -282,4 +288,6 @@ addEventListener('popstate', draw);
 
 useTheme(dataset.theme ?? 'system');
 replace(byId('ask'), queryBox.element);
+replace(byId('share'), copyButton(permalink, 'Copy link', 'Copy link with fixed times'));
+shareToken();
 draw();

@@ -1,4 +1,4 @@
-//! The page that a node shows in a browser: its files, the document, and what its answers must say.
+//! The page that a node shows in a browser: its files, the document, and their security headers.
 //!
 //! Plain ES modules, styles and one document in `page/`, embedded: there is no build step. They are sent without their
 //! comments ([`slim`]). Files are asked for under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
@@ -29,9 +29,11 @@ macro_rules! files {
 files![
     "compare/compare.js",
     "compare/span_pairs.js",
+    "compare/volatile.js",
     "components/canvas.js",
     "components/clipboard.js",
     "components/colour.js",
+    "components/dialog.js",
     "components/empty_state.js",
     "components/error_view.js",
     "components/line_chart.js",
@@ -39,16 +41,24 @@ files![
     "components/query_input.js",
     "components/virtual_list.js",
     "core/api_client.js",
+    "core/comparison.js",
     "core/dom.js",
     "core/format.js",
     "core/metrics.js",
+    "core/settings.js",
+    "core/time_range.js",
+    "core/token.js",
     "core/traceql.js",
     "core/url_state.js",
+    "overview/error_groups.js",
     "overview/overview.js",
+    "overview/trace_lists.js",
     "icon.svg",
+    "map/calls.js",
     "map/layout.js",
     "map/map.js",
     "page.css",
+    "search/breakdown.js",
     "search/differences.js",
     "search/scatter_plot.js",
     "search/search.js",
@@ -63,12 +73,16 @@ files![
     "trace/events.js",
     "trace/find.js",
     "trace/flame.js",
+    "trace/logs_link.js",
     "trace/minimap.js",
     "trace/spans.js",
+    "trace/statistics.js",
     "trace/timeline.js",
     "trace/trace.js",
     "trace/tree.js",
+    "trace/value_reader.js",
     "trace/view_state.js",
+    "versions/versions.js",
 ];
 
 const DOCUMENT: &str = include_str!("../page/index.html");
@@ -101,7 +115,7 @@ fn sent() -> &'static [(&'static str, Vec<u8>)] {
     })
 }
 
-/// A script or a style sheet without comments of their own lines and without indentation, which are a third of it. What is left
+/// A script or a style sheet without comments of their own lines and without indentation, which are a third of it. The code
 /// stays on its line, so that the browser's messages name the right one. Nothing in these files goes on over the end of a line
 /// that would notice: a test sees to it.
 fn slim(text: &str) -> String {
@@ -203,7 +217,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 150_000;
+    const BYTES_MAX: usize = 200_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

@@ -1,4 +1,4 @@
-/** What the page's browsers have and Node.js 20 has not. */
+/** Polyfills for Node.js 20. */
 
 Map.groupBy ??= (items, keyOf) => {
   const groups = new Map();

@@ -1,10 +1,11 @@
-/** Answers of the metrics API in, what the page says of them out. */
+/** Answers of the metrics API in, series, error groups and proposed attributes out. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
-import { commonest, sides, slower, unlike } from '../page/search/differences.js';
+import { groupErrors } from '../page/overview/error_groups.js';
+import { proposedAttributes } from '../page/search/breakdown.js';
 import { measured, stepOf, trimmed } from '../page/core/metrics.js';
 
 /** @param {Record<string, string | number>} labels @param {number} value */
@@ -28,66 +29,30 @@ test('intervals that are there in part are left out or made up for', () => {
   assert.equal(stepOf(3600), 120);
 });
 
-test('the operation that explains comes first', () => {
-  const of = (/** @type {string} */ name, /** @type {number} */ value) => series({ 'resource.service.name': 'orders', name }, value);
-  const found = slower(
-    [of('POST', 1.22), of('INSERT', 1.2), of('tiny', 0.004)],
-    [of('POST', 0.03), of('INSERT', 0.01), of('tiny', 0.001), of('gone', 1)],
-  );
+test('messages that differ in ids and numbers are one error group', () => {
+  const of = (statusMessage, ...points) => ({ labels: { 'resource.service.name': 'db', name: 'get', statusMessage }, points });
+  const groups = groupErrors([of('timed out', 1, 1), of('no row (17)', 0, 1), of('no row (a9-f3)', undefined, 2)]);
+  const failed = '{ resource.service.name = "db" && name = "get" && status = error && statusMessage';
   assert.deepEqual(
-    found.map(({ name, times }) => [name, Math.round(times)]),
+    groups.map(({ text, points, q }) => [text, points, q]),
     [
-      ['INSERT', 120],
-      ['POST', 41],
+      ['no row (…)', [0, 3], String.raw`${failed} =~ "(?s)no row \\(.+\\)" }`],
+      ['timed out', [1, 1], `${failed} = "timed out" }`],
     ],
   );
 });
 
-test('attributes are compared by their share of the spans that have them', () => {
-  const of = (/** @type {string} */ type, /** @type {string | number} */ value, /** @type {number} */ count) =>
-    series({ __meta_type: type, 'span.pod': value }, count);
-  const found = unlike([
-    of('selection', 'a', 9),
-    of('selection', 7, 1),
-    of('selection_total', 'nil', 10),
-    of('baseline', 'a', 20),
-    of('baseline', 7, 80),
-    of('baseline_total', 'nil', 100),
+test('the attribute that separates affected spans is proposed first, and rare values are not', () => {
+  const of = (name, sides) =>
+    Object.entries(sides).flatMap(([type, counts]) => [
+      ...counts.map((count, value) => series({ __meta_type: type, [name]: value }, count)),
+      series({ __meta_type: `${type}_total`, [name]: 'nil' }, counts[0] + counts[1]),
+    ]);
+  const proposed = proposedAttributes([
+    ...of('resource.cloud.region', { selection: [190, 194], baseline: [500, 500] }),
+    ...of('span.db.operation.name', { selection: [12, 0], baseline: [7, 93] }),
+    ...of('span.http.response.status_code', { selection: [384, 0], baseline: [0, 1000] }),
+    ...of('span.plan', { selection: [380, 4], baseline: [100, 900] }),
   ]);
-  assert.deepEqual(
-    found.map(({ condition, selected, others }) => [condition, selected, others]),
-    [['span.pod = "a"', 0.9, 0.2]],
-  );
-});
-
-test('the selected traces are set against all others of their root', () => {
-  const of = 'rootServiceName = "web" && rootName = "GET"';
-  const listed = (/** @type {string} */ service, seconds = 1) => ({ service, name: 'GET', seconds });
-  const traces = commonest([listed('<root span not yet received>'), listed('<root span not yet received>'), listed('web')]);
-  assert.deepEqual(traces, [listed('web')]);
-  const slow = sides('{ status = error && trace:duration >= 1s }', traces);
-  assert.deepEqual([slow?.selected, slow?.others], [`{ ${of} && trace:duration >= 1s }`, `{ ${of} && !(trace:duration >= 1s) }`]);
-  const failed = sides('{ status = error }', traces);
-  assert.deepEqual([failed?.selected, failed?.others, failed?.condition], [`{ ${of} } && { status = error }`, `{ ${of} }`, 'status = error']);
-  const either = sides('{ trace:duration >= 1s || status = error }', traces);
-  assert.deepEqual(
-    [either?.selected, either?.others, either?.condition],
-    [`{ ${of} } && { trace:duration >= 1s || status = error }`, `{ ${of} }`, 'trace:duration >= 1s || status = error'],
-  );
-  const several = sides('{ status = error } || { kind = client }', traces);
-  assert.deepEqual([several?.selected, several?.condition], [`{ ${of} } && ({ status = error } || { kind = client })`, undefined]);
-  assert.equal(sides('{ status = error } | count() > 2', traces), undefined);
-  assert.equal(
-    sides(
-      '{ }',
-      Array.from(Array(100).keys(), (ms) => listed('web', ms / 1000)),
-    )?.condition,
-    'trace:duration >= 95000us',
-  );
-});
-
-test('what a query cannot be narrowed by is left out', () => {
-  const of = (/** @type {string} */ type, /** @type {number} */ count) => series({ __meta_type: type, kind: 'server' }, count);
-  const rare = series({ __meta_type: 'selection', __meta_error: '__too_many_values__', 'span.id': 'nil' }, 9);
-  assert.deepEqual(unlike([of('selection', 9), of('selection_total', 9), of('baseline', 1), of('baseline_total', 9), rare]), []);
+  assert.deepEqual(proposed, ['span.plan', 'resource.cloud.region']);
 });

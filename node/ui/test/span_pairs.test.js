@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isVolatile } from '../page/compare/volatile.js';
 import { pairs } from '../page/compare/span_pairs.js';
 import { load } from './traces.js';
 
@@ -57,4 +58,14 @@ test('equal names below different parents find each other', () => {
   `;
   const without = lines.replace('    c a db   get  2-3\n', '');
   assert.deepEqual(merged(lines, without), ['root', '.x', '..-get', '.y', '..get']);
+});
+
+test('ids, threads and addresses differ by nature; versions and outcomes do not', () => {
+  for (const key of ['thread.name', 'app.request.id', 'requestId', 'network.peer.port']) assert.ok(isVolatile(key, [1, 2]), key);
+  for (const key of ['app.cache.hit', 'valid', 'server.address', 'http.response.status_code']) assert.ok(!isVolatile(key, [1, 2]), key);
+  const hashes = ['0123456789abcdef', 'fedcba9876543210'];
+  assert.deepEqual(
+    [isVolatile('nonce', hashes), isVolatile('service.version', hashes), isVolatile('user.id', [null, 1])],
+    [true, false, false],
+  );
 });

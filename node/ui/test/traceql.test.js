@@ -3,7 +3,19 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { conditions, filtersOf, hasFilter, idIn, literal, placeAt, queryOf, tokens, withFilter, withoutFilter } from '../page/core/traceql.js';
+import {
+  conditions,
+  hasFilter,
+  idIn,
+  literal,
+  placeAt,
+  queryOf,
+  slowestFirst,
+  splitSymptom,
+  tokens,
+  withFilter,
+  withoutFilter,
+} from '../page/core/traceql.js';
 
 const ID = '4bf92f3577b34da6a3ce929d0e0e4736';
 const SPAN = '00f067aa0ba902b7';
@@ -37,7 +49,7 @@ test('a word becomes a search for names', () => {
   assert.equal(queryOf('GET /a.b'), '{ name =~ ".*GET /a\\\\.b.*" || resource.service.name =~ ".*GET /a\\\\.b.*" }');
 });
 
-test('a value is durationLiteral so that it ends where it ends', () => {
+test('a string literal escapes quotes, backslashes and line breaks', () => {
   assert.equal(literal('a "b" \\ \n'), '"a \\"b\\" \\\\ \\n"');
 });
 
@@ -56,18 +68,24 @@ test('a filter is added to the first braces, once', () => {
   assert.equal(withoutFilter('{ status = error }', 'status = error'), '{ }');
 });
 
-test('filters are kept whole, or it is said that they do not tell everything', () => {
-  for (const [query, expected] of /** @type {const} */ ([
-    ['{ a = 1 || b = 2 }', '{ a = 1 || b = 2 }'],
-    ['{ (kind = server || kind = consumer) && name = "a | b" } | select(c)', '{ (kind = server || kind = consumer) && name = "a | b" }'],
-    ['{ a = 1 } || { b = "}" } with (most_recent=true)', '{ a = 1 } || { b = "}" }'],
-    ['{ a = 1 } >> { b = 2 }', '{ a = 1 } >> { b = 2 }'],
-    ['', '{ }'],
-    ['{ a = 1 || b = 2 } | count() > 2', undefined],
-    ['{ a = 1 } | select(b) | count() > 2', undefined],
-  ])) {
-    assert.equal(filtersOf(query), expected, query);
+test('pairs without braces become a filter', () => {
+  for (const [typed, expected] of [
+    ['service=checkout', '{ resource.service.name = "checkout" }'],
+    ['status=error duration>1.5s and http.route=/cart', '{ status = error && duration > 1.5s && .http.route = "/cart" }'],
+    ['operation="GET /{id} a=b" || span.code != 200', '{ name = "GET /{id} a=b" || span.code != 200 }'],
+    ['service.version=3.19.0', '{ .service.version = "3.19.0" }'],
+  ]) {
+    assert.equal(queryOf(typed), expected);
   }
+});
+
+test('hints are replaced, and the symptom is split from its population', () => {
+  assert.equal(slowestFirst('{ .a = "with" } with (most_recent=true)'), '{ .a = "with" } with(slowest=true)');
+  assert.deepEqual(splitSymptom('{ (kind = server || kind = consumer) && status = error && duration >= 1s }'), {
+    population: '{ (kind = server || kind = consumer) }',
+    symptom: 'status = error && duration >= 1s',
+  });
+  assert.deepEqual(splitSymptom('{ status = error } | count() > 2'), { population: '{ status = error } | count() > 2', symptom: '' });
 });
 
 test('conditions are what stands between the outermost ands', () => {

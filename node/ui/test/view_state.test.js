@@ -1,5 +1,5 @@
 /**
- * What the views of a trace share.
+ * The state that the views of a trace share.
  */
 
 import assert from 'node:assert/strict';

@@ -1,5 +1,5 @@
 /**
- * Two traces side by side: the tree of the second with the durations of both, and what else differs in each span.
+ * Two traces side by side: the tree of the second with the durations of both, and the changed attributes of each span.
  *
  * `?trace=B&with=A`: the trace that was looked at is compared with another one.
  */
@@ -12,6 +12,7 @@ import { colourOf, serviceLabel } from '../components/colour.js';
 import { el, replace } from '../core/dom.js';
 import { counted, duration, idOf, moment, msOf } from '../core/format.js';
 import { pairs } from './span_pairs.js';
+import { isVolatile } from './volatile.js';
 import { attempt } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
 import { toTrace } from '../trace/spans.js';
@@ -45,6 +46,9 @@ export function open(root, { trace = '', with: other = '' }, context) {
 /** The longer or shorter time with its sign. @param {number} ns */
 const signed = (ns) => (ns === 0 ? '0' : `${ns > 0 ? '+' : '−'}${duration(Math.abs(ns))}`);
 
+/** @param {Change} change */
+const isMeaningful = ({ target, before, after }) => !isVolatile(target.key ?? '', [before, after]);
+
 /** @param {unknown} value */
 const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ? value : JSON.stringify(value));
 
@@ -67,7 +71,7 @@ function shown(root, a, b, patch, { announce }) {
   const isChanged = ({ a, b, more }) =>
     !a ||
     !b ||
-    changes.get(b)?.length ||
+    changes.get(b)?.some(isMeaningful) ||
     Math.abs(more) > CHANGE_NANOS + CHANGE_PART * Math.max(a.span.duration || 0, b.span.duration || 0);
   const total = b.end - a.end;
   const longest = Math.max(1, ...all.map(({ more }) => Math.abs(more)));
@@ -117,6 +121,7 @@ function shown(root, a, b, patch, { announce }) {
       span: { service, name },
     } = pair;
     const others = (changes.get(b) ?? [])
+      .filter((change) => !only.checked || isMeaningful(change))
       .map((change) => `${change.target.key || change.target.name} ${textOf(change.before)} → ${textOf(change.after)}`.slice(0, 1000))
       .join(', ');
     const where = !a ? 'added' : !b ? 'removed' : '';
@@ -165,7 +170,7 @@ function shown(root, a, b, patch, { announce }) {
       side('B', b),
       el('b', signed(total)),
       structure,
-      el('label', only, ' Changed only'),
+      el('label', { title: 'Ids, threads and addresses do not count' }, only, ' Changed only'),
     ),
     patch instanceof Error && el('p.partial', `Attributes are not compared: ${patch.message}`),
     el('div.trace-body', el('div.view', view.element)),

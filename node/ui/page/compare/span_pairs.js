@@ -2,7 +2,7 @@
  * Two traces as one tree: which span of one is which span of the other. Pure.
  *
  * Spans are paired as the node pairs them when it compares traces, by service, name and kind and preferably below the same
- * parent, in the order of the tree; what it says of a span then belongs to the same row.
+ * parent, in the order of the tree; the node's changes of a span then belong to the same row.
  */
 
 /** @import { Row } from '../trace/tree.js' */
@@ -16,14 +16,14 @@ import { topOf } from '../trace/tree.js';
  * @property {Pair} [parent]
  * @property {number} depth
  * @property {number} more How much longer it took in B.
- * @property {number} own The same without what the spans below explain.
+ * @property {number} own `more` minus that of the children.
  */
 
-/** What makes two spans of two traces the same. @param {Row} [row] */
+/** The key by which spans are paired. @param {Row} [row] */
 const identity = (row) => row && `${row.span.service}\n${row.span.name}\n${row.span.sent.kind}`;
 
 /**
- * The tree of `b`, into which is put what only `a` has: below the partner of its parent, after that of its sibling.
+ * The tree of `b`, with each span inserted that only `a` has: below the partner of its parent, after that of its sibling.
  * @param {Row[]} a Of spans only.
  * @param {Row[]} b
  * @returns {Pair[]} Each after its parent.

@@ -6,7 +6,7 @@ import { el } from '../core/dom.js';
 
 /**
  * @param {(context: CanvasRenderingContext2D, width: number, height: number, colour: (css: string) => string) => void} draw Gets an empty
- *   canvas, in CSS pixels. `colour` gives what a colour of the style sheet is now: a canvas knows neither variables nor `light-dark`.
+ *   canvas, in CSS pixels. `colour` resolves a CSS colour: a canvas knows neither variables nor `light-dark`.
  */
 export function canvasFor(draw) {
   // The style sheet gives it a transition that begins and ends with each change of the theme.

@@ -25,7 +25,7 @@ const SAID_MS = 1500;
  * A button that copies and says so.
  * @param {string | (() => string)} text
  * @param {string} [label]
- * @param {string} [what] for screen readers: what is copied
+ * @param {string} [what] The accessible name
  */
 export function copyButton(text, label = 'Copy', what = label) {
   const copies = button(

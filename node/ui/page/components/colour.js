@@ -20,7 +20,7 @@ function remembered() {
   try {
     return new Map(Object.entries(JSON.parse(stored('colours') ?? '{}')));
   } catch {
-    // Somebody else wrote there: colours are chosen anew.
+    // The stored value is invalid: colours are chosen anew.
     return new Map();
   }
 }
@@ -66,7 +66,7 @@ export function colourAt(place) {
 }
 
 /**
- * A service as it is always shown: a chip of its colour, its name, and what it did.
+ * A service as it is always shown: a chip of its colour, its name, and optionally an operation.
  * @param {string} service
  * @param {string} [name]
  */

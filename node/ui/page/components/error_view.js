@@ -1,15 +1,16 @@
 /**
- * What stands where an answer would be: the node's own words and a way on. Other parts of the screen stay.
+ * Shows a failed request in place of its result, with the node's message and a retry. Other parts of the screen stay.
  */
 
 import { go, read } from '../core/url_state.js';
-import { ApiError, keepToken } from '../core/api_client.js';
+import { ApiError } from '../core/api_client.js';
+import { keepToken, requestToken } from '../core/token.js';
 import { button, el, replace } from '../core/dom.js';
 
 const AGAIN_MS = 5000;
 
 /**
- * Runs what asks the node. Where that fails `place` says why, with a way to run it again; that a screen was left is no failure.
+ * Runs `load` and shows its failure in `place` until a retry succeeds. Requests aborted by navigation are ignored.
  * @param {Element} place
  * @param {() => Promise<unknown>} load
  * @param {typeof errorView} [explain]
@@ -18,26 +19,27 @@ export async function attempt(place, load, explain = errorView) {
   try {
     await load();
   } catch (error) {
-    if (!isEnded(error))
-      replace(
-        place,
-        explain(error, () => attempt(place, load, explain)),
-      );
+    if (isEnded(error)) return;
+    const shown = explain(error, async () => {
+      await attempt(place, load, explain);
+      shown.remove();
+    });
+    replace(place, shown);
   }
 }
 
-/** Whether a request was ended by us, which nobody needs to hear of. @param {unknown} error */
+/** Whether the page itself aborted the request. @param {unknown} error */
 export const isEnded = (error) => error instanceof DOMException && error.name === 'AbortError';
 
 /**
- * Says what went wrong. A node that does not answer is asked again every five seconds for as long as this is shown.
+ * The message or sign-in form for an error. A node that does not answer is asked again every five seconds for as long as this is shown.
  * @param {unknown} error
  * @param {() => unknown} again asks once more
  * @returns {HTMLElement}
  */
 export function errorView(error, again) {
   const { status, wants, message } = /** @type {ApiError} */ (error);
-  // A mistake of the page: the console has where, and the reader has at least what.
+  // A bug of the page: the console gets the stack trace.
   if (!(error instanceof ApiError)) console.error(error);
   if (wants === 'tenant') {
     return field('This node keeps tenants apart. Whose traces do you want to see?', 'Tenant', 'acme or acme|beta', (tenant) =>
@@ -46,24 +48,33 @@ export function errorView(error, again) {
   }
   if (wants === 'token') {
     const why = message.startsWith('no credential') ? '' : `${message}. `;
-    return field(`${why}A token is needed here. It is kept until this tab is closed.`, 'Token', '', (token) => {
+    const form = field(`${why}A token is needed here. It is kept until this page's tabs are closed.`, 'Token', '', (token) => {
       keepToken(token);
-      again();
+      signedIn();
     });
+    const signedIn = () => {
+      if (!form.isConnected) return;
+      form.remove();
+      again();
+    };
+    requestToken(signedIn);
+    return form;
   }
+  // A restarting node is unreachable, then unavailable; a proxy before it answers 502.
+  const isTransient = [0, 502, 503].includes(status);
   const shown = el(
     'div.problem',
     { role: 'alert' },
     el('p', message),
     // The same wrong request would have the same answer.
     wants ? button('Log in again', () => location.reload()) : status !== 400 && button('Ask again', again),
-    status === 0 && el('p.soft', 'It is asked again every 5 seconds.'),
+    isTransient && el('p.soft', 'It is asked again every 5 seconds.'),
   );
-  if (status === 0) setTimeout(() => shown.isConnected && again(), AGAIN_MS);
+  if (isTransient) setTimeout(() => shown.isConnected && again(), AGAIN_MS);
   return shown;
 }
 
-/** A strip that says what answers lack; nothing if they are whole. @param {...string} lacks */
+/** A notice with the reasons why answers are partial, if any are. @param {...string} lacks */
 export function partialNotice(...lacks) {
   const told = [...new Set(lacks)].filter(Boolean);
   return told.length > 0 && el('p.partial', { role: 'status' }, `Some is missing here: ${told.join('; ')}`);

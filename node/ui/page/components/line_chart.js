@@ -119,5 +119,5 @@ export function pathOf(points, max) {
 const lineOf = ({ points, class: name = '', colour = '' }, max) =>
   svg(`path.line.${name}`, { d: pathOf(points, max), style: { stroke: colour } });
 
-/** A small curve without axes, for rows of tables. @param {(number | undefined)[]} points */
-export const sparkline = (points) => el('div.spark', drawing(lineOf({ name: '', points }, highest([{ points }]) || 1)));
+/** A small curve without axes, for rows of tables. @param {(number | undefined)[]} points @param {string} [kind] class of the line */
+export const sparkline = (points, kind) => el('div.spark', drawing(lineOf({ name: '', points, class: kind }, highest([{ points }]) || 1)));

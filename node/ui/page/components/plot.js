@@ -1,5 +1,5 @@
 /**
- * A plot over time: paths of SVG in a box of 1000 by 100. It tells what is under the pointer and marks what is dragged over.
+ * A plot over time: paths of SVG in a box of 1000 by 100, with a tooltip and drag selection.
  */
 
 import { el, replace, set, svg } from '../core/dom.js';
@@ -9,12 +9,12 @@ import { clock } from '../core/format.js';
 
 /**
  * @typedef {object} PlotEvents
- * @property {(at: Place, from?: Place) => string} [say] What is there, or between there and where the pointer went down
+ * @property {(at: Place, from?: Place) => string} [say] The tooltip for a point or a dragged range
  * @property {(from: Place, to: Place) => void} drag `from` is left of `to`
  * @property {(at: Place) => void} [click]
  */
 
-/** A hand that trembles has clicked. */
+/** A drag of fewer pixels counts as a click. */
 const DRAG_MIN = 5;
 /** @param {number} part */
 const clamped = (part) => Math.min(1, Math.max(0, part));
@@ -26,7 +26,7 @@ export const ordered = (a, b) => (a < b ? [a, b] : [b, a]);
  * Follows the pointer over an element.
  * @param {HTMLElement} element
  * @param {PlotEvents} on
- * @param {boolean} [isWhole] What is dragged over is as high as the element
+ * @param {boolean} [isWhole] The selection is as high as the element
  */
 export function trackPointer(element, { say, drag, click }, isWhole = true) {
   const mark = el('div.mark-area', { hidden: true });
@@ -92,7 +92,7 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
 /** Paths in a box of 1000 by 100 that fills its parent. @param {...Node} paths */
 export const drawing = (...paths) => svg('svg', { viewBox: '0 0 1000 100', preserveAspectRatio: 'none', 'aria-hidden': true }, paths);
 
-/** A plot with times below it. @param {import('../core/dom.js').Props} props of what has the pointer and the focus */
+/** A plot with times below it. @param {import('../core/dom.js').Props} props of the interactive area */
 export function plot(props) {
   const paths = drawing();
   const area = el('div.plot', props, paths);

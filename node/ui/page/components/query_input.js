@@ -8,6 +8,8 @@
 import { read, windowOf } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { el, replace, set } from '../core/dom.js';
+import { store, stored } from '../core/format.js';
+import { allowed } from '../core/time_range.js';
 import { attribute, literal, placeAt } from '../core/traceql.js';
 
 /** @import { Place } from '../core/traceql.js' */
@@ -15,17 +17,17 @@ import { attribute, literal, placeAt } from '../core/traceql.js';
 /** @typedef {[text: string, note: string]} Proposal */
 
 const SHOWN_MAX = 50;
-/** After the last key. */
+/** Debounce after the last key. */
 const WAIT_MS = 80;
-/** Asked often, seldom different: the last answer of each kind, by what was asked. @type {Record<string, [string, Promise<Proposal[]>]>} */
+/** Cache of the last request and answer of each kind. @type {Record<string, [string, Promise<Proposal[]>]>} */
 const last = {};
 
 /** @param {Place} place @returns {Promise<Proposal[]>} */
 async function proposals({ kind, name, before }) {
   if (kind === 'none') return [];
-  const params = { q: before, ...windowOf(read()).params };
+  const params = { q: before, ...allowed(windowOf(read())).params };
   const key = JSON.stringify([name, params, read().tenant]);
-  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? names(params) : values(name, params)];
+  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params) : values(name, params)];
   return last[kind][1].catch((error) => {
     delete last[kind];
     throw error;
@@ -33,7 +35,7 @@ async function proposals({ kind, name, before }) {
 }
 
 /** @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
-async function names(params) {
+export async function attributeNames(params) {
   /** @type {{ scopes?: { name: string, tags: string[] }[] }} */
   const { scopes = [] } = await fetchJson('/api/v2/search/tags', params);
   return scopes.flatMap(({ name: scope, tags }) => tags.map((tag) => (scope === 'intrinsic' ? [tag, ''] : [attribute(scope, tag), scope])));
@@ -47,7 +49,7 @@ async function values(name, params) {
 }
 
 /**
- * Those that hold what was typed: the nearer to their beginning the earlier, and then the shorter.
+ * Proposals that contain the typed text, ordered by its position and then by length.
  * @param {Proposal[]} all
  * @param {string} typed
  */
@@ -59,13 +61,26 @@ function matching(all, typed) {
   return found.sort((a, b) => rank(a) - rank(b)).slice(0, SHOWN_MAX);
 }
 
+const RECENT_MAX = 8;
+const RECENT = 'recent';
+
+/** Searches name a tenant's data, so each tenant has its own list. */
+const recentKey = () => `${RECENT}.${read().tenant ?? ''}`;
+const recentSearches = () => stored(recentKey())?.split('\n') ?? [];
+
+/** @param {string} text */
+export function rememberSearch(text) {
+  if (text) store(recentKey(), [...new Set([text, ...recentSearches()])].slice(0, RECENT_MAX).join('\n'));
+}
+
 let boxes = 0;
 
-/** @param {string} label @param {(text: string) => void} submit */
-export function queryInput(label, submit) {
+/** @param {string} label @param {(text: string) => void} submit @param {boolean} [offersRecent] while it is empty */
+export function queryInput(label, submit, offersRecent = false) {
   boxes += 1;
   const id = `proposals${boxes}`;
   const list = el('ul.proposals', { id, role: 'listbox', 'aria-label': 'Proposals', hidden: true });
+  /** @type {HTMLInputElement} */
   const input = el('input.box', {
     role: 'combobox',
     'aria-label': label,
@@ -79,6 +94,7 @@ export function queryInput(label, submit) {
     enterkeyhint: 'search',
     oninput: propose,
     onclick: propose,
+    onfocus: () => input.value || propose(),
     onblur: close,
     onkeydown: pressed,
   });
@@ -129,18 +145,25 @@ export function queryInput(label, submit) {
       await pause(WAIT_MS);
       if (mine !== keys) return;
       place = placeAt(input.value, input.selectionStart ?? input.value.length);
-      const found = matching(await proposals(place), place.typed);
-      // What stands there already need not be offered.
+      /** @type {Proposal[]} */
+      const found =
+        offersRecent && !input.value ? recentSearches().map((text) => [text, RECENT]) : matching(await proposals(place), place.typed);
+      // A single proposal that equals the typed text is hidden.
       if (mine === keys) offer(found.length === 1 && found[0][0] === place.typed ? [] : found);
     } catch {
-      // Proposals are a help: without them one types on, and the search says what is wrong.
+      // Completion is optional; the search itself reports errors.
       close();
     }
   }
 
   /** @param {number} at */
   function take(at) {
-    const [text] = offered[at];
+    const [text, note] = offered[at];
+    if (note === RECENT) {
+      close();
+      submit(text);
+      return;
+    }
     const rest = input.value.slice(place.to);
     // An opened text is closed by the proposal; its old end goes.
     const after = place.typed.startsWith('"') ? rest.replace(/^"/, '') : rest;

@@ -17,7 +17,7 @@ let lists = 0;
 
 /**
  * @typedef {object} RowsOptions
- * @property {string} label What the list is, for screen readers
+ * @property {string} label The accessible name
  * @property {string} kind The class of its rows, which gives the widths of the columns
  * @property {Record<string, Child>} columns Their heads, by the class of their cells
  * @property {'grid' | 'treegrid'} [role]

@@ -1,16 +1,17 @@
 /**
- * Requests to the node: tenant and token are added, a node that is busy is asked again, and what went wrong comes as an
+ * Requests to the node: tenant and token are added, a node that is busy is asked again, and a failure is thrown as an
  * `ApiError` with the node's own words. Only `/api/…` is asked, relative to the page, so that any prefix works.
  *
  * Requests and pauses belong to the screen that is open when they begin. When it is left they end with an `AbortError`,
  * and the node drops its queries.
  */
 
+import { sessionToken } from './token.js';
 import { read } from './url_state.js';
 
-/** @typedef {'tenant' | 'token' | 'session'} Wanted What is missing for an answer. */
+/** @typedef {'tenant' | 'token' | 'session'} Wanted The credential that a refused request lacks. */
 
-/** What the API says of a trace whose root has not come yet, in the place of its service. */
+/** The API's root service name for a trace without a root span. */
 const ROOTLESS = '<root span not yet received>';
 
 /** Whether the root of a listed trace is known. @param {string} [service] */
@@ -18,11 +19,10 @@ export const hasRoot = (service) => !!service && service !== ROOTLESS;
 
 /** How often a request is sent in all when the node says that it is busy. */
 const TRIES_MAX = 4;
-const TOKEN = 'vivace.token';
 
 let screen = new AbortController();
 
-/** Ends what the screen that is left has begun. */
+/** Aborts the requests and pauses of the current screen. */
 export function endRequests() {
   screen.abort();
   screen = new AbortController();
@@ -44,7 +44,7 @@ export class ApiError extends Error {
 }
 
 /**
- * The JSON that the node answers. Its `lack` says in the node's words what is missing in it; with its `cursor` the next page is asked.
+ * The JSON that the node answers. `lack` is added as the reason for a partial answer, and `cursor` for the next page.
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
  * @param {unknown} [body] sent as JSON, with POST
@@ -52,7 +52,7 @@ export class ApiError extends Error {
  */
 export async function fetchJson(path, params = {}, body) {
   const { signal } = screen;
-  // JSON leaves out what is undefined.
+  // Drops undefined parameters.
   const given = JSON.parse(JSON.stringify(params));
   const { tenant } = read();
   const token = sessionToken();
@@ -112,18 +112,4 @@ export async function pause(ms) {
   const { signal } = screen;
   await new Promise((resolve) => setTimeout(resolve, ms));
   signal.throwIfAborted();
-}
-
-/** @returns {string | null} */
-function sessionToken() {
-  try {
-    return sessionStorage.getItem(TOKEN);
-  } catch {
-    return null;
-  }
-}
-
-/** Keeps a token until the tab is closed; it is never part of an address. @param {string} token */
-export function keepToken(token) {
-  sessionStorage.setItem(TOKEN, token);
 }

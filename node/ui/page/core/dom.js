@@ -1,9 +1,9 @@
 /**
- * Makes elements. What users sent becomes text and never markup: nothing here parses HTML, and the policy of the page
+ * Makes elements. User data becomes text and never markup: nothing here parses HTML, and the policy of the page
  * would stop it.
  */
 
-/** @typedef {Node | string | number | null | undefined | false | Child[]} Child What may stand in an element; null, undefined and false are left out. */
+/** @typedef {Node | string | number | null | undefined | false | Child[]} Child Content of an element; null, undefined and false are left out. */
 
 /**
  * Attributes and listeners. `undefined` and `null` take an attribute away; `style` is an object whose names are those of CSS.
@@ -91,7 +91,7 @@ export function replace(parent, ...children) {
  */
 export function table(name, heads, rows) {
   const classes = Object.values(heads);
-  return el(
+  const element = el(
     `table.${name}`,
     el(
       'thead',
@@ -110,6 +110,7 @@ export function table(name, heads, rows) {
       ),
     ),
   );
+  return el('div.table-scroll', element);
 }
 
 /** Whether a key is pressed that makes another one a command of the browser. @param {KeyboardEvent | MouseEvent} event */

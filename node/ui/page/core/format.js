@@ -50,7 +50,7 @@ function digits(value) {
 export const count = (value) => Math.round(value).toLocaleString('en-US');
 
 /**
- * A count with what is counted: `1 span`, `12,345 spans`.
+ * A count with its noun: `1 span`, `12,345 spans`.
  * @param {number} value
  * @param {string} what
  */
@@ -65,6 +65,9 @@ export function short(value) {
   if (value >= 1000) return count(value);
   return value > 0 && value < 0.01 ? value.toPrecision(1) : digits(value);
 }
+
+/** @param {number} value */
+export const perSecond = (value) => `${short(value)} /s`;
 
 /**
  * A part of one as `4.2 %`.
@@ -126,7 +129,7 @@ export function idOf(base64 = '') {
 const remembered = new Map();
 
 /**
- * What this browser remembers of the page.
+ * Reads a preference from local storage.
  * @param {string} key
  * @returns {string | null}
  */
@@ -144,6 +147,6 @@ export function store(key, value) {
   try {
     localStorage.setItem(`vivace.${key}`, value);
   } catch {
-    // It is remembered here.
+    // The value stays in `remembered`.
   }
 }

@@ -1,6 +1,8 @@
-/** What the metrics API answers, as series of numbers. A sample is of the interval that ends at its time. */
+/** Client of the metrics API, and sums over its series. A sample is of the interval that ends at its time. */
 
 import { fetchJson } from './api_client.js';
+
+export const SERVICE = 'resource.service.name';
 
 /**
  * @typedef {object} Series
@@ -15,12 +17,24 @@ import { fetchJson } from './api_client.js';
  * @param {string} q
  * @param {Record<string, string | number>} when
  * @param {number} [step] seconds; without it there is one value for the whole window
- * @returns {Promise<Measured & { lack: string }>}
+ * @param {number} [exemplars] The most to return
+ * @returns {Promise<Measured & { lack: string, exemplars: { labels: Series['labels'], value?: number, timestampMs: string }[] }>}
  */
-export async function queryMetrics(q, when, step) {
-  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: 0 });
-  return { ...measured(answer), lack: answer.lack };
+export async function queryMetrics(q, when, step, exemplars = 0) {
+  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars });
+  /** @type {any[]} */
+  const examples = (answer.series ?? []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
+  return { ...measured(answer), lack: answer.lack, exemplars: examples.map((one) => ({ ...one, labels: labelsOf(one.labels) })) };
 }
+
+/** Long integers are `BigInt`s, since they are often ids; arrays are `NaN`. @param {{ key: string, value?: any }[]} labels */
+const labelsOf = (labels) =>
+  Object.fromEntries(
+    labels.map(({ key, value: { stringValue, doubleValue, boolValue, intValue } = {} }) => [
+      key,
+      stringValue ?? doubleValue ?? boolValue ?? (intValue?.length > 15 ? BigInt : Number)(intValue),
+    ]),
+  );
 
 /**
  * @param {{ series?: { labels?: { key: string, value?: any }[], samples?: { timestampMs: string, value?: number }[], value?: number }[] }} answer
@@ -31,11 +45,7 @@ export function measured({ series = [] }) {
   let ends = [];
   const all = series.map(({ labels = [], samples = [], value }) => {
     if (samples.length > ends.length) ends = samples.map(({ timestampMs }) => Number(timestampMs));
-    const named = labels.map(({ key, value = {} }) => [
-      key,
-      value.stringValue ?? value.doubleValue ?? value.boolValue ?? Number(value.intValue ?? NaN),
-    ]);
-    return { labels: Object.fromEntries(named), value, points: samples.map(({ value }) => value) };
+    return { labels: labelsOf(labels), value, points: samples.map(({ value }) => value) };
   });
   return { series: all, ends };
 }
@@ -43,7 +53,7 @@ export function measured({ series = [] }) {
 /** @typedef {(series: Pick<Series, 'labels'>) => string} Key */
 
 /**
- * What tells series apart: the values of these labels.
+ * A grouping key from the values of these labels.
  * @param {...string} names
  * @returns {Key}
  */
@@ -58,6 +68,12 @@ export const operationOf = keyOf('resource.service.name', 'name');
 
 /** @param {Series[]} series @param {Key} key */
 export const valuesBy = (series, key) => new Map(series.map((one) => [key(one), one.value ?? 0]));
+
+/** The sum of instant values. @param {Series[]} series */
+export const total = (series) => series.reduce((sum, { value = 0 }) => sum + value, 0);
+
+/** @param {Series[]} series grouped by status */
+export const failedOf = (series) => series.filter(({ labels }) => labels.status === 'error');
 
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
 
@@ -87,7 +103,7 @@ export const totalOf = ({ points }) => points.reduce((/** @type {number} */ tota
 
 /**
  * Rates without the false slopes at the edges of a window: its first and its last interval are there in part only, and count as if
- * they were whole. The last one is made up for what has yet to come, once a third of it is over; the others are left out.
+ * they were whole. The last one is extrapolated once a third of it is over; the others are left out.
  * @param {Measured} measured
  * @param {number} fromMs where the window begins
  * @param {number} toMs where it ends, or now

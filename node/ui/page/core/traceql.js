@@ -1,6 +1,6 @@
 /**
- * TraceQL as far as a page must know it: what stands at the caret, how a filter is added, how a value is durationLiteral, and what
- * somebody meant who typed or pasted something else. The node alone decides what a query means.
+ * Builds and edits TraceQL text: literals, filters, the token at the caret, and shorthand or ids typed into the query box. Only the
+ * node parses queries in full.
  */
 
 /**
@@ -25,16 +25,80 @@ export function idIn(text) {
 }
 
 /**
- * A query for what was typed: TraceQL as it is, nothing as all, a plain word as a search for names that hold it.
+ * The query for typed text: TraceQL is kept, `key=value` pairs become a filter, a plain word searches names.
  * @param {string} text
  * @returns {string}
  */
 export function queryOf(text) {
   const typed = text.trim();
   if (typed === '') return '{ }';
-  if (/[{}|=<>]/.test(typed)) return typed;
-  const pattern = literal(`.*${typed.replace(/[.*+?^$()[\]\\]/g, '\\$&')}.*`);
+  const signs = typed.replace(/"(?:\\.|[^"\\])*"/g, '');
+  if (/[{}]/.test(signs)) return typed;
+  if (/[=<>]|!~/.test(signs)) return `{ ${typed.replace(PAIR, expandPair)} }`;
+  const pattern = literal(`.*${escapeRegex(typed)}.*`);
   return `{ name =~ ${pattern} || resource.service.name =~ ${pattern} }`;
+}
+
+/** Key, operator, value, and the space or `and` before another pair. */
+const PAIR = /([\w.:-]+)\s*([=!]~|[!<>]?=|[<>])\s*("(?:\\.|[^"\\])*"|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(]))?/gi;
+const ALIASES = new Map([
+  ['service', 'resource.service.name'],
+  ['operation', 'name'],
+]);
+const QUALIFIED =
+  /^((span|resource|event|link|parent|trace|instrumentation)?[.:]|(name|status(Message)?|kind|duration|traceDuration|root(Service)?Name)$)/;
+/** Fields whose values are keywords. */
+const ENUMS = /^(span:)?(status|kind)$/;
+
+/** @type {(whole: string, key: string, operator: string, value: string, gap?: string) => string} */
+function expandPair(_, key, operator, value, gap) {
+  const field = ALIASES.get(key) ?? (QUALIFIED.test(key) ? key : `.${key}`);
+  const isLiteral = ENUMS.test(field) || /^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value);
+  return `${field} ${operator} ${isLiteral ? value : literal(value)}${gap ? ' && ' : ''}`;
+}
+
+/** @param {string} text */
+export const escapeRegex = (text) => text.replace(/[.*+?^$(){}|[\]\\]/g, '\\$&');
+
+export const FAILED = 'status = error';
+
+/** The condition for a label of a series, which is absent or "nil" without a value. @param {string} field @param {unknown} value */
+export const equals = (field, value = 'nil') =>
+  `${field} = ${typeof value === 'string' && value !== 'nil' && !ENUMS.test(field) ? literal(value) : value}`;
+
+/** The node's percentiles are exact to about 1 %. */
+const PERCENTILE_MARGIN = 0.98;
+
+/** Selects spans from a percentile upwards, including the one that it was taken from. @param {string} field @param {number} seconds */
+export const atLeast = (field, seconds) => `${field} >= ${durationLiteral(seconds * PERCENTILE_MARGIN)}`;
+
+/** The query without `with(…)`, so that stages can be appended. @param {string} query */
+export const withoutHints = (query) => query.slice(0, tokens(query).find(({ text }) => text === 'with')?.from).trim();
+
+/** @param {string} query */
+export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true)`;
+
+/** Conditions on how a span went, not on which span it is. */
+const SYMPTOM = /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span)?\.error\.type|[\w.]*status_code)\b/;
+
+/**
+ * Splits a single filter into the spans that it is about, and its conditions on their outcome. Other queries have no symptom.
+ * @param {string} query
+ */
+export function splitSymptom(query) {
+  const symptoms = (onlyFilter(query) ?? []).filter((part) => SYMPTOM.test(part));
+  return { population: symptoms.reduce(withoutFilter, query), symptom: symptoms.join(' && ') };
+}
+
+/**
+ * The spans and the field of which "slower than p95" takes the percentile. A filter that names an operation or a kind is about
+ * those spans. Any other query is about traces, and each counts once, by its root, however many spans it has.
+ * @param {string} query without hints
+ */
+export function durationsOf(query) {
+  if (onlyFilter(query)?.some((part) => /^\(?(span:)?(name|kind)\s*=(?!~)/.test(part))) return { spans: query, field: 'duration' };
+  const roots = '{ nestedSetParent < 0 }';
+  return { spans: `(${query}) && ${roots} | ${roots}`, field: 'trace:duration' };
 }
 
 /**
@@ -67,7 +131,7 @@ export function durationLiteral(seconds) {
 export const attribute = (scope, name) => `${scope}.${/^[\p{L}\p{N}_.:/@-]+$/u.test(name) ? name : literal(name)}`;
 
 /**
- * The first filter of a query: what is before its braces, in them and after them.
+ * The first filter of a query: the text before its braces, in them and after them.
  * @param {string} query
  * @returns {[before: string, inside: string, after: string] | undefined}
  */
@@ -96,27 +160,6 @@ export function withFilter(query, condition) {
 }
 
 /**
- * The filters of a query, to be put before another pipe. `undefined` if stages behind them choose traces too, as `| count() > 2` does:
- * without those the filters select others.
- * @param {string} query
- * @returns {string | undefined}
- */
-export function filtersOf(query) {
-  const all = tokens(query);
-  let depth = 0;
-  const end = all.findIndex(({ text }) => {
-    depth += { '{': 1, '}': -1 }[text] ?? 0;
-    return depth === 0 && (text === '|' || text === 'with');
-  });
-  const rest = end < 0 ? [] : all.slice(end);
-  if (rest.some(({ text }, at) => text === '|' && rest[at + 1]?.text !== 'select')) return undefined;
-  return query.slice(0, rest[0]?.from).trim() || '{ }';
-}
-
-/** What is said where {@link filtersOf} finds none. */
-export const CANNOT_TELL = 'This cannot be told for a query with stages that choose traces, such as | count() > 2. Remove them and ask again.';
-
-/**
  * The query without this condition, if it is one of those that all must hold.
  * @param {string} query
  * @param {string} condition
@@ -136,8 +179,8 @@ export function withoutFilter(query, condition) {
 export const hasFilter = (query, condition) => conditions(parts(query)?.[1] ?? '').includes(condition);
 
 /**
- * The conditions of a filter that all must hold: what stands between the outermost `&&`.
- * @param {string} inside what is between the braces
+ * The conditions of a filter that all must hold: the operands of the outermost `&&`.
+ * @param {string} inside the text between the braces
  * @returns {string[]}
  */
 export const conditions = (inside) => (split(inside, '||').length > 1 ? [inside.trim()] : split(inside, '&&'));
@@ -153,7 +196,7 @@ export function onlyFilter(query) {
 }
 
 /**
- * What stands between the operators that are in no brackets.
+ * Splits at an operator outside brackets.
  * @param {string} inside
  * @param {string} operator
  */
@@ -184,13 +227,13 @@ const STARTS = ['{', '&&', '||', '('];
 const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
 
 /**
- * What is wanted at the caret.
+ * The completion context at the caret.
  * @typedef {object} Place
  * @property {'name' | 'value' | 'none'} kind
  * @property {number} from Where the word begins that a proposal takes the place of
  * @property {number} to
- * @property {string} typed What there is of it
- * @property {string} name Of a value: whose
+ * @property {string} typed The word up to the caret
+ * @property {string} name For a value, its attribute
  * @property {string} before The conditions typed before this one, as a query that may be unfinished
  */
 

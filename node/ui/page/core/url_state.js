@@ -1,5 +1,5 @@
 /**
- * Address and state: all that is seen is in the query string, so that a link shows the same to somebody else. Reading
+ * The page's state lives in the query string, so that a link restores the view. Reading
  * and writing a query string is pure; `read`, `href` and `go` use that of this page.
  */
 
@@ -11,17 +11,23 @@
  * @property {string} [end]
  * @property {string} [tenant]
  * @property {string} [service] Home: only this service
- * @property {string} [q] Search; in a trace, what marks spans
+ * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
  * @property {string} [span] Selected span
  * @property {string} [find] Text looked for in the trace
- * @property {string} [view] `flame` or `events`
+ * @property {string} [view] `flame`, `events` or `statistics`
  * @property {string} [from] Zoom, nanoseconds since the trace's start
  * @property {string} [to]
  * @property {string} [closed] Span ids of closed rows, with commas
  * @property {string} [with] The other trace of a comparison
  * @property {string} [map] Filter of the map
  * @property {string} [status]
+ * @property {string} [versions] Service whose versions are compared
+ * @property {string} [old] Version, where it is not the node's default
+ * @property {string} [new]
+ * @property {string} [sort] Column of the search, descending; ascending with the suffix `.asc`
+ * @property {string} [panel] Side panel of the search: `differences` or `breakdown`
+ * @property {string} [by] Attribute of the breakdown
  */
 
 /** @typedef {{ [K in keyof State]?: string | number | null }} Changes */
@@ -36,6 +42,12 @@ const FIELDS = [
   'map',
   'status',
   'service',
+  'versions',
+  'old',
+  'new',
+  'sort',
+  'panel',
+  'by',
   'find',
   'view',
   'from',
@@ -71,7 +83,7 @@ export function written(state) {
 }
 
 /**
- * What an address that names only `changes` leads to: window and tenant stay unless changed, all else goes.
+ * The state after `changes`: window and tenant stay unless changed, all else goes.
  * @param {State} now
  * @param {Changes} changes
  * @returns {State}
@@ -99,8 +111,8 @@ export const href = (changes) => written(next(read(), changes));
 export const between = (fromMs, toMs) => ({ since: null, start: Math.floor(fromMs / 1000), end: Math.ceil(toMs / 1000) });
 
 /**
- * Changes the address as `href` does and draws what it means, as the browser's way back does. `push: false` for what is no screen of
- * its own, such as folds and zoom: the way back leaves it out.
+ * Changes the address as `href` does and redraws. `push: false` adds no history entry: for a change that is no screen of
+ * its own, such as folds and zoom.
  * @param {Changes} changes
  * @param {{ push?: boolean }} [options]
  */

@@ -3,7 +3,7 @@
  * the right. Pure.
  */
 
-/** @typedef {{ from: string, to: string, calls: number, errors: number, p95: number }} Call Between two services; `errors` is a share, `p95` in nanoseconds. */
+/** @typedef {{ from: string, to: string, q: string, calls: number, errors: number, p95: number }} Call `q` finds its spans; `errors` is a share, `p95` in nanoseconds. */
 /** @typedef {{ column: number, row: number }} Place The middle of a service or line; rows are as high as a service. */
 
 /** Height of a line that passes between services. */
@@ -30,7 +30,7 @@ export function layout(calls, roots) {
     for (const { from, to } of calls) if (from === name) reach(to, at + 1);
     way.delete(name);
   };
-  // Only circles lead to the services that are left after those that nobody calls.
+  // Services that remain after those without callers are reachable only through cycles.
   for (const name of [...names.filter((name) => !called.has(name)), ...names.filter((name) => roots.has(name)), ...names]) {
     if (!distance.has(name)) reach(name, 0);
   }
@@ -49,7 +49,7 @@ export function layout(calls, roots) {
   /** @type {Map<string, Place>} */
   const places = new Map();
   for (const [column, items] of columns) {
-    // In the order of what they are joined to, lines cross least.
+    // Barycentre ordering reduces crossings.
     const middle = new Map(
       items.map((name) => {
         const before = ways.flatMap((way) => places.get(way[way.indexOf(name) - 1])?.row ?? []);

@@ -1,33 +1,31 @@
 /**
- * Which service calls which, how often, how slow and how often in vain: as a drawing, and as a table for keys and screen
+ * The service map with call counts, errors and latency: as a drawing, and as a table for keys and screen
  * readers. Of any filter: `?map=rootName = "POST /checkout"`.
  */
 
 /** @import { Call } from './layout.js' */
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { queryInput } from '../components/query_input.js';
-import { colourOf, serviceLabel } from '../components/colour.js';
+import { colourOf } from '../components/colour.js';
 import { el, replace, svg, table } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { layout } from './layout.js';
-import { keyOf, queryMetrics, valuesBy } from '../core/metrics.js';
-import { attempt } from '../components/error_view.js';
+import { queryMetrics, SERVICE } from '../core/metrics.js';
+import { allowed, rangeNote } from '../core/time_range.js';
+import { CALL_COLUMNS, callCells, ERRORS_BAD, loadCalls, vertexLabel } from './calls.js';
+import { attempt, partialNotice } from '../components/error_view.js';
 import { serviceIs, withFilter } from '../core/traceql.js';
 
 const WINDOW = '15m';
 /** The busiest are drawn; more lines cannot be told apart. */
 const CALLS_MAX = 60;
-/** A call with this part of errors or more is red. */
-const ERRORS_BAD = 0.05;
-const CALLER = 'parent.resource.service.name';
-const CALLED = 'resource.service.name';
 
 /** Pixels from column to column and from row to row, and of a service. */
-const GAP = 90;
+const GAP = 56;
 const HEIGHT = 44;
 const [WIDTH, BOX] = [150, 28];
 
-/** What is between the braces. @param {string} text */
+/** A filter without its braces. @param {string} text */
 const bare = (text) =>
   text
     .trim()
@@ -41,43 +39,26 @@ export function open(root, state, context) {
   query.set(state.map ? filter : '');
   const place = el('div');
   const said = el('p.soft');
+  const notes = el('div.soft');
   context.title('Map');
-  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, said), place);
+  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, said), notes, place);
 
   /** @type {Call[]} */
   let calls = [];
   let isLoaded = false;
-  let hidden = 0;
   /** @type {Set<string>} */
   let roots = new Set();
 
   attempt(place, async () => {
     replace(place, el('p.absent', 'Counting the calls…'));
-    const { params } = windowOf(state, WINDOW);
-    const between = withFilter(filter, `${CALLER} != ${CALLED}`);
-    const by = `by (${CALLER}, ${CALLED})`;
-    const [all, failed, slow, first] = await Promise.all(
-      [
-        `${between} | count_over_time() ${by}`,
-        `${withFilter(between, 'status = error')} | count_over_time() ${by}`,
-        `${between} | quantile_over_time(duration, .95) ${by}`,
-        `{ nestedSetParent < 0 } | count_over_time() by (${CALLED})`,
-      ].map(async (q) => (await queryMetrics(q, params)).series),
-    );
-    const key = keyOf(CALLER, CALLED);
-    const [errors, p95] = [valuesBy(failed, key), valuesBy(slow, key)];
-    const busiest = all
-      .toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0))
-      .map((one) => ({
-        from: one.labels[CALLER],
-        to: one.labels[CALLED],
-        calls: one.value ?? 0,
-        errors: (errors.get(key(one)) ?? 0) / (one.value || 1),
-        p95: (p95.get(key(one)) ?? NaN) * 1e9,
-      }));
-    calls = busiest.slice(0, CALLS_MAX);
-    hidden = busiest.length - calls.length;
-    roots = new Set(first.map(({ labels }) => labels[CALLED]));
+    const window = windowOf(state, WINDOW);
+    const [loaded, first] = await Promise.all([
+      loadCalls(filter, allowed(window)),
+      queryMetrics(`{ nestedSetParent < 0 } | count_over_time() by (${SERVICE})`, allowed(window).params),
+    ]);
+    ({ calls } = loaded);
+    roots = new Set(first.series.map(({ labels }) => labels[SERVICE]));
+    replace(notes, rangeNote('Calls', window), partialNotice(...loaded.lacks));
     isLoaded = true;
     draw();
   });
@@ -86,25 +67,20 @@ export function open(root, state, context) {
   function draw() {
     const { service: chosen } = read();
     const near = calls.filter(({ from, to }) => from === chosen || to === chosen);
-    const shown = near.length > 0 ? near : calls;
+    const wanted = near.length > 0 ? near : calls;
+    const shown = wanted.slice(0, CALLS_MAX);
+    const hidden = wanted.length - shown.length;
     const services = new Set(shown.flatMap(({ from, to }) => [from, to]));
-    const text = `${counted(services.size, 'service')}, ${counted(shown.length, 'call')}${hidden > 0 ? `; ${count(hidden)} less frequent ones are not shown` : ''}`;
+    const text = `${counted([...services].filter((name) => !name.includes('\t')).length, 'service')}, ${counted(shown.length, 'call')}${hidden > 0 ? `; ${count(hidden)} less frequent ones are not shown` : ''}`;
     replace(said, text, near.length > 0 && el('a', { href: href({ map: state.map ?? '' }) }, ' Show all'));
     context.announce(text);
     /** First to its neighbours, then to its traces. @param {string} service */
-    const link = (service) => (service === chosen ? { q: withFilter(filter, serviceIs(service)) } : { map: state.map ?? '', service });
-    const rows = shown.map(({ from, to, calls, errors, p95 }) => [
-      serviceLabel(from),
-      serviceLabel(to),
-      el(
-        'a',
-        { href: href({ q: withFilter(filter, `${serviceIs(from, CALLER)} && ${serviceIs(to)}`) }), title: 'Their traces' },
-        count(calls),
-      ),
-      el(`span.${errors >= ERRORS_BAD ? 'error' : ''}`, errors > 0 ? percent(errors) : '–'),
-      duration(p95),
-    ]);
-    const heads = { Caller: '', Called: '', Calls: 'number', Errors: 'number', p95: 'number' };
+    const link = (service) => {
+      if (service !== chosen) return { map: state.map ?? '', service };
+      return { q: service.includes('\t') ? shown.map(({ q }) => q).join(' || ') : withFilter(filter, serviceIs(service)) };
+    };
+    const rows = shown.map((call) => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);
+    const heads = { Caller: '', Called: '', ...CALL_COLUMNS };
     if (rows.length > 0)
       replace(
         place,
@@ -158,10 +134,12 @@ function drawing(calls, services, roots, link) {
   });
   const nodes = services.map((name) => {
     const [x, y] = at(name);
+    const [label, type = ''] = name.split('\t');
     return el(
-      'a.service-node',
-      { ...link(name), style: { left: `${x}px`, top: `${y - BOX / 2}px`, '--service': colourOf(name) } },
-      name || '(no name)',
+      `a.service-node.${type && 'untraced'}`,
+      { ...link(name), style: { left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) } },
+      label || '(no name)',
+      type && el('small', type),
     );
   });
   return el(

@@ -1,52 +1,78 @@
 /**
- * What the system does now: requests, errors and percentiles over time, the same by service, the newest and the slowest traces.
- * Of one service, the same by operation. Where there are no spans, how to send some.
+ * The overview: rate, errors and percentiles over time, error groups, a table by service, and the newest and slowest traces. For
+ * one service the table is by operation, and its callers and dependencies are added.
+ *
+ * Beyond `metrics_range_max` the node answers only by service, kind and status. The charts and the table of services use nothing
+ * else; the other parts cover the newest allowed part of the window.
  */
-
-import { between, edges, go, href, windowOf } from '../core/url_state.js';
-import { fetchJson, hasRoot, pause } from '../core/api_client.js';
-import { serviceLabel } from '../components/colour.js';
-import { lineChart, sparkline } from '../components/line_chart.js';
-import { button, el, replace, table } from '../core/dom.js';
-import { clock, duration, inSeconds, msOf, percent, short } from '../core/format.js';
-import { keyOf, queryMetrics, stepOf, sum, totalOf, trimmed, valuesBy } from '../core/metrics.js';
-import { commands, nearest, nothingIn } from '../components/empty_state.js';
-import { attempt, partialNotice } from '../components/error_view.js';
-import { literal, serviceIs, durationLiteral, withFilter } from '../core/traceql.js';
 
 /** @import { Child } from '../core/dom.js' */
 /** @import { Series } from '../core/metrics.js' */
+/** @import { Window } from '../core/url_state.js' */
+import { serviceLabel } from '../components/colour.js';
+import { commands, nearest, nothingIn } from '../components/empty_state.js';
+import { attempt, partialNotice } from '../components/error_view.js';
+import { lineChart, sparkline } from '../components/line_chart.js';
+import { fetchJson, pause } from '../core/api_client.js';
+import { button, el, replace, table } from '../core/dom.js';
+import { clock, inSeconds, percent, perSecond } from '../core/format.js';
+import { failedOf, keyOf, queryMetrics, SERVICE, stepOf, sum, total, totalOf, trimmed, valuesBy } from '../core/metrics.js';
+import { allowed, fitted, rangeNote } from '../core/time_range.js';
+import { atLeast, equals, FAILED, serviceIs, slowestFirst, withFilter } from '../core/traceql.js';
+import { between, edges, go, href, windowOf } from '../core/url_state.js';
+import { neighbours } from '../map/calls.js';
+import { ERROR_COLUMNS, loadErrors } from './error_groups.js';
+import { listItems, searchTraces, slowestSpans } from './trace_lists.js';
 
 const REFRESH_MS = 10_000;
-/** While there is nothing to see. */
+/** Longer windows refresh this many times per length: they cost more and change less. */
+const REFRESHES_PER_WINDOW = 1440;
+/** Between polls while the window is empty. */
 const WAIT_MS = 2000;
-const ROWS = 10;
+/** Long ranges are answered in multiples of five minutes. */
+const SUMMARY_STEP = 300;
+const INCOMING = ['server', 'consumer'];
+const OUTGOING = ['client', 'producer'];
+
+/** @param {string} filter @param {string[]} kinds */
+const withKinds = (filter, kinds) => withFilter(filter, `(${kinds.map((kind) => `kind = ${kind}`).join(' || ')})`);
+/** @param {Series[]} series @param {string[]} kinds */
+const ofKinds = (series, kinds) => series.filter(({ labels }) => kinds.includes(labels.kind));
+
+/**
+ * The share of failed spans, as a link to them.
+ * @param {Series[]} series By kind and status
+ * @param {string} filter
+ * @param {string[]} kinds
+ */
+function errorShare(series, filter, kinds) {
+  const spans = ofKinds(series, kinds);
+  const share = total(failedOf(spans)) / total(spans);
+  const q = withFilter(withKinds(filter, kinds), FAILED);
+  return share > 0 ? el('a.error', { href: href({ q }) }, percent(share)) : share === 0 ? percent(0) : '–';
+}
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { service } = state;
+  const isAll = service === undefined;
   const window = windowOf(state);
-  const step = stepOf(window.seconds);
-  const spans = service === undefined ? '{ }' : `{ ${serviceIs(service)} }`;
-  const requests = withFilter(spans, '(kind = server || kind = consumer)');
-  const by = service === undefined ? 'resource.service.name' : 'name';
-  let isAll = false;
-  /** Drawn again by *all*. @type {Child[][]} */
-  let rows = [];
-  /** What the answers of this round lack. @type {string[]} */
+  const recent = allowed(allowed(window), 'search');
+  const spans = isAll ? '{ }' : `{ ${serviceIs(service)} }`;
+  const requests = withKinds(spans, INCOMING);
+  const by = isAll ? SERVICE : 'name';
+  /** Reasons why answers of this refresh are partial. @type {string[]} */
   let lacks = [];
 
-  /** @param {string} q @param {number} [step] */
-  async function measured(q, step) {
-    const answer = await queryMetrics(q, window.params, step);
+  /** @template {{ lack: string }} T @param {Promise<T>} request */
+  async function noted(request) {
+    const answer = await request;
     lacks.push(answer.lack);
     return answer;
   }
 
-  /** @param {number} value */
-  const perSecond = (value) => `${short(value)} /s`;
   const cards = el('div.cards');
-  /** @param {string} label @param {(value: number) => string} format @param {(value?: number) => string} condition of what a click finds */
+  /** @param {string} label @param {(value: number) => string} format @param {(value?: number) => string} condition that a click searches */
   function card(label, format, condition) {
     const head = el('h2', label);
     const { element, show } = lineChart(`${label} over time`, format, (from, to, value) =>
@@ -56,197 +82,205 @@ export function open(root, state, context) {
     return { head, show };
   }
   const rate = card('Requests', perSecond, () => '');
-  const errors = card('Errors', perSecond, () => 'status = error');
-  const percentiles = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : `duration >= ${durationLiteral(value)}`));
+  const errors = card('Errors', perSecond, () => FAILED);
+  const percentiles = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
 
   const problems = el('div.problems');
   const nothing = el('div.nothing');
-  const services = el('section');
-  const [newest, slowest] = [el('ol.traces'), el('ol.traces')];
+  const note = el('p.soft.range');
+  const errorGroups = pagedTable('error-groups', ERROR_COLUMNS, 6, 'No span has failed.');
+  const columns = { Rate: 'number', 'Over time': 'wide', Errors: 'number', ...(isAll && { 'Failed calls': 'number' }), p95: 'number' };
+  const services = pagedTable(
+    'services',
+    { [isAll ? 'Service' : 'Operation']: '', ...columns },
+    10,
+    'No requests in this window: no span of the kind server or consumer.',
+  );
+  const calls = el('div.two.neighbours');
+  const [newest, slowest] = [el('ol.traces'), el('ol.traces.slowest')];
   const content = el(
     'div.overview',
-    service !== undefined && el('h1', serviceLabel(service)),
+    { 'aria-busy': true },
+    !isAll &&
+      el(
+        'div.trace-head',
+        el('h1', serviceLabel(service)),
+        el('a', { href: href({ q: requests, panel: 'breakdown' }) }, 'For whom?'),
+        el('a', { href: href({ versions: service }) }, 'Compare versions'),
+      ),
+    el('section.failures', el('h2', isAll ? 'Errors, where they began' : 'Errors'), errorGroups.element),
     cards,
-    services,
+    services.element,
     el('div.two', el('section', el('h2', 'Newest traces'), newest), el('section', el('h2', 'Slowest requests'), slowest)),
+    !isAll && calls,
   );
-  replace(root, problems, nothing, content);
+  replace(root, problems, nothing, note, content);
   context.title(service ?? '');
 
-  async function drawRates() {
-    const [whole, slow] = await Promise.all([
-      measured(`${requests} | rate() by (${by}, status)`, step),
-      measured(`${requests} | quantile_over_time(duration, .95) by (${by})`),
+  /** @param {Window} range */
+  const stepIn = (range) => Math.max(stepOf(range.seconds, 40), allowed(range) === range ? 0 : SUMMARY_STEP);
+
+  /** @param {string} label @param {Window} range */
+  async function ratesBy(label, range) {
+    const step = stepIn(range);
+    const filter = label === SERVICE ? spans : requests;
+    const whole = await noted(queryMetrics(`${filter} | rate() by (${label}, kind, status)`, range.params, step));
+    // Numbers cover the whole range, including the intervals that the curves omit at its edges.
+    for (const one of whole.series) one.value = (totalOf(one) * step) / range.seconds;
+    return trimmed(whole, ...edges(range));
+  }
+
+  /** @param {Window} range */
+  async function drawRates(range) {
+    const tableRange = isAll ? range : allowed(range);
+    const [rates, ofOperations, slow] = await Promise.all([
+      ratesBy(SERVICE, range),
+      !isAll && ratesBy(by, tableRange),
+      noted(queryMetrics(`${requests} | quantile_over_time(duration, .95) by (${by})`, tableRange.params)),
     ]);
-    // Numbers are of the whole window, whatever the curves leave out at its edges.
-    for (const one of whole.series) one.value = (totalOf(one) * step) / window.seconds;
-    const { series, ends } = trimmed(whole, ...edges(window));
-    /** @param {Series[]} some */
-    const total = (some) => some.reduce((sum, { value = 0 }) => sum + value, 0);
-    /** @param {Series[]} some */
-    const failed = (some) => some.filter(({ labels }) => labels.status === 'error');
-    /** @param {Series[]} some */
-    const share = (some) =>
-      el(`strong.${total(failed(some)) > 0 ? 'error' : ''}`, total(some) > 0 ? percent(total(failed(some)) / total(some)) : '–');
-    replace(rate.head, 'Requests ', el('strong', perSecond(total(series))));
-    replace(errors.head, 'Errors ', share(series));
-    rate.show([{ name: '', points: sum(series, ends.length), class: 'accent' }], ends);
-    errors.show([{ name: '', points: sum(failed(series), ends.length), class: 'failed' }], ends);
+    const incoming = ofKinds(rates.series, INCOMING);
+    const [failed, failedCalls] = [INCOMING, OUTGOING].map((kinds) => el('strong', errorShare(rates.series, spans, kinds)));
+    replace(rate.head, 'Requests ', el('strong', perSecond(total(incoming))));
+    refresh(errors.head, 'Errors ', failed, '  Failed calls ', failedCalls);
+    rate.show([{ name: '', points: sum(incoming, rates.ends.length), class: 'accent' }], rates.ends);
+    errors.show([{ name: '', points: sum(failedOf(incoming), rates.ends.length), class: 'failed' }], rates.ends);
+
+    const { series, ends } = ofOperations || rates;
     const p95 = valuesBy(slow.series, keyOf(by));
-    rows = [...Map.groupBy(series, keyOf(by))]
-      .sort(([, a], [, b]) => total(b) - total(a))
-      .map(([name, some]) => [
-        service === undefined
-          ? el('a', { href: href({ service: name }) }, serviceLabel(name))
-          : el('a', { href: href({ q: withFilter(requests, `name = ${literal(name)}`) }) }, name || '(no name)'),
-        perSecond(total(some)),
-        sparkline(sum(some, ends.length)),
-        share(some),
-        inSeconds(p95.get(name) ?? NaN) || '–',
-      ]);
-    drawServices();
+    const groups = Array.from(Map.groupBy(series, keyOf(by)), ([name, all]) => ({ name, all, served: ofKinds(all, INCOMING) }));
+    groups.sort((a, b) => total(b.served) - total(a.served));
+    await services.show(
+      groups.map(({ name, all, served }) => () => {
+        const filter = withFilter(spans, equals(by, name));
+        return [
+          isAll
+            ? el('a', { href: href({ service: name }) }, serviceLabel(name))
+            : el('a', { href: href({ q: withKinds(filter, INCOMING) }) }, name || '(no name)'),
+          perSecond(total(served)),
+          sparkline(sum(served, ends.length)),
+          errorShare(all, filter, INCOMING),
+          ...(isAll ? [errorShare(all, filter, OUTGOING)] : []),
+          inSeconds(p95.get(name) ?? NaN) || '–',
+        ];
+      }),
+    );
   }
 
-  function drawServices() {
-    const heads = {
-      [service === undefined ? 'Service' : 'Operation']: '',
-      Rate: 'number',
-      'Over time': 'wide',
-      Errors: 'number',
-      p95: 'number',
-    };
-    const toggle = () => {
-      isAll = !isAll;
-      drawServices();
-    };
-    const more =
-      rows.length > ROWS &&
-      el(
-        'p.soft',
-        `${isAll ? rows.length : ROWS} of ${rows.length}, `,
-        button(isAll ? `the first ${ROWS}` : 'all', toggle, { class: 'link' }),
-      );
-    if (rows.length > 0) refresh(services, table('services', heads, isAll ? rows : rows.slice(0, ROWS)), more);
-    else replace(services, el('p.soft', 'No requests in this window: no span of the kind server or consumer.'));
-  }
-
-  /** The highest percentiles of the window, in seconds: where there are more traces than the node compares, the slowest are above them. */
-  let tail = [0];
-  let level = 0;
-
-  async function drawPercentiles() {
+  /** @param {Window} range */
+  async function drawDurations(range) {
     const q = `${requests} | quantile_over_time(duration, .5, .95, .99`;
-    const [whole, now] = await Promise.all([measured(`${q})`, step), measured(`${q}, .9999)`)]);
-    const { series, ends } = trimmed(whole, ...edges(window), false);
-    const [lines, values] = [series, now.series].map((some) => some.toSorted((a, b) => Number(a.labels.p) - Number(b.labels.p)));
+    const [curves, overall] = await Promise.all([
+      noted(queryMetrics(`${q})`, range.params, stepIn(range))),
+      noted(queryMetrics(`${q}, .9999)`, range.params)),
+    ]);
+    const { series, ends } = trimmed(curves, ...edges(range), false);
+    const [lines, totals] = [series, overall.series].map((some) => some.toSorted((a, b) => Number(a.labels.p) - Number(b.labels.p)));
+    const values = totals.map(({ value = 0 }) => value);
     const names = ['p50', 'p95', 'p99'];
-    tail = [0, ...values.slice(2).map(({ value = 0 }) => value)];
     replace(
       percentiles.head,
-      values
-        .slice(0, 3)
-        .map(({ value = NaN }, at) => [el(`span.${names[at]}`, names[at]), ' ', el('strong', inSeconds(value) || '–'), '  ']),
+      names.map((name, at) => [el(`span.${name}`, name), ' ', el('strong', inSeconds(values[at]) || '–'), '  ']),
     );
     percentiles.show(
       lines.map(({ points }, at) => ({ name: names[at], points, class: names[at] })),
       ends,
     );
-    await drawSlowest();
+    const slow = isAll ? searchTraces(slowestFirst(spans), recent) : slowestSpans(requests, recent, [0, ...values.slice(2)]);
+    refresh(slowest, listItems((await noted(slow)).entries));
   }
 
-  async function drawSlowest() {
-    const among = service === undefined ? '{ nestedSetParent < 0 }' : requests;
-    const query = () =>
-      queryMetrics(
-        `${withFilter(among, `duration >= ${durationLiteral(tail[level])}`)} | max_over_time(duration) by (trace:id, resource.service.name, name) | topk(${ROWS})`,
-        window.params,
-      );
-    let answer = await query();
-    for (; answer.lack && level + 1 < tail.length; answer = await query()) level += 1;
-    lacks.push(answer.lack);
-    const slow = answer.series.toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0));
+  async function drawAll() {
+    const fit = await fitted(state);
+    const range = fit ?? window;
     refresh(
-      slowest,
-      slow.map(({ labels, value = 0 }) => line(labels['trace:id'], '', labels['resource.service.name'], labels.name, inSeconds(value))),
+      note,
+      fit
+        ? [`Since ${clock(edges(fit)[0])}, the first span of this hour. `, el('a', { href: href({ service, since: '1h' }) }, 'Whole hour')]
+        : rangeNote(isAll ? 'Error groups and traces' : 'All but the charts', window) || null,
     );
+    await Promise.all([
+      noted(loadErrors(spans, fit ?? recent)).then(({ rows }) => errorGroups.show(rows)),
+      drawRates(range),
+      drawDurations(range),
+    ]);
+    content.ariaBusy = 'false';
+    // Calls take up to nine queries and rarely change: they are loaded once.
+    if (!isAll && !calls.firstChild) await attempt(calls, async () => replace(calls, await neighbours(service, recent)));
   }
 
-  const follow = () =>
-    attempt(problems, async () => {
-      for (;;) {
-        lacks = [];
-        /** @type {{ traces: any[], lack: string }} */
-        const { traces = [], lack } = await fetchJson('/api/search', { q: spans, limit: ROWS, spss: 1, ...window.params });
-        lacks.push(lack);
-        const isEmpty = traces.length === 0;
-        if (!isEmpty && content.hidden) context.announce('Spans have arrived.');
-        content.hidden = isEmpty;
-        if (isEmpty) await drawNothing();
-        else {
-          replace(nothing);
-          refresh(
-            newest,
-            traces.map((trace) =>
-              line(
-                trace.traceID,
-                clock(msOf(trace.startTimeUnixNano)),
-                trace.rootServiceName,
-                trace.rootTraceName,
-                duration((trace.durationMs ?? 0) * 1e6),
-              ),
-            ),
-          );
-          await Promise.all([drawRates(), drawPercentiles()]);
-        }
-        replace(problems, partialNotice(...lacks));
-        if (!window.isLive) return;
-        await pause(isEmpty ? WAIT_MS : REFRESH_MS);
-        while (document.hidden) await pause(WAIT_MS);
-      }
-    });
+  /** Whether a long window has spans before its searchable part. */
+  const hasOlderSpans = async () =>
+    recent !== window && total((await queryMetrics(`${spans} | count_over_time()`, window.params)).series) > 0;
 
-  /** Says why there is nothing: not now, or not ever. */
   async function drawNothing() {
+    replace(note);
     const link = await nearest(spans);
     if (link) replace(nothing, nothingIn(window), el('p', 'The newest span is from ', link));
-    // The commands stay while somebody copies them.
+    // The commands are not redrawn, so that a selection in them survives.
     else if (!nothing.querySelector('code')) {
       const { receivers } = await fetchJson('/api/status/ingest');
       replace(nothing, el('h1', 'No spans yet. Send some:'), commands(receivers), el('p.soft', 'They appear here by themselves.'));
     }
   }
 
-  follow();
+  attempt(problems, async () => {
+    for (;;) {
+      lacks = [];
+      const { entries } = await noted(searchTraces(spans, recent));
+      const isEmpty = entries.length === 0 && !(await hasOlderSpans());
+      if (!isEmpty && content.hidden) context.announce('Spans have arrived.');
+      content.hidden = isEmpty;
+      if (isEmpty) await drawNothing();
+      else {
+        replace(nothing);
+        refresh(newest, listItems(entries));
+        await drawAll();
+      }
+      replace(problems, partialNotice(...lacks));
+      if (!window.isLive) return;
+      await pause(isEmpty ? WAIT_MS : Math.max(REFRESH_MS, (recent.seconds * 1000) / REFRESHES_PER_WINDOW));
+      while (document.hidden) await pause(WAIT_MS);
+    }
+  });
 }
 
 /**
- * @param {string} trace
- * @param {string} time
- * @param {string} service
+ * A table that shows its first rows, and three times as many per click. Rows are built one after the other, and only if shown.
  * @param {string} name
- * @param {string} took
+ * @param {Record<string, string>} heads
+ * @param {number} limit
+ * @param {string} empty Shown without rows
  */
-const line = (trace, time, service, name, took) =>
-  el(
-    'li',
-    el(
-      'a',
-      { href: href({ trace }) },
-      time && el('time', time),
-      el('span.cut', hasRoot(service) ? serviceLabel(service, name) : 'root span not yet received'),
-      took,
-    ),
-  );
+function pagedTable(name, heads, limit, empty) {
+  const element = el('div');
+  /** @param {(() => Child[] | Promise<Child[]>)[]} rows */
+  async function show(rows) {
+    const cells = [];
+    // One more row takes no more room than the button.
+    for (const row of rows.length > limit + 1 ? rows.slice(0, limit) : rows) cells.push(await row());
+    const more = () => {
+      limit *= 3;
+      attempt(element, () => show(rows));
+    };
+    refresh(
+      element,
+      rows.length > 0 ? table(name, heads, cells) : el('p.soft', empty),
+      rows.length > cells.length && el('p.soft', `${cells.length} of ${rows.length}, `, button('more', more, { class: 'link' })),
+    );
+  }
+  return { element, show };
+}
 
 /**
- * Draws a part again without taking the focus from who moves by keys.
+ * Redraws a part and restores the keyboard focus in it.
  * @param {HTMLElement} part with one button at most
  * @param {...Child} children
  */
 function refresh(part, ...children) {
-  const active = part.contains(document.activeElement) && document.activeElement;
+  /** @returns {any[]} */
+  const controls = () => [...part.querySelectorAll('a, button')];
+  const active = document.activeElement;
+  const at = controls().indexOf(active);
   replace(part, children);
-  /** @type {NodeListOf<HTMLElement>} */
-  const all = part.querySelectorAll('a, button');
-  if (active) [...all].find((each) => each.getAttribute('href') === active.getAttribute('href'))?.focus();
+  if (at >= 0) (controls().find((each) => each.getAttribute('href') === active?.getAttribute('href')) ?? controls()[at])?.focus();
 }

@@ -1,13 +1,13 @@
 /**
- * The plot of a search: time across, the time that a trace took upwards on a logarithmic scale. Grey cells are all matches, dots the
- * traces of the list. Drag chooses a window and a range of durations at once.
+ * The plot of a search: time across, the time that a trace took upwards on a logarithmic scale. Grey cells are all matches, dots single
+ * traces. Drag chooses a window and a range of durations at once.
  */
 
 import { el, replace, svg } from '../core/dom.js';
 import { clock, inSeconds, moment } from '../core/format.js';
 import { ordered, plot, trackPointer } from '../components/plot.js';
 
-/** @typedef {{ id: string, startMs: number, seconds: number, errors: number }} Dot A trace */
+/** @typedef {{ id: string, startMs: number, seconds: number, errors?: number, span?: string }} Dot A trace; of exemplars `errors` is unknown */
 
 /** @typedef {{ fromMs: number, toMs: number, low: number, high: number, count: number }} Cell Durations in seconds */
 
@@ -16,7 +16,7 @@ const NEAR = 8;
 
 /**
  * @param {(fromMs: number, toMs: number, low: number, high: number) => void} drag durations in seconds; 0 and infinity where they have no bound
- * @param {(id: string) => void} click
+ * @param {(dot: Dot) => void} click
  * @returns {{ element: HTMLElement, show: (dots: Dot[], cells: Cell[], edges: [fromMs: number, toMs: number]) => void }}
  */
 export function scatterPlot(drag, click) {
@@ -69,7 +69,7 @@ export function scatterPlot(drag, click) {
       drag: (a, b) => drag(msAt(a[0]), msAt(b[0]), ...range(a[1], b[1])),
       click(at) {
         const dot = near(at);
-        if (dot) click(dot.id);
+        if (dot) click(dot);
       },
     },
     false,
@@ -90,12 +90,12 @@ export function scatterPlot(drag, click) {
       const grey = cells.map((cell) =>
         svg('path.cell', {
           d: `M${x(cell.fromMs)} ${y(cell.high)}H${x(cell.toMs)}V${y(cell.low)}H${x(cell.fromMs)}z`,
-          opacity: 0.1 + (0.4 * cell.count) / most,
+          opacity: 0.1 + (0.3 * Math.log1p(cell.count)) / Math.log1p(most),
         }),
       );
       // A line of no length is a dot, as wide as the line.
-      const points = ['accent', 'failed'].map((name) => {
-        const some = dots.filter(({ errors }) => errors > 0 === (name === 'failed'));
+      const points = ['sampled', 'accent', 'failed'].map((name) => {
+        const some = dots.filter(({ errors }) => name === (errors === undefined ? 'sampled' : errors > 0 ? 'failed' : 'accent'));
         return svg(`path.line.dot.${name}`, { d: some.map((dot) => `M${x(dot.startMs)} ${y(dot.seconds)}h0`).join('') });
       });
       draw([...grey, ...points], from, to);

@@ -1,12 +1,14 @@
 /**
- * The traces that a query finds: a plot to drag over, filters that edit the query and so teach it, a list, and what is different in
+ * The traces that a query finds: a plot to drag over, filters that edit the query and so teach it, a list, and panels that explain
  * them. A metrics query shows its series instead.
  */
 
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, hasRoot, pause } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
-import { commonest, showDifferences } from './differences.js';
+import { allowed, fitted, rangeNote } from '../core/time_range.js';
+import { showBreakdown } from './breakdown.js';
+import { showDifferences } from './differences.js';
 import { scatterPlot } from './scatter_plot.js';
 import { button, closeButton, el, replace, set } from '../core/dom.js';
 import { count, counted, inSeconds, moment, msOf } from '../core/format.js';
@@ -15,16 +17,34 @@ import { nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
 import { isMetrics, showSeries } from './series.js';
-import { CANNOT_TELL, filtersOf, hasFilter, serviceIs, onlyFilter, queryOf, durationLiteral, withFilter, withoutFilter } from '../core/traceql.js';
+import {
+  atLeast,
+  durationLiteral,
+  durationsOf,
+  FAILED,
+  hasFilter,
+  onlyFilter,
+  queryOf,
+  serviceIs,
+  slowestFirst,
+  withFilter,
+  withoutFilter,
+  withoutHints,
+} from '../core/traceql.js';
 
 const PAGE = 200;
 const LIVE_MS = 2000;
-const HOUR = 3600;
+/** Live polls overlap by this much, since spans arrive late. */
+const LIVE_OVERLAP_SECONDS = 10;
+/** Dots when the list has only a part of the matches: so many of the slowest traces, and as many exemplars from the whole window. */
+const EXTRA_DOTS = 100;
 /** Conditions asked one by one when nothing is found. */
 const ASKED_MAX = 6;
-const FAILED = 'status = error';
 
-/** The trace chosen last: who comes back from it goes on from there. */
+/** Side panels by their name in the address. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
+const PANELS = { differences: ['What is different here?', showDifferences], breakdown: ['For whom?', showBreakdown] };
+
+/** The last selected trace, which is selected again after navigating back. */
 let chosen = '';
 
 /**
@@ -46,7 +66,7 @@ function foundOf({
   return {
     id,
     startMs: msOf(startTimeUnixNano),
-    // Those under a millisecond have a place on the logarithmic scale, too.
+    // Traces under a millisecond have a place on the logarithmic scale, too.
     seconds: Math.max(durationMs, 0.5) / 1000,
     service,
     name,
@@ -71,8 +91,11 @@ const ORDERS = {
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const query = queryOf(state.q ?? '');
-  const window = windowOf(state);
+  const typed = queryOf(state.q ?? '');
+  const query = isMetrics(typed) ? typed : withoutHints(typed);
+  const defaultSort = /slowest\s*=\s*true/.test(typed.slice(query.length)) ? 'took' : 'started';
+  const wanted = windowOf(state);
+  const window = allowed(wanted, 'search');
   const conditions = onlyFilter(query);
   context.title(query === '{ }' ? 'Search' : query);
 
@@ -97,18 +120,27 @@ export function open(root, state, context) {
   let sorted = [];
   /** @type {string[]} */
   let ticked = [];
-  let order = 'started';
+  let order = '';
   let isDown = true;
+  /** Whether the node sorts by duration. It sorts by start otherwise, and the page sorts the loaded rows. */
+  let isSlowest = false;
   let cursor = '';
   let isLive = false;
   let longest = 1;
   /** @type {import('./scatter_plot.js').Cell[]} */
   let cells = [];
+  /** @type {import('./scatter_plot.js').Dot[]} */
+  let extraDots = [];
+  /** The range of the plot and of the panels. */
+  let range = allowed(window);
+  /** Counts reloads and changes of *Live*, so that outdated answers and loops are dropped. */
+  let [loads, liveRuns] = [0, 0];
+  let openPanel = '';
 
   /** @param {string} condition */
   const filter = (condition) => go({ ...read(), q: withFilter(query, condition) });
   // A query of more than one filter cannot be asked of one trace: the span that it named is selected.
-  /** @param {Found} one */
+  /** @param {{ id: string, span?: string }} one */
   const addressOf = ({ id, span }) => ({ trace: id, q: query === '{ }' ? null : query, span: conditions ? null : span });
 
   const plot = scatterPlot(
@@ -118,7 +150,7 @@ export function open(root, state, context) {
       if (high < Infinity) q = withFilter(q, `trace:duration <= ${durationLiteral(high)}`);
       go({ ...read(), q, ...between(fromMs, toMs) });
     },
-    (id) => go(addressOf(/** @type {Found} */ (found.get(id)))),
+    (dot) => go(addressOf(dot)),
   );
   const heads = Object.entries(ORDERS).map(([key, [text]]) => [key, button(text, () => sortBy(key), { class: 'link' })]);
   const list = virtualList({
@@ -144,46 +176,73 @@ export function open(root, state, context) {
     { 'aria-label': 'Only with a span of this service', onchange: () => filter(serviceIs(services.value)) },
     el('option', 'Service'),
   );
-  const differences = el('div');
-  /** @type {HTMLElement} */
-  const panel = el(
-    'aside.details.different',
-    { 'aria-label': 'What is different here?', hidden: true },
-    closeButton(() => (panel.hidden = true)),
-    el('h2', 'What is different here?'),
-    differences,
+  const panel = el('aside.details.panel', { hidden: true });
+  const panelButtons = Object.entries(PANELS).map(([name, [title]]) =>
+    button(title, () => change({ panel: name === openPanel ? null : name }), { name, 'aria-pressed': false }),
   );
-  const different = button('What is different here?', explainDifference, { disabled: true });
+  const slowest = button('Slowest first', () => change({ sort: isSlowest ? 'started' : 'took' }));
+  const note = el('p.soft.range', rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null);
   const hasFailed = hasFilter(query, FAILED);
   const tools = el(
     'div.tools',
     button('Errors', () => go({ ...read(), q: (hasFailed ? withoutFilter : withFilter)(query, FAILED) }), { 'aria-pressed': hasFailed }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
-        const filters = filtersOf(query);
-        if (!filters) {
-          replace(problems, el('p.partial', { role: 'status' }, CANNOT_TELL));
-          return;
-        }
-        const { series } = await queryMetrics(`${filters} | quantile_over_time(trace:duration, .95)`, window.params);
-        if (series[0]?.value) filter(`trace:duration >= ${durationLiteral(series[0].value)}`);
+        const { spans, field } = durationsOf(query);
+        const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, .95)`, allowed(window).params);
+        const slow = atLeast(field, series[0]?.value ?? 0);
+        if (series[0]?.value) go({ ...read(), q: conditions ? withFilter(query, slow) : `${query} | { ${slow} }` });
+        else replace(problems, el('p.partial', { role: 'status' }, 'There is no percentile: no match in this window has a root span.'));
       }),
     ),
+    slowest,
     services,
     button('+ Filter', () => context.edit(query)),
-    different,
+    panelButtons,
     compare,
     live,
     said,
   );
   const body = el('div.trace-body', el('div.view', list.element), panel);
-  replace(root, plot.element, tools, problems, body);
+  replace(root, note, plot.element, tools, problems, body);
 
+  /** @param {import('../core/url_state.js').Changes} changes */
+  const change = (changes) => go({ ...read(), ...changes }, { push: false });
   /** @param {string} key */
-  function sortBy(key) {
-    isDown = key !== order || !isDown;
-    order = key;
-    sort();
+  const sortBy = (key) => change({ sort: key === order && isDown ? `${key}.asc` : key });
+
+  /** Applies the sort order and the panel that the address names. */
+  function update() {
+    const { sort: by = defaultSort, panel: name = '' } = read();
+    const [key, direction] = by.split('.');
+    const needsLoad = !order || isSlowest !== (by === 'took');
+    [order, isDown, isSlowest] = [Object.hasOwn(ORDERS, key) ? key : 'started', !direction, by === 'took'];
+    set(slowest, { 'aria-pressed': isSlowest });
+    if (needsLoad) attempt(root, load, explain);
+    else {
+      sort();
+      showPanel(name);
+    }
+  }
+
+  /** @param {string} name */
+  function showPanel(name) {
+    if (name === openPanel) return;
+    openPanel = name;
+    for (const each of panelButtons) set(each, { 'aria-pressed': each.name === name });
+    panel.hidden = !Object.hasOwn(PANELS, name);
+    if (panel.hidden) return;
+    const [title, show] = PANELS[name];
+    const place = el(`div.${name}`, 'Counting…');
+    const close = closeButton(() => {
+      change({ panel: null, by: null });
+      list.element.focus();
+    });
+    replace(set(panel, { 'aria-label': title }), close, el('h2', title), place);
+    attempt(place, async () => {
+      await show(place, query, (await fitted(state)) ?? allowed(window));
+      context.announce(place.querySelector('li, p')?.textContent ?? title);
+    });
   }
 
   function sort() {
@@ -193,7 +252,7 @@ export function open(root, state, context) {
     for (const head of list.header.children)
       set(head, { 'aria-sort': head.className === order ? (isDown ? 'descending' : 'ascending') : null });
     list.setCount(sorted.length);
-    said.textContent = `${counted(sorted.length, 'trace')}${cursor ? ', more on scrolling' : ''}${order === 'started' && isDown ? '' : ', sorted among these'}`;
+    said.textContent = `${counted(sorted.length, 'trace')}${cursor ? ', more on scrolling' : ''}${!cursor || isSlowest || (order === 'started' && isDown) ? '' : ', sorted among these'}`;
   }
 
   /** @param {Found} trace @returns {ReturnType<import('../components/virtual_list.js').RowsOptions['fill']>} */
@@ -233,7 +292,7 @@ export function open(root, state, context) {
   /** @param {{ traces?: any[], cursor: string }} answer */
   function add({ traces = [], cursor: next }) {
     cursor = next;
-    if (!body.isConnected) replace(root, plot.element, tools, problems, body);
+    if (!body.isConnected) replace(root, note, plot.element, tools, problems, body);
     for (const trace of traces) found.set(trace.traceID, foundOf(trace));
     longest = Math.max(...Array.from(found.values(), ({ seconds }) => seconds));
     sort();
@@ -244,14 +303,29 @@ export function open(root, state, context) {
       el('option', { value: '' }, 'Service'),
       [...names].sort().map((name) => el('option', { value: name }, name.slice(0, 80))),
     );
-    different.disabled = commonest(sorted).length === 0;
   }
 
-  const drawPlot = () => plot.show(sorted, cells, edges(window));
+  function drawPlot() {
+    const [from, to] = edges(range);
+    // A page of the newest traces would look like a burst at the right edge.
+    const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : sorted;
+    const dots = [...new Map([...extraDots, ...listed].map((dot) => [dot.id, dot])).values()];
+    plot.show(allowed(window) === window ? dots : dots.filter(({ startMs }) => startMs >= from), cells, [from, isLive ? Date.now() : to]);
+  }
 
-  async function loadCells() {
-    const step = stepOf(window.seconds, 40);
-    const { series, ends } = await queryMetrics(`${query} | histogram_over_time(trace:duration)`, window.params, step);
+  async function loadPlot() {
+    const extra = cursor ? EXTRA_DOTS : 0;
+    const step = stepOf(range.seconds, 100);
+    const [{ series, ends, exemplars }, { traces = [] }] = await Promise.all([
+      queryMetrics(`${query} | histogram_over_time(trace:duration)`, range.params, step, extra),
+      extra && !isSlowest ? search({ ...range.params, q: slowestFirst(query), limit: extra }) : { traces: [] },
+    ]);
+    const sampled = exemplars.map(({ labels, value = 0, timestampMs }) => ({
+      id: labels['trace:id'],
+      startMs: +timestampMs,
+      seconds: value,
+    }));
+    extraDots = [...sampled, ...traces.map(foundOf)];
     cells = series.flatMap(({ labels, points }) =>
       points.flatMap((count, at) =>
         count
@@ -263,66 +337,61 @@ export function open(root, state, context) {
   }
 
   /** @param {Record<string, string | number>} when */
-  const search = (when) => fetchJson('/api/search', { q: query, limit: PAGE, spss: 1, ...when });
+  const search = (when) => fetchJson('/api/search', { q: isSlowest ? slowestFirst(query) : query, limit: PAGE, spss: 1, ...when });
 
   function more() {
-    const next = cursor;
+    const [next, mine] = [cursor, loads];
     cursor = '';
-    if (next) attempt(problems, async () => add(await search({ ...window.params, cursor: next })));
+    if (!next) return;
+    attempt(problems, async () => {
+      const answer = await search({ ...window.params, cursor: next });
+      if (mine === loads) add(answer);
+    });
   }
 
   function toggleLive() {
     isLive = !isLive;
     set(live, { 'aria-pressed': isLive });
-    if (isLive) attempt(problems, follow);
-  }
-
-  async function follow() {
-    while (isLive) {
-      await pause(LIVE_MS);
-      // Rows must not move under the pointer, or from under who reads them by keys.
-      if (document.hidden || list.element.matches(':hover, :focus-within')) continue;
-      const { traces } = await search({ since: '10s' });
-      if (traces?.length > 0) add({ traces, cursor });
-    }
-  }
-
-  function explainDifference() {
-    panel.hidden = false;
-    replace(differences, 'Comparing…');
-    attempt(differences, async () => {
-      // The others may lie outside a window that was drawn around what stands out.
-      const more = Math.max(0, Math.ceil((HOUR - window.seconds) / 2));
-      const when = window.isLive ? window.params : { start: Number(window.params.start) - more, end: Number(window.params.end) + more };
-      context.announce(await showDifferences(differences, query, commonest(sorted), when));
+    const mine = (liveRuns += 1);
+    let polledMs = Date.now();
+    attempt(problems, async () => {
+      for (; isLive && mine === liveRuns; await pause(LIVE_MS)) {
+        // Rows must not move under the pointer or the keyboard focus. After a failure the poll goes out anyway, to clear it.
+        if (!problems.querySelector('.problem') && (document.hidden || list.element.matches(':hover, :focus-within'))) continue;
+        const now = Date.now();
+        const seconds = Math.min(window.seconds, Math.ceil((now - polledMs) / 1000) + LIVE_OVERLAP_SECONDS);
+        const { traces } = await search({ since: `${seconds}s` });
+        polledMs = now;
+        problems.querySelector('.problem')?.remove();
+        if (traces?.length > 0) add({ traces, cursor });
+      }
     });
   }
 
-  attempt(
-    root,
-    async () => {
-      const answer = await search(window.params);
-      const { length } = answer.traces ?? [];
-      context.announce(`${counted(length, 'trace')} found`);
-      if (length === 0) {
-        replace(root, tools, problems, await nothing());
-        return;
-      }
-      add(answer);
-      replace(problems, partialNotice(answer.lack));
-      attempt(problems, loadCells);
-      if (document.activeElement !== document.body) return;
-      // Enter opens the first, or the one after which somebody comes back.
-      list.select(
-        Math.max(
-          0,
-          sorted.findIndex(({ id }) => id === chosen),
-        ),
-      );
-      list.element.focus({ preventScroll: true });
-    },
-    explain,
-  );
+  async function load() {
+    const mine = (loads += 1);
+    cursor = '';
+    const [answer, fit] = await Promise.all([search(window.params), fitted(state)]);
+    if (mine !== loads) return;
+    range = fit ?? range;
+    const { length } = answer.traces ?? [];
+    context.announce(`${counted(length, 'trace')} found`);
+    replace(problems, partialNotice(answer.lack));
+    if (length === 0) {
+      replace(root, note, tools, problems, await nothing());
+      return;
+    }
+    found.clear();
+    list.element.scrollTop = 0;
+    add(answer);
+    showPanel(read().panel ?? '');
+    attempt(problems, loadPlot);
+    if (document.activeElement !== document.body) return;
+    // Enter opens the first trace, or the one that the user has just come back from.
+    const last = sorted.findIndex(({ id }) => id === chosen);
+    list.select(Math.max(0, last));
+    list.element.focus({ preventScroll: true });
+  }
 
   /** Why nothing was found: the window, the nearest match, and conditions that find nothing by themselves. */
   async function nothing() {
@@ -336,7 +405,9 @@ export function open(root, state, context) {
     );
   }
 
+  update();
   return {
+    update,
     close() {
       isLive = false;
       list.close();

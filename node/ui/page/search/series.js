@@ -1,4 +1,4 @@
-/** The answer of a metrics query: curves, and a table of the series, since colours alone tell nobody which is which. */
+/** The answer of a metrics query: curves, and a table of the series, which is their legend. */
 
 import { read, windowOf } from '../core/url_state.js';
 import { colourAt, colourOf, tone } from '../components/colour.js';
@@ -7,6 +7,7 @@ import { el, replace, table } from '../core/dom.js';
 import { short } from '../core/format.js';
 import { queryMetrics, stepOf, totalOf } from '../core/metrics.js';
 import { partialNotice } from '../components/error_view.js';
+import { allowed, rangeNote } from '../core/time_range.js';
 import { tokens } from '../core/traceql.js';
 
 const CURVES_MAX = 20;
@@ -17,7 +18,15 @@ export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|com
 /** @param {HTMLElement} root @param {string} q */
 export async function showSeries(root, q) {
   const window = windowOf(read());
-  const { series, ends, lack } = await queryMetrics(q, window.params, stepOf(window.seconds, 120));
+  /** @param {typeof window} range */
+  const load = ({ params, seconds }) => queryMetrics(q, params, stepOf(seconds, 120));
+  let note = '';
+  // Only the node knows whether it can answer this query over a long range.
+  const { series, ends, lack } = await load(window).catch((error) => {
+    note = rangeNote('This query', window);
+    if (error.status !== 400 || !note) throw error;
+    return load(allowed(window));
+  });
   const names = Object.keys(series[0]?.labels ?? {}).join(', ');
   const all = series
     .map(({ labels, points }) => ({
@@ -32,6 +41,7 @@ export async function showSeries(root, q) {
   plot.show(all, ends);
   replace(
     root,
+    note && el('p.soft', note),
     partialNotice(lack),
     el('div.series', plot.element),
     all.length > 0

@@ -111,7 +111,7 @@ export function open(root, _state, context) {
       for (;;) {
         const status = await fetchJson('/api/status/ingest');
         replace(problems);
-        // Who selects a text or stands on a button wants it to stay.
+        // A redraw would drop the text selection and the focus.
         if (!content.contains(document.activeElement) && getSelection()?.isCollapsed !== false) draw(status);
         await pause(REFRESH_MS);
       }

@@ -48,7 +48,7 @@ export function readable(text) {
     try {
       return JSON.stringify(JSON.parse(text), null, 2);
     } catch {
-      // It only begins like JSON.
+      // Invalid JSON is shown as text.
     }
   }
   if (SQL.test(text) && !text.includes('\n')) return text.trim().replace(SQL_PARTS, (_, quoted) => quoted ?? '\n');
@@ -67,7 +67,7 @@ export function attributesContain(attributes, text) {
 
 /**
  * An attribute as a condition of TraceQL, with the type that it was sent with: `span.http.status = 200`. Undefined for
- * what cannot be compared: lists, maps, bytes and very long texts.
+ * values that cannot be compared: lists, maps, bytes and very long texts.
  * @param {'span' | 'resource' | 'event' | 'link' | 'instrumentation'} scope
  * @param {KeyValue} attribute
  * @param {'=' | '!='} [operator]

@@ -1,9 +1,9 @@
 /**
- * What other traces say about this one: usual durations and the spans that took longer, a usual trace, who links to a span, and what
+ * Queries around one trace: baseline durations and the spans that exceed them, a usual trace, incoming links, and the spans that
  * a search had matched.
  *
  * Unusual is more than the 95th percentile and twice the median. A slow span makes all above it slow as well, so one is
- * marked only if less than half of what it took too long is explained by marked spans below it.
+ * marked only if less than half of its excess time is explained by marked spans below it.
  */
 
 /** @import { Series } from '../core/metrics.js' */
@@ -19,13 +19,13 @@ import { SPAN } from './tree.js';
 /** @typedef {{p50: number, p95: number}} Usual Nanoseconds. */
 /** @typedef {{ service: string, name: string }} Operation */
 
-/** "Usual" is what the hour before the trace shows, and links to it are searched for in the hour after it. */
+/** The baseline is the hour before the trace; incoming links are searched in the hour after it. */
 const HOUR = 3600;
 const FACTOR_MIN = 2;
 /** A usual trace took as long as the median, give or take this part. */
 const USUAL_PART = 0.15;
 
-/** The name of an operation in what `usualDurations` gives. @param {Operation} of */
+/** The key of an operation in `usualDurations`. @param {Operation} of */
 export const operation = ({ service, name }) => `${service}\n${name}`;
 
 /** From the hour before a trace to the hour after it, in seconds. @param {Trace} trace */
@@ -72,7 +72,7 @@ export async function usualOf(trace, root) {
 export function unusualRows(rows, usual) {
   /** @type {Map<Row, number>} */
   const factors = new Map();
-  // What marked spans below each row took too long together.
+  // The summed excess time of the marked spans below each row.
   const explained = new Float64Array(rows.length);
   for (const row of rows.toReversed()) {
     const { at, kind, span, parent } = row;

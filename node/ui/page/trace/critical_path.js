@@ -2,7 +2,7 @@
  * The critical path: the spans that the end of the trace waited for. Pure.
  *
  * From the end of the root backwards: a span waited for the child that ended last before that moment, and before the
- * start of that child for the one that ended last before it, and so on; what no child covers is the span's own time.
+ * start of that child for the one that ended last before it, and so on; time that no child covers is the span's own time.
  * Clocks of two hosts differ, so a child that ends up to a thousandth of the trace later still counts as before.
  */
 

@@ -16,6 +16,9 @@ import { copyButton } from '../components/clipboard.js';
 import { button, closeButton, el, replace } from '../core/dom.js';
 import { count, duration, idOf, moment, msOf, times } from '../core/format.js';
 import { attempt } from '../components/error_view.js';
+import { settings } from '../core/settings.js';
+import { logsUrl } from './logs_link.js';
+import { openReader } from './value_reader.js';
 import { nanosSince } from './spans.js';
 import { ALIKE, extentOf, MISSING, parentOf, skewOf } from './tree.js';
 import { linksTo, operation } from './baseline.js';
@@ -24,16 +27,20 @@ import { condition, plainText, readable } from './attribute_value.js';
 /** Ancestors shown: the root and the nearest ones. */
 const PATH_MAX = 8;
 const PASSING_MS = 150;
-/** What a condition of an attribute is used for. @type {['filter' | 'exclude', '=' | '!='][]} */
+/** Filter buttons of an attribute, with their operators. @type {['filter' | 'exclude', '=' | '!='][]} */
 const FILTERS = [
   ['filter', '='],
   ['exclude', '!='],
 ];
-/** More is shown on request. */
-const SHOWN_CHARS_MAX = 1000;
-const SHOWN_LINES_MAX = 16;
+/** The rest of a value is shown by the reader. */
+const SHOWN_CHARS_MAX = 400;
+const SHOWN_LINES_MAX = 8;
+/** Longer values get the whole width of the panel, and a button for the reader. */
+const SHORT_CHARS_MAX = 100;
+const LINK_CHARS_MAX = 1000;
+const NEW_TAB = { target: '_blank', rel: 'noopener noreferrer' };
 
-/** Its title is hidden where nothing follows. @param {string} title @param {...Child} children */
+/** The style sheet hides the title of an empty section. @param {string} title @param {...Child} children */
 const section = (title, ...children) => el('section', el('h3', title), children);
 
 /** @param {number | undefined} number @param {string} what */
@@ -105,7 +112,7 @@ export function details(view, on) {
       dropped(droppedLinksCount, 'links'),
     );
 
-  /** Who links to this span is a search, which is made for what others usually link to, and else on request. @param {Sent} span */
+  /** Incoming links cost a search: automatic for producer spans, on request for others. @param {Sent} span */
   function linksIn({ spanId, kind }) {
     const place = el('div');
     const search = () =>
@@ -160,9 +167,10 @@ export function details(view, on) {
           { title: start < 0 ? '' : moment(msOf(trace.base) + start / 1e6) },
           start < 0 ? 'no start' : start === 0 ? 'starts first' : `starts at ${duration(start)}`,
         ),
+        settings.logs_url && el('a.logs', { href: logsUrl(settings.logs_url, span, read().tenant), ...NEW_TAB }, 'Logs'),
       ),
       Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
-      span.isFailed && el('p.error', '! ', shownValue(sent.status?.message || 'Failed, without a message')),
+      span.isFailed && el('p.error', '! ', shownValue('Status message', sent.status?.message || 'Failed, without a message')),
       skew > 0 &&
         el('p.warning', `It begins ${duration(skew)} before its parent: the clocks of the two hosts differ by that much or more.`),
       path(row),
@@ -217,10 +225,10 @@ function attributeRows(scope, attributes, filter) {
       return wanted && button(label, () => filter(wanted));
     });
     return el(
-      'div.attribute',
+      `div.attribute.${text.length > SHORT_CHARS_MAX ? 'long' : ''}`,
       { role: 'row', tabindex: at === 0 ? 0 : -1 },
       el('span.key', { role: 'rowheader' }, breakable(attribute.key)),
-      el('span.value', { role: 'gridcell' }, shownValue(text)),
+      el('span.value', { role: 'gridcell' }, shownValue(attribute.key, text)),
       el('span.actions', { role: 'gridcell' }, copyButton(text, 'copy'), filters),
     );
   });
@@ -241,17 +249,12 @@ function move(event) {
   event.preventDefault();
 }
 
-/** @param {string} text */
-function shownValue(text) {
-  if (/^https?:\/\/\S+$/i.test(text) && text.length <= SHOWN_CHARS_MAX)
-    return el('a', { href: text, target: '_blank', rel: 'noopener noreferrer' }, text);
+/** @param {string} name @param {string} text */
+function shownValue(name, text) {
+  if (text.length <= LINK_CHARS_MAX && /^https?:\/\/\S+$/i.test(text)) return el('a', { href: text, ...NEW_TAB }, text);
   const whole = readable(text);
   const short = whole.slice(0, SHOWN_CHARS_MAX).split('\n', SHOWN_LINES_MAX).join('\n');
-  const shown = el('span', short);
-  if (short.length < whole.length)
-    shown.append(
-      '…',
-      button(`all ${count(whole.length)} characters`, () => replace(shown, whole), { class: 'more' }),
-    );
-  return shown;
+  const isCut = short.length < whole.length;
+  const open = button(`Read all ${count(text.length)} characters`, () => openReader(name, text), { class: 'more' });
+  return [short, isCut && '…', (isCut || text.length > SHORT_CHARS_MAX) && [' ', open]];
 }

@@ -1,5 +1,5 @@
 /**
- * The flame view: time from left to right, who called whom from top to bottom. A canvas draws what is on screen.
+ * The flame view: time from left to right, call depth from top to bottom. The canvas draws only the visible part.
  */
 
 /** @import { Row } from './tree.js' */
@@ -18,17 +18,17 @@ const AXIS = 24;
 const TEXT_MIN = 24;
 /** Where more spans than this run side by side below one parent, the rest is drawn over each other. */
 const LANES_MAX = 250;
-/** These are nothing but colour. */
+/** Narrower boxes are drawn opaque. */
 const NARROW = 4;
 
 /**
  * Gives each span a lane: below its parent, and below those of its siblings that run at the same time. All that is below a span stays
- * together, so what is drawn under a box belongs to it.
+ * together, so the boxes under a box are its descendants.
  * @param {Row[]} rows Of spans only.
  * @returns {{ lane: number[], count: number }} The lane of each row, from the top, and how many there are.
  */
 export function toLanes(rows) {
-  // Of what is below a row, itself included: how many lanes it takes, and when it ends.
+  // Height in lanes and end time of each subtree.
   const height = rows.map(() => 1);
   const end = rows.map(({ span }) => span.end);
   // First relative to the parent's children, in the end from the top.

@@ -1,5 +1,5 @@
 /**
- * The whole trace in small, above its views. What is dragged over is the time that they show.
+ * The whole trace in small, above its views. Dragging selects the time range of the views.
  */
 
 /** @import { View } from './view_state.js' */

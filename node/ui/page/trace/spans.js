@@ -1,5 +1,5 @@
 /**
- * The spans of an answer, each with what every row and every frame needs of it. All else stays as the node sent it and is read when
+ * The spans of an answer, with the fields needed for drawing decoded once. All else stays as the node sent it and is read when
  * one is looked at. Pure.
  *
  * Times are nanoseconds since `base`, the first start of the trace: a double holds 104 days of them exactly, but not

@@ -62,7 +62,7 @@ export function timeline(view, on) {
   }
 
   /**
-   * Boxes from, to, from, to… as a path. Those that begin in the same place are drawn once.
+   * Boxes from, to, from, to… as a path. Boxes that begin at the same pixel are drawn once.
    * @param {number[]} edges
    * @param {number} top
    * @param {number} bottom
@@ -83,7 +83,8 @@ export function timeline(view, on) {
     const isMissing = kind === MISSING;
     const isGroup = kind === ALIKE;
     const { from, to, took } = extentOf(row);
-    const factor = view.unusual.get(row);
+    // A group is marked by its most unusual span.
+    const factor = (isGroup ? children : [row]).reduce((most, each) => Math.max(most, view.unusual.get(each) ?? 0), 0);
     const skew = skewOf(row, view.trace.end);
     const isFailed = !isMissing && span.isFailed;
     const isMatched = view.matched.includes(row);
@@ -97,7 +98,7 @@ export function timeline(view, on) {
       label,
       inWords(took) || 'no duration',
       isFailed && 'failed',
-      factor && `${Math.round(factor)} times the usual`,
+      factor && `${isGroup ? 'up to ' : ''}${Math.round(factor)} times the usual`,
       critical.length > 0 && 'critical',
       isMatched && 'matched by the search',
     ];
@@ -117,7 +118,7 @@ export function timeline(view, on) {
         el('span.tone'),
         !isMissing && parentOf(row)?.span.service !== service && el('span.service', service || '(no service)'),
         el('span.name', { title: `${service} ${label}`.slice(0, 2000) }, label),
-        el('span.note', factor ? times(factor) : skew > 0 && `clock −${duration(skew)}`),
+        el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)}` : skew > 0 && `clock −${duration(skew)}`),
       ),
       !isMissing && (duration(took) || '–'),
       svg(

@@ -1,6 +1,6 @@
 /**
- * The screen of one trace: fetches it, puts the parts around it together, and keeps what is selected, folded and
- * zoomed, which the address says.
+ * The screen of one trace: fetches it, assembles its views, and keeps selection, folds and
+ * zoom in the address.
  */
 
 /** @import { Changes } from '../core/url_state.js' */
@@ -10,6 +10,7 @@
 /** @import { View } from './view_state.js' */
 import { go, read } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
+import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
 import { details } from './details.js';
@@ -22,6 +23,7 @@ import { minimap } from './minimap.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
 import { toTrace } from './spans.js';
+import { statistics } from './statistics.js';
 import { timeline } from './timeline.js';
 import { onlyFilter, withFilter } from '../core/traceql.js';
 import { rootOf, SPAN, toRows } from './tree.js';
@@ -41,6 +43,7 @@ const VIEWS = [
   ['', 'Timeline', timeline],
   ['flame', 'Flame', flame],
   ['events', 'Events', events],
+  ['statistics', 'Statistics', statistics],
 ];
 
 /** @type {import('../start.js').Module['open']} */
@@ -52,7 +55,7 @@ export function open(root, state, context) {
     attempt(root, async () => {
       replace(root, el('p.absent', 'Loading the trace…'));
       for (let tries = 1; ; tries += 1) {
-        const answer = await fetchJson(`/api/v2/traces/${encodeURIComponent(state.trace ?? '')}`);
+        const [answer] = await Promise.all([fetchJson(`/api/v2/traces/${encodeURIComponent(state.trace ?? '')}`), loadSettings()]);
         const trace = toTrace(answer.trace ?? {});
         if (trace.spans.length > 0) {
           shown = shownTrace(root, context, trace, answer.lack);
@@ -68,13 +71,24 @@ export function open(root, state, context) {
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
           ),
         );
-        if (isLast) return;
+        if (isLast || (tries === 1 && (await openAsSpanId(state.trace ?? '')))) return;
         await pause(TRY_AGAIN_MS);
       }
     });
 
   load();
   return { update: () => shown?.update(), close: () => shown?.close() };
+}
+
+/** Sixteen digits that name no trace may name a span. Returns whether its trace was opened. @param {string} span */
+async function openAsSpanId(span) {
+  if (!/^[\da-f]{16}$/i.test(span)) return false;
+  const since = `${settings.search_range_max_seconds}s`;
+  const { traces = [] } = await fetchJson('/api/search', { q: `{ span:id = "${span}" }`, limit: 1, spss: 1, since });
+  // A root span may have the id of its trace, which has then just arrived.
+  const isFound = traces.length > 0 && traces[0].traceID !== span;
+  if (isFound) go({ trace: traces[0].traceID, span }, { push: false });
+  return isFound;
 }
 
 /**
@@ -109,9 +123,9 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
 
   /** @type {ReturnType<typeof timeline> | ReturnType<typeof flame> | ReturnType<typeof events> | undefined} */
   let current;
-  /** What is drawn. @type {Record<string, any>} */
+  /** The state that was last drawn. @type {Record<string, any>} */
   let drawn = { view: 'none' };
-  /** What the address does not say yet. @type {Changes} */
+  /** Changes not yet written to the address. @type {Changes} */
   let pending = {};
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
@@ -191,7 +205,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
     showFound();
   }
 
-  /** Shows a row, opening what it is hidden in. @param {Row} row */
+  /** Shows a row, unfolding its ancestors. @param {Row} row */
   function show(row) {
     view.selected = row;
     const closed = [];
@@ -277,14 +291,14 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
     });
   }
 
-  /** What other traces say comes later; without it the trace is still whole. */
+  /** Baseline durations load after the trace is drawn. */
   async function addUsual() {
     view.usual = await usualOf(trace, top.span);
     view.unusual = unusualRows(rows, view.usual);
     const isKnown = view.usual.has(operation(top.span));
     set(compareButton, { disabled: !isKnown, title: isKnown ? null : 'There was no other trace of this kind in the hour before' });
     current?.draw();
-    // Nobody's place is taken away while they read.
+    // Redrawing the details would drop the keyboard focus.
     if (!pane.element.contains(document.activeElement)) pane.show();
   }
 

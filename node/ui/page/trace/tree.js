@@ -3,8 +3,8 @@
  * them when it compares two traces. Pure.
  *
  * Two kinds of rows stand for no span: a parent that is not here, above its children, and five or more alike leaves of
- * one parent, which are one row until it is opened. Rows are in preorder, so what is below a row are the `size - 1` rows
- * after it, and what a closed one hides is skipped at once. Ids that occur twice and spans that are their own ancestors
+ * one parent, which are one row until it is opened. Rows are in preorder, so a row's descendants are the `size - 1` rows
+ * after it, and a closed subtree is skipped in one step. Ids that occur twice and spans that are their own ancestors
  * are in no trace that an SDK made; each span still has exactly one row.
  */
 
@@ -23,6 +23,8 @@
 
 export const [SPAN, MISSING, ALIKE] = [0, 1, 2];
 const ALIKE_MIN = 5;
+/** A leaf keeps its own row if it took this many times the median of its group, and this part of the group's total. */
+const [OUTLIER_FACTOR, OUTLIER_PART] = [5, 0.1];
 /** Clocks of two hosts are said to differ when more than this part of the trace shows it. */
 const SKEW_MIN = 0.001;
 
@@ -59,9 +61,10 @@ export function toRows(spans, { isPlain = false } = {}) {
       length > 0 ? '' : `${span.service}\n${span.name}\n${span.sent.status?.code}`,
     );
     const group = new Map(
-      [...alike].flatMap(([key, leaves]) =>
-        key && leaves.length >= ALIKE_MIN ? leaves.map((leaf, at) => [leaf, at === 0 ? [row(ALIKE, leaf.span, leaves)] : []]) : [],
-      ),
+      [...alike].flatMap(([key, all]) => {
+        const leaves = key && all.length >= ALIKE_MIN ? withoutOutliers(all) : [];
+        return leaves.length >= ALIKE_MIN ? leaves.map((leaf, at) => [leaf, at === 0 ? [row(ALIKE, leaf.span, leaves)] : []]) : [];
+      }),
     );
     return children.flatMap((child) => group.get(child) ?? child);
   }
@@ -69,7 +72,7 @@ export function toRows(spans, { isPlain = false } = {}) {
   /** @type {Row[]} */
   const rows = [];
   const placed = new Set();
-  // What cannot be reached from the top are cycles, which hang below nothing.
+  // Rows that are unreachable from the top form cycles and become top rows.
   for (const first of [...top, ...all]) {
     /** @type {[Row, Row?][]} */
     const stack = [[first]];
@@ -86,6 +89,13 @@ export function toRows(spans, { isPlain = false } = {}) {
   }
   for (const { parent, size } of rows.toReversed()) if (parent) parent.size += size;
   return rows;
+}
+
+/** @param {Row[]} leaves */
+function withoutOutliers(leaves) {
+  const durations = Float64Array.from(leaves, ({ span }) => span.duration || 0).sort();
+  const limit = Math.max(OUTLIER_FACTOR * durations[leaves.length >> 1], OUTLIER_PART * durations.reduce((sum, one) => sum + one));
+  return leaves.filter(({ span }) => !(span.duration > limit));
 }
 
 /**
@@ -114,7 +124,7 @@ export function openRows(rows, isClosed) {
 /** The first span without a parent id. @param {Row[]} rows */
 export const rootOf = (rows) => topOf(rows).find(({ kind, span }) => kind === SPAN && !span.sent.parentSpanId);
 
-/** Those below no other. @param {Row[]} rows */
+/** Rows without a parent. @param {Row[]} rows */
 export const topOf = (rows) => rows.filter(({ parent }) => !parent);
 
 /**

@@ -28,7 +28,7 @@ import { ALIKE, MISSING, SPAN } from './tree.js';
  */
 
 /**
- * What the views tell the screen.
+ * Callbacks from a view to the trace screen.
  * @typedef {object} ViewEvents
  * @property {(row: Row) => void} select
  * @property {(row: Row) => void} fold Closes it, or opens it

@@ -1,0 +1,354 @@
+//! The page's answers to "what is broken, since when, for whom, why", in a real Chromium over traces with known faults.
+
+use std::ops::Range;
+
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
+use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use opentelemetry_proto::tonic::trace::v1::{Span, Status};
+use serde_json::{Value, json};
+use vivace_e2e::browser::{Browser, Options, key};
+use vivace_e2e::client::{Otlp, Reply, hex};
+use vivace_e2e::process::Node;
+use vivace_e2e::shop::{self, of_service, text};
+
+use crate::ui::{PALE, click_peak, open_node, open_shop};
+use crate::ui_trace::{MILLI, SELECTED, TRACE, now, send, span};
+
+async fn visit(node: &Node, browser: &Browser, query: &str) {
+    browser.open(&format!("{}/?{query}", node.http_url())).await.unwrap();
+}
+
+/// An expression for the first element of the selector that contains the text.
+fn element(selector: &str, text: &str) -> String {
+    format!("[...document.querySelectorAll({selector:?})].find((one) => one.innerText.includes({text:?}))")
+}
+
+/// Waits for such an element and returns all its text, with single spaces.
+async fn seen(browser: &Browser, selector: &str, text: &str) -> String {
+    let script = format!(r"{}?.innerText.replace(/\s+/g, ' ').trim()", element(selector, text));
+    browser.until(&script).await.unwrap().as_str().unwrap().to_owned()
+}
+
+/// Waits for such an element and clicks it.
+async fn press(browser: &Browser, selector: &str, text: &str) {
+    let script = format!("((one) => one && !one.click())({})", element(selector, text));
+    browser.until(&script).await.unwrap();
+}
+
+async fn value(browser: &Browser, expression: &str) -> Value {
+    browser.run(&format!("return {expression}"), &[]).await.unwrap()
+}
+
+/// Requests to `catalog`, one every 250 ms from `start` on. Each queries a database `queries` times and calls an outside
+/// service, which fails for the tenth of the requests that come from the customer `globex`.
+async fn send_catalog(node: &Node, version: &str, start: u64, requests: Range<u64>, queries: u32) {
+    let mut spans = Vec::new();
+    for request in requests {
+        let start = start + request * 250 * MILLI;
+        let client = |id: u32, name: &str, (key, value): (&str, &str)| Span {
+            kind: SpanKind::Client as i32,
+            attributes: vec![text(key, value), text("thread.id", &request.to_string())],
+            ..span((id, 1), name, start, (u64::from(id), u64::from(id) + 1))
+        };
+        let mut root = span((1, 0), "List", start, (0, u64::from(queries) + 4));
+        let mut call = client(2, "GET /rates", ("server.address", "rates.example"));
+        let has_failed = request % 10 == 9;
+        root.attributes = vec![text("customer", if has_failed { "globex" } else { "acme" })];
+        call.status = has_failed.then(|| Status {
+            code: StatusCode::Error as i32,
+            message: format!("no rate for order {request}"),
+        });
+        let selects = (0..queries).map(|at| client(3 + at, "SELECT prices", ("db.system.name", "mysql")));
+        let trace_id = [u64::from(queries), request].map(u64::to_be_bytes).concat();
+        spans.extend([root, call].into_iter().chain(selects).map(|span| Span {
+            trace_id: trace_id.clone(),
+            ..span
+        }));
+    }
+    let mut catalog = of_service("catalog", spans);
+    catalog.resource.as_mut().unwrap().attributes = vec![
+        text("service.name", "catalog"),
+        text("service.version", version),
+        text("service.instance.id", version),
+    ];
+    let resource_spans = vec![catalog];
+    let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+    assert_eq!(
+        otlp.export(ExportTraceServiceRequest { resource_spans }).await,
+        Reply::Accepted
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_minute_after_the_first_span_home_says_what_is_broken_and_for_whom() {
+    let Some((node, browser, _fixture)) = open_node("ui::broken", json!({}), Options::default()).await else {
+        return;
+    };
+    send_catalog(&node, "1.0", now() - 60_000 * MILLI, 0..200, 1).await;
+    visit(&node, &browser, "").await;
+    let group = seen(&browser, ".error-groups tbody", "").await;
+    assert!(
+        group.starts_with("catalog GET /rates no rate for order … 20 "),
+        "{group}"
+    );
+    // Averaged over the hour, the rate would be 0.06.
+    let rate = seen(&browser, ".card strong", "/s").await;
+    assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() > 0.2, "{rate}");
+    seen(&browser, ".slowest", "100 of 100").await;
+    assert_eq!(
+        value(&browser, "document.querySelectorAll('.traces li').length").await,
+        2
+    );
+    // No request has failed, but 20 of 400 calls have.
+    press(&browser, ".services a.error", "5 %").await;
+    browser.text("20 traces").await.unwrap();
+
+    visit(&node, &browser, "service=catalog").await;
+    seen(&browser, ".neighbours", "mysql database").await;
+    assert_eq!(
+        seen(&browser, ".neighbours tr", "outside").await,
+        "rates.example outside 200 10 % 1 ms"
+    );
+    press(&browser, ".error-groups a", "For whom?").await;
+    // The customer is an attribute of the root, not of the span that failed.
+    press(&browser, ".panel button", "customer").await;
+    browser
+        .until("location.search.includes('by=span.customer')")
+        .await
+        .unwrap();
+    browser
+        .open(value(&browser, "location.href").await.as_str().unwrap())
+        .await
+        .unwrap();
+    assert!(
+        seen(&browser, ".breakdown tr", "globex")
+            .await
+            .starts_with("globex 20 of 20")
+    );
+    assert!(
+        seen(&browser, ".breakdown tr", "acme")
+            .await
+            .starts_with("acme 0 of 180")
+    );
+    assert_eq!(browser.run(PALE, &[]).await.unwrap(), json!([]));
+
+    // Two requests that differ in their threads only.
+    visit(&node, &browser, "trace=10000000000000001&with=10000000000000002").await;
+    browser
+        .until("document.querySelectorAll('.row.pair-row').length === 1")
+        .await
+        .unwrap();
+    press(&browser, "label", "Changed only").await;
+    seen(&browser, ".row.pair-row", "thread.id 2 → 1").await;
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn differences_name_the_cause_with_both_counts() {
+    let Some((node, browser, _fixture)) = open_shop("ui::differences", Options::default()).await else {
+        return;
+    };
+    visit(&node, &browser, "service=frontend").await;
+    click_peak(&browser, ".line.p99").await;
+    press(&browser, "button", "What is different here?").await;
+    let first = seen(&browser, ".findings li", "").await;
+    assert!(first.starts_with("orders INSERT orders ×"), "{first}");
+
+    visit(&node, &browser, "q=status%3Derror&panel=differences").await;
+    let first = seen(&browser, ".findings li", "").await;
+    assert!(
+        first.contains("card declined 8 of 8 traces of POST /checkout; others 0 of 192"),
+        "{first}"
+    );
+    // Two of the eight also have the slow INSERT, which is chance.
+    assert!(!seen(&browser, ".findings", "").await.contains("INSERT"));
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finding_about_a_version_shows_a_request_of_each_side() {
+    let Some((node, browser, _fixture)) = open_node("ui::versions", json!({}), Options::default()).await else {
+        return;
+    };
+    let start = now() - 300_000 * MILLI;
+    send_catalog(&node, "1.0", start, 0..1000, 1).await;
+    send_catalog(&node, "2.0", start, 240..1000, 6).await;
+    visit(&node, &browser, "service=catalog").await;
+    press(&browser, "a", "Compare versions").await;
+    assert_eq!(seen(&browser, ".verdict", "").await, "FAIL");
+    for (side, queries) in [("1.0 (old)", 1), ("2.0 (new)", 6)] {
+        let request = seen(&browser, ".findings section", side).await;
+        assert_eq!(request.matches("SELECT prices").count(), queries, "{request}");
+    }
+    seen(&browser, ".versions td", "2 → 7").await;
+    assert_eq!(browser.run(PALE, &[]).await.unwrap(), json!([]));
+    visit(&node, &browser, "versions=unknown").await;
+    assert_eq!(seen(&browser, ".verdict", "").await, "INCONCLUSIVE");
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_means_the_requests_looked_at_in_the_whole_window() {
+    let Some((node, browser, _fixture)) = open_shop("ui::slow", Options::default()).await else {
+        return;
+    };
+    // One old, long trace has most of the spans, and many quick requests of the same operation.
+    let start = now() - 1_800_000 * MILLI;
+    let mut batch = vec![span((1, 0), "batch", start, (0, 300_000))];
+    batch.extend((2..900).map(|id| span((id, 1), if id < 30 { "checkout.Place" } else { "step" }, start, (1, 2))));
+    send(&node, "checkout", batch).await;
+    visit(&node, &browser, "service=checkout").await;
+    let link = browser
+        .until(&format!("{}?.search", element(".slowest a", "checkout.Place")))
+        .await
+        .unwrap();
+    assert!(link.as_str().unwrap().contains("&span="), "{link}");
+    press(&browser, ".slowest a", "checkout.Place").await;
+    let selected = browser.until(&format!("{SELECTED}?.ariaLabel")).await.unwrap();
+    assert!(
+        selected.as_str().unwrap().starts_with("checkout, checkout.Place"),
+        "{selected}"
+    );
+    // A span id opens its trace at that span, although another span has failed there.
+    let declined = hex(&shop::trace_id(99));
+    visit(&node, &browser, "trace=6400000000000103").await;
+    let is_opened = format!("location.search.includes('{declined}') && {SELECTED}?.ariaLabel.startsWith('checkout')");
+    browser.until(&is_opened).await.unwrap();
+
+    visit(&node, &browser, "service=checkout").await;
+    press(&browser, ".services a", "checkout.Place").await;
+    press(&browser, "button", "Slower than p95").await;
+    let query = "document.querySelector('.box').value";
+    browser
+        .until(&format!(r"/ duration >= 1\d\d\b.*ms/.test({query})"))
+        .await
+        .unwrap();
+    visit(&node, &browser, "").await;
+    browser.keys(&format!("/service=checkout{}", key::ENTER)).await.unwrap();
+    browser.text("200 traces, more on scrolling").await.unwrap();
+    // The batch is not among these, but has a dot at the left edge of the plot.
+    browser
+        .until(r"/M\d\.\d /.test(document.querySelector('.dot.accent')?.getAttribute('d'))")
+        .await
+        .unwrap();
+    press(&browser, "button", "Slowest first").await;
+    seen(&browser, ".row[aria-rowindex='2']", "batch").await;
+    press(&browser, "button", "Slower than p95").await;
+    browser
+        .until(&format!(r"/trace:duration >= 1\.\d+s/.test({query})"))
+        .await
+        .unwrap();
+    browser.text("11 traces").await.unwrap();
+
+    let copy = "navigator.clipboard.writeText = (text) => { window.copied = text }";
+    browser.run(copy, &[]).await.unwrap();
+    press(&browser, "button", "Copy link").await;
+    browser
+        .until(r"/sort=took&start=\d+&end=\d+$/.test(window.copied)")
+        .await
+        .unwrap();
+    visit(&node, &browser, "").await;
+    browser.keys("/").await.unwrap();
+    seen(&browser, ".proposals li", "service=checkout").await;
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
+    let settings = json!({
+        "query": {"ui_logs_url": "https://logs.example/?q={app={service}}&span={span_id}&pod={resource.k8s.pod.name}"},
+    });
+    let Some((node, browser, _fixture)) = open_node("ui::reader", settings, Options::default()).await else {
+        return;
+    };
+    let start = now() - 10_000 * MILLI;
+    let mut spans = vec![span((1, 0), "List", start, (0, 122))];
+    // The node truncates it, so that it is no valid JSON any more.
+    let prompt = json!([{"role": "user", "content": "Lorem ipsum.\n".repeat(22_000)}]);
+    spans[0].attributes = vec![text("gen_ai.input.messages", &prompt.to_string())];
+    spans.extend((2..26).map(|id| {
+        let from = u64::from(id);
+        span(
+            (id, 1),
+            "SELECT prices",
+            start,
+            (from, from + if id == 25 { 93 } else { 1 }),
+        )
+    }));
+    send(&node, "a&b", spans).await;
+    visit(&node, &browser, &format!("trace={}", hex(&TRACE))).await;
+    seen(&browser, ".row", "23 × SELECT prices").await;
+    assert_eq!(seen(&browser, ".row", "93 ms").await, "SELECT prices 93 ms");
+    assert_eq!(
+        value(&browser, "document.querySelector('.logs').getAttribute('href')").await,
+        "https://logs.example/?q={app=a%26b}&span=0000000000000001&pod=a%26b-0"
+    );
+    press(&browser, "button", "Read all").await;
+    seen(&browser, ".reader", "role: user").await;
+    let fits = "((one) => one.clientWidth > 1000 && one.scrollHeight < 2000)(document.querySelector('.reader .value'))";
+    assert_eq!(value(&browser, fits).await, true);
+    browser.keys(key::ESCAPE).await.unwrap();
+    press(&browser, "button", "Statistics").await;
+    assert_eq!(
+        seen(&browser, ".row.statistics-row", "").await,
+        "a&b SELECT prices 24 – 116 ms 116 ms 93 ms"
+    );
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn screens_fit_a_phone() {
+    let options = Options {
+        dark: false,
+        size: Some((390, 800)),
+    };
+    let Some((node, browser, _fixture)) = open_shop("ui::narrow", options).await else {
+        return;
+    };
+    let trace = format!("trace={}", hex(&shop::trace_id(3)));
+    for (query, drawn) in [
+        ("", ".error-groups"),
+        ("q", ".row"),
+        (trace.as_str(), ".row"),
+        ("map", ".calls"),
+    ] {
+        visit(&node, &browser, query).await;
+        seen(&browser, drawn, "").await;
+        let overflowing = "[...document.querySelectorAll('html, header, main, .rows')]\
+                           .filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.tagName)";
+        assert_eq!(value(&browser, overflowing).await, json!([]), "{query}");
+        assert_eq!(
+            value(&browser, "document.querySelector('.box').clientWidth > 300").await,
+            true
+        );
+    }
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thirty_days_are_shown_by_service_and_the_rest_says_its_range() {
+    let Some((node, browser, _fixture)) = open_shop("ui::long_range", Options::default()).await else {
+        return;
+    };
+    for (query, drawn, note) in [
+        (
+            "",
+            ".services",
+            "Error groups and traces: only the newest 1 d of these 30 d",
+        ),
+        (
+            "service=checkout",
+            ".neighbours table",
+            "All but the charts: only the newest 1 d",
+        ),
+        ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 7 d"),
+        ("map", ".calls", "Calls: only the newest 1 d"),
+    ] {
+        visit(&node, &browser, &format!("{query}&since=30d")).await;
+        seen(&browser, drawn, "").await;
+        browser.text(note).await.unwrap();
+    }
+    // A refused query would be in the browser's log.
+    browser.end().await.unwrap();
+}

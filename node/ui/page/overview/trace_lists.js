@@ -1,0 +1,71 @@
+/** The newest traces and the slowest requests. Requests of one operation share a row, which links to the first of them. */
+
+/** @import { Window } from '../core/url_state.js' */
+import { serviceLabel } from '../components/colour.js';
+import { fetchJson, hasRoot } from '../core/api_client.js';
+import { el } from '../core/dom.js';
+import { clock, count, inSeconds, msOf } from '../core/format.js';
+import { queryMetrics, SERVICE } from '../core/metrics.js';
+import { durationLiteral, withFilter } from '../core/traceql.js';
+import { href } from '../core/url_state.js';
+
+/** @typedef {{ trace: string, span?: string, service: string, name: string, seconds: number, startMs?: number }} Entry */
+/** @typedef {{ entries: Entry[], lack: string }} Entries */
+
+const LOADED = 100;
+const ROWS = 10;
+
+/** @param {string} q @param {Window} window @returns {Promise<Entries>} */
+export async function searchTraces(q, { params }) {
+  /** @type {{ traces?: any[], lack: string }} */
+  const { traces = [], lack } = await fetchJson('/api/search', { q, limit: LOADED, spss: 1, ...params });
+  const entries = traces.map((found) => ({
+    trace: found.traceID,
+    service: found.rootServiceName,
+    name: found.rootTraceName,
+    seconds: (found.durationMs ?? 0) / 1000,
+    startMs: msOf(found.startTimeUnixNano),
+  }));
+  return { entries, lack };
+}
+
+/**
+ * The longest spans of a filter. A search cannot give them, since it orders whole traces.
+ * @param {string} filter
+ * @param {Window} window
+ * @param {number[]} thresholds Ascending seconds. The next one is tried while there are more spans than the node keeps series.
+ * @returns {Promise<Entries>}
+ */
+export async function slowestSpans(filter, window, [least = 0, ...higher]) {
+  const slow = withFilter(filter, `duration >= ${durationLiteral(least)}`);
+  const q = `${slow} | max_over_time(duration) by (trace:id, span:id, ${SERVICE}, name) | topk(${LOADED})`;
+  const { series, lack } = await queryMetrics(q, window.params);
+  if (lack && higher.length > 0) return slowestSpans(filter, window, higher);
+  const entries = series.map(({ labels, value = 0 }) => ({
+    trace: labels['trace:id'],
+    span: labels['span:id'],
+    service: labels[SERVICE],
+    name: labels.name,
+    seconds: value,
+  }));
+  return { entries: entries.sort((a, b) => b.seconds - a.seconds), lack };
+}
+
+/** @param {Entry[]} entries */
+export function listItems(entries) {
+  const groups = [...Map.groupBy(entries, ({ service, name }) => `${service}\n${name}`).values()];
+  return groups.slice(0, ROWS).map((group) => {
+    const { trace, span, service, name, seconds, startMs } = group[0];
+    return el(
+      'li',
+      el(
+        'a',
+        { href: href({ trace, span }) },
+        !!startMs && el('time', clock(startMs)),
+        el('span.cut', hasRoot(service) ? serviceLabel(service, name) : 'root span not yet received'),
+        el('span.soft', `${count(group.length)} of ${count(entries.length)}`),
+        el('span.number', seconds > 0 ? inSeconds(seconds) : '< 1 ms'),
+      ),
+    );
+  });
+}

@@ -1,0 +1,151 @@
+/**
+ * "For whom?": rate, errors and percentiles of a selection by the values of one attribute.
+ *
+ * A selection such as "failed charges" is split into a population (charges) and a symptom (failed), so that each value shows how
+ * many of its spans are affected. These are plain counts; only the node's comparison (`differences.js`) rules out chance.
+ */
+
+/** @import { Series } from '../core/metrics.js' */
+/** @import { Window } from '../core/url_state.js' */
+import { attempt, partialNotice } from '../components/error_view.js';
+import { attributeNames } from '../components/query_input.js';
+import { button, el, replace, set, table } from '../core/dom.js';
+import { count, inSeconds, percent, perSecond } from '../core/format.js';
+import { failedOf, queryMetrics, total } from '../core/metrics.js';
+import { atLeast, equals, FAILED, onlyFilter, splitSymptom, withFilter } from '../core/traceql.js';
+import { go, href, read } from '../core/url_state.js';
+
+/** Values taken from the selection, and as many from the population. */
+const VALUES_MAX = 10;
+const PROPOSALS_MAX = 6;
+/** A value is telling if this many affected spans have it, and its share of them exceeds its share of the others by `LEAD_MIN`. */
+const SPANS_MIN = 5;
+const LEAD_MIN = 0.2;
+/** Proposed whenever they have several values. */
+const AUDIENCE = /service\.version|region|zone|environment|customer|tenant|user\.id|pod\.name/;
+const CUSTOMER = /(customer|tenant|account|user)([._]?(id|name))?$/i;
+/** These restate the symptom, or describe the instrumentation. */
+const NOT_PROPOSED = /status|error|exception|thread|telemetry|process\.|\.port$/;
+
+/**
+ * Attribute names, the most telling first.
+ * @param {Series[]} series of `compare()`, which lists the `VALUES_MAX` most frequent values of each side
+ */
+export function proposedAttributes(series) {
+  /** @param {Series[]} some @param {string} type */
+  const ofType = (some, type) => some.filter(({ labels }) => labels.__meta_type === type && !labels.__meta_error);
+  const [affected, others] = ['selection_total', 'baseline_total'].map((type) =>
+    Math.max(1, ...ofType(series, type).map(({ value = 0 }) => value)),
+  );
+  const byName = Map.groupBy(series, ({ labels }) => Object.keys(labels).find((key) => /^(span|resource)\./.test(key)) ?? '');
+  const scored = Array.from(byName, ([name, some]) => {
+    const baseline = new Map(ofType(some, 'baseline').map(({ labels, value = 0 }) => [labels[name], value]));
+    // A value that is not listed may be as frequent as the last listed one.
+    const unlisted = baseline.size < VALUES_MAX ? 0 : Math.min(...baseline.values());
+    const leads = ofType(some, 'selection').map(({ labels, value = 0 }) =>
+      value < SPANS_MIN ? 0 : value / affected - (baseline.get(labels[name]) ?? unlisted) / others,
+    );
+    const lead = baseline.size > 0 ? Math.max(0, ...leads) : 0;
+    const isAudience = AUDIENCE.test(name) && (lead >= LEAD_MIN || Math.max(baseline.size, leads.length) > 1);
+    // Among equals the coarser attribute wins: the version before its pods.
+    return { name, score: (lead >= LEAD_MIN ? lead : 0) + (isAudience ? 0.1 + 0.01 / (baseline.size + leads.length) : 0) };
+  });
+  const telling = scored.filter(({ name, score }) => name && score > 0 && !NOT_PROPOSED.test(name));
+  return telling.sort((a, b) => b.score - a.score).map(({ name }) => name);
+}
+
+/** @param {HTMLElement} place @param {string} query without hints @param {Window} window */
+export async function showBreakdown(place, query, window) {
+  const { population, symptom } = splitSymptom(query);
+  /** @param {string} stage */
+  const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
+  const slow = async () => atLeast('duration', total(await seriesOf('quantile_over_time(duration, .95)')));
+  const [counts, known] = await Promise.all([
+    seriesOf(`compare({ ${symptom || `${FAILED} || ${await slow()}`} }, ${VALUES_MAX})`),
+    attributeNames(window.params),
+  ]);
+  // Customers are offered even if only other spans of the traces name them.
+  const customers = known.map(([name]) => name).filter((name) => CUSTOMER.test(name));
+  const proposed = [...new Set([...proposedAttributes(counts).slice(0, PROPOSALS_MAX), ...customers.slice(0, 2)])];
+  const buttons = proposed.map((name) => button(name.replace(/^\w+\./, ''), () => choose(name)));
+  /** @type {HTMLInputElement} */
+  const input = el('input.box', {
+    list: 'attributes',
+    'aria-label': 'Attribute',
+    placeholder: 'Any attribute',
+    onchange: () => input.value.trim() && choose(input.value.trim()),
+  });
+  const options = known.map(([value]) => el('option', { value }));
+  const result = el('div');
+  replace(place, el('div.tools', buttons, input), el('datalist', { id: 'attributes' }, options), result);
+
+  /** @param {string} by */
+  function choose(by) {
+    go({ ...read(), by }, { push: false });
+    show(by);
+  }
+
+  /** @param {string} by */
+  function show(by) {
+    buttons.forEach((each, at) => set(each, { 'aria-pressed': proposed[at] === by }));
+    // Each choice gets its own element, so that a late answer cannot overwrite a newer one.
+    const target = el('div', 'Counting…');
+    replace(result, target);
+    attempt(target, async () => replace(target, await breakdownTable(query, by, window)));
+  }
+  show(read().by ?? proposed[0] ?? 'resource.service.name');
+}
+
+/**
+ * @param {string} query
+ * @param {string} by
+ * @param {Window} window
+ * @param {boolean} [ofAncestors] Counts the spans above the selected ones: a customer is often known only at the root.
+ * @returns {Promise<import('../core/dom.js').Child>}
+ */
+async function breakdownTable(query, by, window, ofAncestors = false) {
+  const { population, symptom } = splitSymptom(query);
+  const [selected, all] = [query, population].map((q) => (ofAncestors ? `(${q}) << { ${by} != nil }` : q));
+  /** @param {string[]} queries */
+  const run = (...queries) => Promise.all(queries.map((q) => queryMetrics(q, window.params)));
+  /** The node may spell the label otherwise than it was typed. @param {Series} series */
+  const valueOf = ({ labels }) => labels[by] ?? labels[Object.keys(labels).find((key) => key !== 'status' && key !== 'p') ?? ''] ?? 'nil';
+  const top = await run(...[...new Set([selected, all])].map((q) => `${q} | count_over_time() by (${by}) | topk(${VALUES_MAX})`));
+  const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));
+  if (values.every((value) => value === 'nil'))
+    return ofAncestors
+      ? el('p', `Neither these spans nor those above have a plain value of ${by}.`)
+      : breakdownTable(query, by, window, true);
+
+  const isCut = top.some(({ series }) => series.length >= VALUES_MAX);
+  const listed = isCut ? `| { ${values.map((value) => equals(by, value)).join(' || ')} }` : '';
+  const answers = await run(
+    `${selected} ${listed} | count_over_time() by (${by})`,
+    `${all} ${listed} | count_over_time() by (${[...new Set([by, 'status'])]})`,
+    `${all} ${listed} | quantile_over_time(duration, .5, .95) by (${by})`,
+  );
+  const groups = values.map((value) => {
+    const [affected, spans, durations] = answers.map(({ series }) => series.filter((one) => valueOf(one) === value));
+    return { value, affected: total(affected), spans: total(spans), errors: total(failedOf(spans)), durations };
+  });
+  groups.sort((a, b) => b.affected - a.affected || b.spans - a.spans);
+  const rows = groups.map(({ value, affected, spans, errors, durations }) => {
+    const is = equals(by, value);
+    const q = ofAncestors ? `{ ${is} } >> (${query})` : onlyFilter(query) ? withFilter(query, is) : `${query} | { ${is} }`;
+    return [
+      el('a.cut', { href: href({ q }), title: value }, value === 'nil' ? '(none)' : String(value)),
+      symptom ? `${count(affected)} of ${count(spans)}` : count(spans),
+      perSecond(spans / window.seconds),
+      el(`span.${errors > 0 ? 'error' : ''}`, percent(errors / spans || 0)),
+      ...[0.5, 0.95].map((p) => inSeconds(durations.find(({ labels }) => Number(labels.p) === p)?.value ?? NaN)),
+    ];
+  });
+  const heads = { Value: '', [symptom ? 'Selected' : 'Spans']: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
+  return [
+    el('h3', by),
+    partialNotice(...[...top, ...answers].map(({ lack }) => lack)),
+    table('breakdown', heads, rows),
+    el('p.soft', isCut && 'The most frequent values. ', 'Rate, errors and percentiles are of ', el('code', all)),
+    el('p.soft', 'These are plain counts; “What is different here?” rules out chance.'),
+  ];
+}

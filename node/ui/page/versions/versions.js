@@ -1,0 +1,152 @@
+/** Two versions of a service: the node's verdict, each finding with an example request of both, and a table of operations. */
+
+/** @import { Comparison, Finding, Totals } from '../core/comparison.js' */
+import { colourOf, serviceLabel } from '../components/colour.js';
+import { attempt, partialNotice } from '../components/error_view.js';
+import { indented } from '../components/virtual_list.js';
+import { fetchJson } from '../core/api_client.js';
+import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
+import { el, replace, table } from '../core/dom.js';
+import { count, counted, duration, percent, short } from '../core/format.js';
+import { allowed, rangeNote } from '../core/time_range.js';
+import { go, href, read, windowOf } from '../core/url_state.js';
+import { toTrace } from '../trace/spans.js';
+import { toRows } from '../trace/tree.js';
+import { rowId } from '../trace/view_state.js';
+
+const SIDES = /** @type {const} */ (['old', 'new']);
+/** Spans drawn of an example request. */
+const SPANS_MAX = 24;
+/** @type {[head: string, field: keyof Totals, format: (value: number) => string][]} */
+const COLUMNS = [
+  ['Requests', 'requests', count],
+  ['Errors', 'errors', percent],
+  ['p50', 'p50', inMillis],
+  ['p95', 'p95', inMillis],
+  ['Calls each', 'calls', short],
+];
+
+/** @type {import('../start.js').Module['open']} */
+export function open(root, state, context) {
+  const { versions: service = '' } = state;
+  const window = windowOf(state);
+  context.title(`Versions of ${service}`);
+  attempt(root, async () => {
+    replace(root, el('p.absent', 'Comparing the versions…'));
+    const answer = await fetchComparison({ service, old: state.old, new: state.new, ...allowed(window).params });
+    const { result, findings, operations, minutes } = answer;
+    const hasBoth = answer.old && answer.new;
+    replace(
+      root,
+      el(
+        'div.trace-head',
+        el('h1', el('a', { href: href({ service }) }, serviceLabel(service))),
+        el(`b.verdict.${{ fail: 'error', inconclusive: 'warning' }[result.verdict] ?? ''}`, result.verdict.toUpperCase()),
+        hasBoth && el('span', `${answer.new} against ${answer.old}, after ${counted(minutes, 'minute')}`),
+        answer.versions.length > 1 && SIDES.map((side) => chooser(side, answer)),
+      ),
+      result.message !== findings[0]?.message && el('p', result.message),
+      el(
+        'p.soft.range',
+        rangeNote('Versions', window) || null,
+        answer.sampled && 'A sample of the requests was compared. ',
+        operations.length > 0 && !answer.together && 'The versions did not run side by side: an outage would look like the release.',
+      ),
+      partialNotice(...answer.missing),
+      el(
+        'ul.findings',
+        findings.map((finding, at) => item(finding, answer, at === 0)),
+      ),
+      operations.length > 0 && [el('h2', 'Operations, old → new'), operationsTable(operations)],
+    );
+    context.announce(`${result.verdict}: ${result.message}`);
+  });
+}
+
+/** @param {'old' | 'new'} side @param {Comparison} comparison */
+function chooser(side, { versions }) {
+  /** @type {HTMLSelectElement} */
+  const select = el(
+    'select',
+    { onchange: () => go({ ...read(), [side]: select.value || null }) },
+    el('option', { value: '' }, side === 'new' ? 'the newest' : 'all others'),
+    versions.map(({ id, name, pods }) =>
+      el('option', { value: id, selected: [id, name].includes(read()[side] ?? '') }, `${name}, ${counted(pods, 'pod')}`),
+    ),
+  );
+  return el('label', `${side} `, select);
+}
+
+/** The examples are loaded when the finding is unfolded. @param {Finding} finding @param {Comparison} names @param {boolean} open */
+function item(finding, names, open) {
+  const { message, fails, requests, traces } = finding;
+  const place = el('div.two');
+  const ontoggle = () => place.firstChild ?? attempt(place, async () => replace(place, await examples(finding, names)));
+  const counts = ` ${outOf(requests.new)} requests, before ${outOf(requests.old)}${fails ? '' : '; does not fail the rollout'}`;
+  return el(
+    'li',
+    el(
+      'details',
+      { open, ontoggle },
+      el('summary', el(`b.${fails ? 'error' : ''}`, message), el('span.soft', counts)),
+      place,
+      traces.new && traces.old && el('a', { href: href({ trace: traces.new, with: traces.old }) }, 'Compare both traces span by span'),
+    ),
+  );
+}
+
+/** The rows of a trace's earliest request to the finding's operation. @param {string | null} id @param {Finding} finding */
+async function requestRows(id, { service, operation }) {
+  const answer = id ? await fetchJson(`/api/v2/traces/${id}`) : {};
+  const rows = toRows(toTrace(answer.trace ?? {}).spans, { isPlain: true });
+  const requests = rows.filter(({ span }) => span.service === service && span.name === operation);
+  const first = requests.sort((a, b) => a.span.start - b.span.start)[0] ?? rows[0];
+  return first ? rows.slice(first.at, first.at + first.size) : [];
+}
+
+/** Two waterfalls on one time scale. @param {Finding} finding @param {Comparison} names */
+async function examples(finding, names) {
+  const requests = await Promise.all(SIDES.map((side) => requestRows(finding.traces[side], finding)));
+  const length = Math.max(...requests.map((rows) => rows[0]?.span.duration || 1));
+  /** @param {number} ns */
+  const part = (ns) => `${(100 * ns) / length}%`;
+  return SIDES.map((side, at) => {
+    const rows = requests[at];
+    const lines = rows.slice(0, SPANS_MAX).map((row) => {
+      const { name, service, start, end, isFailed } = row.span;
+      const background = isFailed ? 'var(--error)' : colourOf(service);
+      return el(
+        `a.example-row.${isFailed ? 'failed' : ''}.${name === finding.what ? 'has-text' : ''}`,
+        { href: href({ trace: finding.traces[side], span: rowId(row) }), title: service },
+        indented(row.depth - rows[0].depth, el('span.name', name)),
+        el('span.number', duration(end - start)),
+        el('span', el('span.bar', { style: { 'margin-left': part(start - rows[0].span.start), width: part(end - start), background } })),
+      );
+    });
+    return el(
+      'section',
+      el('h2', `${names[side]} (${side})`),
+      lines.length > 0 ? lines : el('p.soft', 'No example trace is stored.'),
+      rows.length > SPANS_MAX && el('p.soft', `${counted(rows.length - SPANS_MAX, 'more span')}`),
+    );
+  });
+}
+
+/** @param {Comparison['operations']} operations */
+function operationsTable(operations) {
+  const rows = operations.map((one) => [
+    [one.operation, !one.compared && el('span.soft', ' (too few to compare)')],
+    one.caller || '–',
+    ...COLUMNS.map(([, field, format]) => [one.old, one.new].map((side) => (side ? format(side[field]) : '–')).join(' → ')),
+  ]);
+  // Both sides are weighted by the old traffic, so that a different mix of requests does not look like a change.
+  const common = operations.filter((one) => one.old && one.new);
+  const weight = common.reduce((sum, { share }) => sum + share, 0);
+  const totals = COLUMNS.map(([, field, format]) =>
+    field === 'errors' || field === 'calls'
+      ? SIDES.map((side) => format(common.reduce((sum, one) => sum + one.share * (one[side]?.[field] ?? 0), 0) / weight)).join(' → ')
+      : '',
+  );
+  if (common.length > 1 && weight > 0) rows.push([[el('b', 'All, weighted by the old traffic')], '', ...totals]);
+  return table('services', { Operation: '', Caller: '', ...Object.fromEntries(COLUMNS.map(([head]) => [head, 'number'])) }, rows);
+}
