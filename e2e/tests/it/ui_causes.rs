@@ -352,3 +352,29 @@ async fn thirty_days_are_shown_by_service_and_the_rest_says_its_range() {
     // A refused query would be in the browser's log.
     browser.end().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
+    let Some((node, browser, _fixture)) = open_shop("ui::thinned", Options::default()).await else {
+        return;
+    };
+    let id = hex(&shop::trace_id(3));
+    visit(&node, &browser, &format!("trace={id}&since=6h")).await;
+    press(&browser, "button", "Keep").await;
+    assert_eq!(
+        seen(&browser, "dialog .command code", "").await,
+        format!("- '{{ trace:id = \"{id}\" }}'")
+    );
+    browser.keys(key::ESCAPE).await.unwrap();
+    // Thinning takes hours, so the node's status is faked: half of the window is thinned.
+    let fake = "const real = fetch; window.fetch = async (url, options) => url.includes('status/ingest') \
+                ? Response.json({ thinnedBeforeMs: Date.now() - 3 * 3600e3 }) : real(url, options)";
+    browser.run(fake, &[]).await.unwrap();
+    for (screen, plot) in [("Search", ".dots"), ("Home", ".card")] {
+        press(&browser, "nav a", screen).await;
+        let half = format!("Math.abs(document.querySelector('{plot} .thinned')?.getBBox().width - 500) < 50");
+        browser.until(&half).await.unwrap();
+        browser.text("only kept traces are here").await.unwrap();
+    }
+    browser.end().await.unwrap();
+}

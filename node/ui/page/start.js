@@ -8,6 +8,7 @@
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
 import { loadSettings } from './core/settings.js';
+import { loadThinning } from './core/thinning.js';
 import { shareToken } from './core/token.js';
 import { copyButton } from './components/clipboard.js';
 import { dialog } from './components/dialog.js';
@@ -47,7 +48,7 @@ const MODULES = {
 
 /** @type {Record<string, string>} */
 const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '30d': '30 days' };
-/** Longer windows wait for the tenant's range limits. */
+/** Longer or fixed windows wait for the tenant's range limits and thinned time. */
 const SHORT_WINDOW_SECONDS = 3600;
 
 /** @param {string} screen */
@@ -117,7 +118,7 @@ async function draw() {
   context.title('');
   try {
     const module = await MODULES[name]();
-    if (windowOf(state).seconds > SHORT_WINDOW_SECONDS) await loadSettings();
+    if (state.start || windowOf(state).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loadSettings(), loadThinning()]);
     if (open !== mine) return;
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);

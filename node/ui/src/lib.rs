@@ -46,6 +46,7 @@ files![
     "core/format.js",
     "core/metrics.js",
     "core/settings.js",
+    "core/thinning.js",
     "core/time_range.js",
     "core/token.js",
     "core/traceql.js",

@@ -4,6 +4,7 @@
 
 import { el, replace, set, svg } from '../core/dom.js';
 import { clock } from '../core/format.js';
+import { thinnedBeforeMs } from '../core/thinning.js';
 
 /** @typedef {[x: number, y: number]} Place Parts of the width and of the height, from the upper left */
 
@@ -102,7 +103,8 @@ export function plot(props) {
     area,
     /** @param {Node[]} drawn @param {number} fromMs @param {number} toMs */
     draw(drawn, fromMs, toMs) {
-      replace(paths, drawn);
+      const thinned = toMs > fromMs ? clamped((thinnedBeforeMs - fromMs) / (toMs - fromMs)) : 0;
+      replace(paths, thinned > 0 && svg('rect.thinned', { width: thinned * 1000, height: 100 }), drawn);
       replace(axis, toMs > 1 && [fromMs, toMs].map((ms) => el('span', clock(ms).replace(/:00$/, ''))));
     },
   };

@@ -12,7 +12,7 @@ import { sparkline } from '../components/line_chart.js';
 import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { clock, count, msOf } from '../core/format.js';
-import { queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
+import { hasTooManySeries, queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
 import { equals, escapeRegex, FAILED, literal, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
@@ -77,7 +77,7 @@ export async function loadErrors(spans, window) {
   const counting = `${failed} !<< ${failed} | count_over_time() by (${SERVICE}, name, ${TYPE}`;
   const detailed = await queryMetrics(`${counting}, statusMessage)`, params, step);
   // With more messages than the node keeps series, whole groups would be missing.
-  const { series, ends, lack } = detailed.lack ? await queryMetrics(`${counting})`, params, step) : detailed;
+  const { series, ends, lack } = hasTooManySeries(detailed.lack) ? await queryMetrics(`${counting})`, params, step) : detailed;
   const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => async () => {
     /** @type {{ traces?: any[] }} */
     const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: EXAMPLES, spss: 1, ...params });

@@ -17,6 +17,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, inSeconds, percent, perSecond } from '../core/format.js';
 import { failedOf, keyOf, queryMetrics, SERVICE, stepOf, sum, total, totalOf, trimmed, valuesBy } from '../core/metrics.js';
+import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { atLeast, equals, FAILED, serviceIs, slowestFirst, withFilter } from '../core/traceql.js';
 import { between, edges, go, href, windowOf } from '../core/url_state.js';
@@ -122,9 +123,10 @@ export function open(root, state, context) {
 
   /** @param {string} label @param {Window} range */
   async function ratesBy(label, range) {
-    const step = stepIn(range);
     const filter = label === SERVICE ? spans : requests;
-    const whole = await noted(queryMetrics(`${filter} | rate() by (${label}, kind, status)`, range.params, step));
+    const whole = await noted(queryMetrics(`${filter} | rate() by (${label}, kind, status)`, range.params, stepIn(range)));
+    // The node rounds the step up when it answers from summaries.
+    const step = (whole.ends[1] - whole.ends[0]) / 1000 || SUMMARY_STEP;
     // Numbers cover the whole range, including the intervals that the curves omit at its edges.
     for (const one of whole.series) one.value = (totalOf(one) * step) / range.seconds;
     return trimmed(whole, ...edges(range));
@@ -196,7 +198,7 @@ export function open(root, state, context) {
       note,
       fit
         ? [`Since ${clock(edges(fit)[0])}, the first span of this hour. `, el('a', { href: href({ service, since: '1h' }) }, 'Whole hour')]
-        : rangeNote(isAll ? 'Error groups and traces' : 'All but the charts', window) || null,
+        : thinningNote(window) + rangeNote(isAll ? 'Error groups and traces' : 'All but the charts', window) || null,
     );
     await Promise.all([
       noted(loadErrors(spans, fit ?? recent)).then(({ rows }) => errorGroups.show(rows)),

@@ -5,7 +5,7 @@ import { serviceLabel } from '../components/colour.js';
 import { fetchJson, hasRoot } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds, msOf } from '../core/format.js';
-import { queryMetrics, SERVICE } from '../core/metrics.js';
+import { hasTooManySeries, queryMetrics, SERVICE } from '../core/metrics.js';
 import { durationLiteral, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
@@ -40,7 +40,7 @@ export async function slowestSpans(filter, window, [least = 0, ...higher]) {
   const slow = withFilter(filter, `duration >= ${durationLiteral(least)}`);
   const q = `${slow} | max_over_time(duration) by (trace:id, span:id, ${SERVICE}, name) | topk(${LOADED})`;
   const { series, lack } = await queryMetrics(q, window.params);
-  if (lack && higher.length > 0) return slowestSpans(filter, window, higher);
+  if (hasTooManySeries(lack) && higher.length > 0) return slowestSpans(filter, window, higher);
   const entries = series.map(({ labels, value = 0 }) => ({
     trace: labels['trace:id'],
     span: labels['span:id'],

@@ -6,6 +6,7 @@
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, hasRoot, pause } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
+import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
 import { showDifferences } from './differences.js';
@@ -181,7 +182,7 @@ export function open(root, state, context) {
     button(title, () => change({ panel: name === openPanel ? null : name }), { name, 'aria-pressed': false }),
   );
   const slowest = button('Slowest first', () => change({ sort: isSlowest ? 'started' : 'took' }));
-  const note = el('p.soft.range', rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null);
+  const note = el('p.soft.range', thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null);
   const hasFailed = hasFilter(query, FAILED);
   const tools = el(
     'div.tools',

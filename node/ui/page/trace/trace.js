@@ -13,12 +13,13 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
+import { dialog } from '../components/dialog.js';
 import { details } from './details.js';
 import { button, el, replace, set } from '../core/dom.js';
 import { events } from './events.js';
 import { findText, firstFailure, nextOf } from './find.js';
 import { flame } from './flame.js';
-import { count, counted, duration, moment, msOf, zoneName } from '../core/format.js';
+import { count, counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
 import { minimap } from './minimap.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
@@ -78,6 +79,16 @@ export function open(root, state, context) {
 
   load();
   return { update: () => shown?.update(), close: () => shown?.close() };
+}
+
+/** @param {string} id */
+function showKeepRule(id) {
+  const rule = `- '{ trace:id = "${id}" }'`;
+  dialog(
+    'Keep this trace',
+    el('div.command', el('code', rule), copyButton(rule)),
+    el('p', 'Add this line under ', el('code', 'keep'), ' in the limits before the trace is ', el('code', 'thin_after'), ' old.'),
+  );
 }
 
 /** Sixteen digits that name no trace may name a span. Returns whether its trace was opened. @param {string} span */
@@ -334,6 +345,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
       errors > 0 && button('Next error', () => step(view.failed, 1)),
       el('span.choice', { role: 'group', 'aria-label': 'View' }, viewButtons),
       compareButton,
+      button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))),
       copies,
     ),
     problems,
