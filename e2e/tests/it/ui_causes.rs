@@ -285,7 +285,7 @@ async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
         "https://logs.example/?q={app=a%26b}&span=0000000000000001&pod=a%26b-0"
     );
     press(&browser, "button", "Read all").await;
-    seen(&browser, ".reader", "role: user").await;
+    seen(&browser, ".reader", "content: Lorem ipsum.\nLorem").await;
     let fits = "((one) => one.clientWidth > 1000 && one.scrollHeight < 2000)(document.querySelector('.reader .value'))";
     assert_eq!(value(&browser, fits).await, true);
     browser.keys(key::ESCAPE).await.unwrap();

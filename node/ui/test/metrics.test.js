@@ -42,6 +42,11 @@ test('messages that differ in ids and numbers are one error group', () => {
   );
 });
 
+test('errors of spans without a service have a valid query', () => {
+  const [{ q }] = groupErrors([{ labels: { name: 'get', statusMessage: 'nil' }, points: [1] }]);
+  assert.equal(q, '{ !(resource.service.name != nil) && name = "get" && status = error && statusMessage = "nil" }');
+});
+
 test('the attribute that separates affected spans is proposed first, and rare values are not', () => {
   const of = (name, sides) =>
     Object.entries(sides).flatMap(([type, counts]) => [

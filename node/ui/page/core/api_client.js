@@ -89,7 +89,7 @@ export async function fetchJson(path, params = {}, body) {
 function answerOf(text, { headers, status }) {
   try {
     const answer = JSON.parse(text);
-    const lack = headers.get('X-Vivace-Partial') ?? (answer.status === 'PARTIAL' ? answer.message : '');
+    const lack = (answer.status === 'PARTIAL' && answer.message) || (headers.get('X-Vivace-Partial') ?? '');
     return Object.assign(answer, { lack, cursor: headers.get('X-Vivace-Cursor') });
   } catch {
     // A proxy that shows its login page instead.

@@ -22,8 +22,9 @@ export const SERVICE = 'resource.service.name';
  */
 export async function queryMetrics(q, when, step, exemplars = 0) {
   const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars });
+  // The API reads `exemplars=0` as its default.
   /** @type {any[]} */
-  const examples = (answer.series ?? []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
+  const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
   return { ...measured(answer), lack: answer.lack, exemplars: examples.map((one) => ({ ...one, labels: labelsOf(one.labels) })) };
 }
 
@@ -70,7 +71,7 @@ export const operationOf = keyOf('resource.service.name', 'name');
 export const valuesBy = (series, key) => new Map(series.map((one) => [key(one), one.value ?? 0]));
 
 /** Whether an answer is partial because of `metrics_series_max`. @param {string} lack */
-export const hasTooManySeries = (lack) => /series/.test(lack);
+export const hasTooManySeries = (lack) => lack.includes('metrics_series_max');
 
 /** The sum of instant values. @param {Series[]} series */
 export const total = (series) => series.reduce((sum, { value = 0 }) => sum + value, 0);

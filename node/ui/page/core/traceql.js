@@ -63,8 +63,11 @@ export const escapeRegex = (text) => text.replace(/[.*+?^$(){}|[\]\\]/g, '\\$&')
 export const FAILED = 'status = error';
 
 /** The condition for a label of a series, which is absent or "nil" without a value. @param {string} field @param {unknown} value */
-export const equals = (field, value = 'nil') =>
-  `${field} = ${typeof value === 'string' && value !== 'nil' && !ENUMS.test(field) ? literal(value) : value}`;
+export function equals(field, value = 'nil') {
+  // TraceQL refuses `= nil` for the service name, and for intrinsics, which have no dot.
+  if (value === 'nil' && field.includes('.')) return field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`;
+  return `${field} = ${typeof value === 'string' && !ENUMS.test(field) ? literal(value) : value}`;
+}
 
 /** The node's percentiles are exact to about 1 %. */
 const PERCENTILE_MARGIN = 0.98;

@@ -70,7 +70,7 @@ export async function loadCalls(filter, { params }) {
     const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(duration, .95) by (${names})`), key);
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
       const { labels } = group[0];
-      const [from, to] = ends(labels[SERVICE], ...by.map((name) => labels[name] ?? ''));
+      const [from, to] = ends(labels[SERVICE] ?? '', ...by.map((name) => labels[name] ?? ''));
       const q = names.map((name) => equals(name, labels[name])).reduce(withFilter, selected);
       return { from, to, q, calls: total(group), errors: total(failedOf(group)) / total(group), p95: (p95.get(id) ?? NaN) * 1e9 };
     });

@@ -85,8 +85,8 @@ export async function loadErrors(spans, window) {
     const starts = examples.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
     const first = ends[points.findIndex(Boolean)] - step * 1000;
     return [
-      el('span.cut', { title: name }, serviceLabel(service, name)),
-      el('a.error', { href: href({ q }) }, text),
+      el('span.cut', { title: name }, serviceLabel(service ?? '', name)),
+      el('a.error', { href: href({ q }), title: text }, text),
       count(total),
       sparkline(points, 'failed'),
       el('time', { title: `In this window, to ${step} s` }, first <= edges(window)[0] ? 'from the start' : clock(first)),

@@ -142,7 +142,7 @@ async function breakdownTable(query, by, window, ofAncestors = false) {
   });
   const heads = { Value: '', [symptom ? 'Selected' : 'Spans']: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
   return [
-    el('h3', by),
+    el('h3', by, ofAncestors && ', of the spans above the selected ones'),
     partialNotice(...[...top, ...answers].map(({ lack }) => lack)),
     table('breakdown', heads, rows),
     el('p.soft', isCut && 'The most frequent values. ', 'Rate, errors and percentiles are of ', el('code', all)),
