@@ -26,6 +26,8 @@ test('intervals that are there in part are left out or made up for', () => {
   const one = { labels: {}, points: [1, 10, 10, 10, 5] };
   assert.deepEqual(trimmed({ series: [one], ends }, 9_000, 45_000).series[0]?.points, [10, 10, 10, 10]);
   assert.deepEqual(trimmed({ series: [one], ends }, 9_000, 42_000).ends, [20_000, 30_000, 40_000]);
+  const long = ends.map((end) => end * 1000);
+  assert.deepEqual(trimmed({ series: [one], ends: long }, 9e6, 41e6).series[0]?.points, [10, 10, 10, 50]);
   assert.equal(stepOf(3600), 120);
 });
 

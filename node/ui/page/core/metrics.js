@@ -107,7 +107,7 @@ export const totalOf = ({ points }) => points.reduce((/** @type {number} */ tota
 
 /**
  * Rates without the false slopes at the edges of a window: its first and its last interval are there in part only, and count as if
- * they were whole. The last one is extrapolated once a third of it is over; the others are left out.
+ * they were whole. The last one is extrapolated once a third or a minute of it is over; the others are left out.
  * @param {Measured} measured
  * @param {number} fromMs where the window begins
  * @param {number} toMs where it ends, or now
@@ -118,7 +118,7 @@ export function trimmed({ series, ends }, fromMs, toMs, areRates = true) {
   const step = (ends[1] ?? 0) - (ends[0] ?? 0);
   const first = ends.findIndex((end) => end - step >= fromMs - 1000);
   const part = (toMs - ((ends.at(-1) ?? 0) - step)) / step;
-  const last = part < 1 / 3 ? ends.length - 1 : ends.length;
+  const last = part < 1 / 3 && part * step < 60_000 ? ends.length - 1 : ends.length;
   if (first < 0 || last - first < 3) return { series, ends };
   /** @param {number | undefined} point @param {number} at */
   const scale = (point, at) => (areRates && point && part < 1 && at === ends.length - 1 ? point / part : point);

@@ -66,6 +66,18 @@ export function groupErrors(series) {
 }
 
 /**
+ * The second of the first match in one interval, in Unix milliseconds.
+ * @param {string} q
+ * @param {number} start Unix seconds
+ * @param {number} seconds
+ */
+async function firstSeen(q, start, seconds) {
+  const step = stepOf(seconds, 3600);
+  const { series, ends } = await queryMetrics(`${q} | count_over_time()`, { start, end: start + seconds }, step);
+  return ends[series[0]?.points.findIndex(Boolean)] - step * 1000 || start * 1000;
+}
+
+/**
  * Counts the errors. Each row is a function, because its examples cost a search: only rows on screen are called.
  * @param {string} spans A filter
  * @param {Window} window
@@ -89,7 +101,7 @@ export async function loadErrors(spans, window) {
       el('a.error', { href: href({ q }), title: text }, text),
       count(total),
       sparkline(points, 'failed'),
-      el('time', { title: `In this window, to ${step} s` }, first <= edges(window)[0] ? 'from the start' : clock(first)),
+      el('time', first <= edges(window)[0] ? 'from the start' : clock(await firstSeen(`${failed} !<< ${q}`, first / 1000, step))),
       el('time', clock(Math.max(...starts, ends[points.findLastIndex(Boolean)] - step * 1000))),
       el(
         'span.links',

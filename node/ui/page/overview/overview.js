@@ -119,7 +119,7 @@ export function open(root, state, context) {
   context.title(service ?? '');
 
   /** @param {Window} range */
-  const stepIn = (range) => Math.max(stepOf(range.seconds, 40), allowed(range) === range ? 0 : SUMMARY_STEP);
+  const stepIn = (range) => (allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP));
 
   /** @param {string} label @param {Window} range */
   async function ratesBy(label, range) {

@@ -22,7 +22,7 @@ const PROPOSALS_MAX = 6;
 const SPANS_MIN = 5;
 const LEAD_MIN = 0.2;
 /** Proposed whenever they have several values. */
-const AUDIENCE = /service\.version|region|zone|environment|customer|tenant|user\.id|pod\.name/;
+const AUDIENCE = /service\.version|region|zone|environment|(customer|tenant)\b|user\.id|pod\.name/;
 const CUSTOMER = /(customer|tenant|account|user)([._]?(id|name))?$/i;
 /** These restate the symptom, or describe the instrumentation. */
 const NOT_PROPOSED = /status|error|exception|thread|telemetry|process\.|\.port$/;

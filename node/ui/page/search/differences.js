@@ -26,7 +26,7 @@ function item(finding, query) {
   const values = [finding.old, finding.new];
   const change = {
     time: [!!finding.times && el('b', times(finding.times), ' '), values.map(inMillis).join(' → ')],
-    calls: el('b', `${values.map(short).join(' → ')} calls`),
+    calls: el('b', `${values.map(short).join(' → ')} calls${what ? '' : ' one after the other'}`),
     errors: el('span.error', `! ${detail || 'failed'}`),
     attribute: null,
   }[kind];

@@ -182,7 +182,10 @@ export function open(root, state, context) {
     button(title, () => change({ panel: name === openPanel ? null : name }), { name, 'aria-pressed': false }),
   );
   const slowest = button('Slowest first', () => change({ sort: isSlowest ? 'started' : 'took' }));
-  const note = el('p.soft.range', thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null);
+  const note = el(
+    'p.soft.range',
+    thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null,
+  );
   const hasFailed = hasFilter(query, FAILED);
   const tools = el(
     'div.tools',

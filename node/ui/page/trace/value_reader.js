@@ -39,6 +39,7 @@ function parsed(text) {
 /** Closes the string and the brackets that are open where an SDK or the node has truncated JSON. @param {string} text */
 function closed(text) {
   const kept = text.replace(/\\(u[\da-f]{0,3})?$/i, '');
+  /** @type {string[]} */
   const open = [];
   for (const [sign] of kept.matchAll(/\\.|["[\]{}]/g)) {
     if (sign === open.at(-1)) open.pop();
