@@ -59,9 +59,9 @@ export async function showBreakdown(place, query, window) {
   const { population, symptom } = splitSymptom(query);
   /** @param {string} stage */
   const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
-  const slow = async () => atLeast('duration', total(await seriesOf('quantile_over_time(duration, .95)')));
+  const affected = symptom || `${FAILED} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, .95)')))}`;
   const [counts, known] = await Promise.all([
-    seriesOf(`compare({ ${symptom || `${FAILED} || ${await slow()}`} }, ${VALUES_MAX})`),
+    seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`),
     attributeNames(window.params),
   ]);
   // Customers are offered even if only other spans of the traces name them.
