@@ -18,7 +18,7 @@ use wire::ingest::{IngestLimits, scan};
 use wire::{json, tempopb};
 
 const SPANS: u64 = 512;
-const RUNS: usize = 200;
+const RUNS: usize = 50;
 
 fn main() {
     let samples = senders::samples(SPANS);

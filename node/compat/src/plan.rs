@@ -230,8 +230,10 @@ pub(crate) fn invalid(name: &str) -> Error {
     Error::Malformed(format!("parameter '{name}' has an invalid value"))
 }
 
+/// People open these ports in a browser and expect the UI that used to be there.
 pub(crate) fn no_route() -> Error {
-    Error::NotFound("404 page not found".to_owned())
+    let message = "no such path: this is a query API without a UI. Vivace's own page is at / of listen.http";
+    Error::NotFound(message.to_owned())
 }
 
 pub(crate) fn to_bytes(json: &serde_json::Value) -> Vec<u8> {

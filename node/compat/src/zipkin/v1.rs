@@ -123,9 +123,10 @@ impl<'a> Parts<'a> {
         let Some((_, local)) = marker else { return };
         let (start, end) = (start.map(|(time, _)| time), end.map(|(time, _)| time));
         let mut span = self.blank();
-        // The v1 span's own times are those of the side that started it.
+        // The v1 span's own times are those of the side that started it, unless they cover a message from end to end.
         let is_first = self.spans.is_empty();
-        if is_first && base.timestamp != 0 && (base.duration != 0 || start.and(end).is_none()) {
+        let owns_times = is_first && (kind != SpanKind::Producer || source.core(b"mr").is_none());
+        if owns_times && base.timestamp != 0 && (base.duration != 0 || start.and(end).is_none()) {
             (span.timestamp, span.duration) = (base.timestamp, base.duration);
         } else if let Some(start) = start {
             (span.timestamp, span.duration) = (start, end.unwrap_or(0).saturating_sub(start));

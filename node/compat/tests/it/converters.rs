@@ -185,7 +185,7 @@ fn zipkin_v1_spans_are_split_by_side_and_service() {
         (
             "ms@a ws@a wr@b mr@b",
             "",
-            0,
+            5,
             "{'a'} Producer 1000-2000 {}; {'b'} Consumer 3000-4000 {zipkin.shared=true}",
         ),
         ("mr@b", "ma@q", 0, "{'b'} Consumer 1000-1000 {peer.service='q'}"),

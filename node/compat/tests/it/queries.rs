@@ -159,4 +159,16 @@ proptest! {
         let json = encode("/api/v2/trace/1", &trace, 1 << 20).unwrap();
         prop_assert_eq!(zipkin::from_json(&json, 1 << 20).unwrap().request, trace);
     }
+
+    #[test]
+    fn any_text_in_a_search_gives_valid_traceql(text in r#"[ -~\n\x00ä"\\]{1,12}|-?[0-9]{1,20}(e-?[0-9]{1,2})?"#) {
+        let (tags, terms) = (json!({&text: &text}).to_string(), format!("k{text}={text}"));
+        let parameters = [("service", &text), ("tags", &tags), ("serviceName", &text), ("annotationQuery", &terms)];
+        let parameters = Vec::from(parameters.map(|(name, value)| (name.to_owned(), value.clone())));
+        for path in ["/api/traces", "/api/operations", "/api/metrics/errors", "/api/v2/traces", "/api/v2/spans"] {
+            for traceql in plan(&Request { parameters: parameters.clone(), ..request(path) }).unwrap().queries() {
+                prop_assert!(query::parse(traceql).is_ok(), "{traceql}: {:?}", query::parse(traceql));
+            }
+        }
+    }
 }

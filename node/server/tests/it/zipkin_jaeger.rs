@@ -395,6 +395,96 @@ async fn zipkin_queries() {
 }
 
 #[tokio::test]
+async fn jaeger_queries() {
+    let node = shop().await;
+    send_datagram(
+        node.running.addresses["jaeger-compact"],
+        &example("jaeger_thrift/compact-datagram"),
+    );
+    until(async || answer(node.get("jaeger-query/api/traces/1111")).await.0 == 200).await;
+    for (query, expected) in [
+        ("Front", "2 1"),
+        ("Front&minDuration=1.5ms", "2"),
+        ("Front&tag=error:true", "2"),
+        ("Front&tag=code:200&tag=span.kind:server", "1"),
+        ("Front&tag=code:200&operation=call", ""),
+        (
+            r#"shop&tags={"http.status_code":"500","n":"1.5","event":"retry","hostname":"h1","jaeger.debug":"true"}"#,
+            "1111",
+        ),
+        (r#"" || name != ""#, ""),
+    ] {
+        let found = node
+            .json(&format!("jaeger-query/api/traces?end=1700000010000000&service={query}"))
+            .await;
+        assert_eq!(ids(&found["data"], "/traceID"), expected, "{query}");
+    }
+    let v3 =
+        "query.service_name=Front&query.startTimeMin=2023-11-14T22:13:22Z&query.startTimeMax=2023-11-15T01:00:00+02:00";
+    let summary = json!([{"traceId": format!("{:032}", 2), "rootServiceName": "Front", "rootOperationName": "GET /a-b",
+        "minStartTimeUnixNano": "1700000002000001000", "maxEndTimeUnixNano": "1700000002002005000", "spanCount": 2,
+        "errorSpanCount": 1, "orphanSpanCount": 1, "services": [{"name": "Front", "spanCount": 2, "errorSpanCount": 1}]}]);
+    let metrics = |name: &str| format!("metrics/{name}&{END_TS}&lookback=10000&step=10000");
+    let point = "/metrics/0/metricPoints/0/gaugeValue/doubleValue";
+    for (path, pointer, expected) in [
+        ("services", "/data", json!(["Front", "back", "shop"])),
+        ("services/back/operations", "/data", json!(["query", "serve"])),
+        (
+            "operations?service=back&spanKind=client",
+            "/data",
+            json!([{"name": "query", "spanKind": "client"}]),
+        ),
+        (
+            "v3/operations?service=Front",
+            "/operations/3",
+            json!({"name": "orphan", "spanKind": "internal"}),
+        ),
+        (
+            "traces?traceID=1&traceID=f",
+            "/errors/0/traceID",
+            json!("000000000000000f"),
+        ),
+        // The call is three slices before the end.
+        (
+            "dependencies?endTs=1700300000000&lookback=604800000",
+            "/data",
+            json!([{"parent": "Front", "child": "back", "callCount": 1}]),
+        ),
+        (&format!("v3/trace-summaries?{v3}"), "/summaries", summary),
+        (
+            &format!("v3/traces?{v3}"),
+            "/result/resourceSpans/0/scopeSpans/0/spans/0/kind",
+            json!(2),
+        ),
+        (
+            &metrics("calls?service=Front"),
+            "/metrics/0/metricPoints/1/gaugeValue/doubleValue",
+            json!(0.2),
+        ),
+        (&metrics("errors?service=Front"), point, json!(0.5)),
+        (&metrics("errors?service=back"), point, json!(0.0)),
+        (
+            &metrics("latencies?service=back&quantile=0.5&groupByOperation=true"),
+            point,
+            json!(1.0),
+        ),
+    ] {
+        let got = node.json(&format!("jaeger-query/api/{path}")).await;
+        assert_eq!(got.pointer(pointer), Some(&expected), "{path}: {got}");
+    }
+    // Service "Front" until second 1,700,000,010.
+    let query = b"\x0a\x0f\x0a\x05Front\x2a\x06\x08\x8a\xe2\xcf\xaa\x06";
+    let traces = node
+        .call("jaeger-api-grpc", "/jaeger.storage.v2.TraceReader/FindTraces", query)
+        .await;
+    assert_eq!(
+        Vec::from_iter(traces.messages.iter().map(|trace| model::otlp::spans(trace).count())),
+        [2, 4]
+    );
+    node.running.stop().await;
+}
+
+#[tokio::test]
 async fn a_full_answer_has_fewer_traces_and_says_so() {
     let node = start(SETTINGS).await;
     let span = |(trace, bytes)| json!({"traceId": trace, "id": 1, "tags": {"text": "x".repeat(bytes)}});
