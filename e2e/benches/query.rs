@@ -223,6 +223,16 @@ async fn about_blocks(client: &reqwest::Client, node: &Node) -> anyhow::Result<V
             Some(30.0),
         ),
         question(
+            "rate by service, 30 days",
+            month("{} | rate() by (resource.service.name)")?,
+            Some(10.0),
+        ),
+        question(
+            "p99 by service, 30 days",
+            month("{} | quantile_over_time(duration, .99) by (resource.service.name)")?,
+            Some(20.0),
+        ),
+        question(
             "values of a high-cardinality tag",
             format!("/api/v2/search/tag/{NEEDLE}/values"),
             Some(50.0),
@@ -263,6 +273,10 @@ fn metrics(query: &str) -> anyhow::Result<String> {
     let (start, end) = ((now - 3600).to_string(), (now + 60).to_string());
     let pairs = [("q", query), ("start", &start), ("end", &end), ("step", "60s")];
     with_query("/api/metrics/query_range", &pairs)
+}
+
+fn month(query: &str) -> anyhow::Result<String> {
+    with_query("/api/metrics/query_range", &[("q", query), ("since", "720h")])
 }
 
 fn with_query(path: &str, pairs: &[(&str, &str)]) -> anyhow::Result<String> {

@@ -176,7 +176,7 @@ limits:
     queries_memory_max: 384MiB # held by all queries of the tenant at once, per node
     trim_trace_ids: false # true: without leading zeros in search answers, as Tempo writes them
     search_range_max: 7d
-    metrics_range_max: 1d
+    metrics_range_max: 1d # of queries that scan spans; summaries answer any range
     search_limit_max: 262144 # traces
     spans_per_spanset_max: 100
     tag_values_bytes_max: 1MB
@@ -318,6 +318,7 @@ memory:
   # column_cache: 512MiB # columns read before, stored and decoded
   # queries: 512MiB # of all queries together
   # span_metrics: 128MiB # counters of metrics from spans
+  # summaries: 128MiB # sums by day, for metrics over long ranges
 
 log:
   level: info # or directives: info,shard=debug

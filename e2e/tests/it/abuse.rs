@@ -64,7 +64,7 @@ async fn ten_times_a_limit_is_refused_by_its_name() {
         ),
         (
             range,
-            vec![("q", "{ } | rate()"), ("start", &start), ("end", &end)],
+            vec![("q", "{ } | rate() by (name)"), ("start", &start), ("end", &end)],
             "metrics_range_max",
         ),
         (

@@ -20,7 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     // The log does not know spans.
     ("vivace-wal", &["seeded-bugs"]),
     // Neither knows the other: `search` introduces them.
-    ("vivace-block", &["model"]),
+    ("vivace-block", &["model", "seeded-bugs"]),
     ("vivace-query", &["model"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),

@@ -6,7 +6,7 @@
 //!         │              └ column chunk 1 …
 //!         │ row group 1 …                    a row group holds one tenant, whole traces, rows by (trace id, preorder)
 //!         │ bloom section of tenant 1 … n    directory + filters, see `bloom`
-//!         │ index section of tenant 1 … n    head + four zstd parts, see below
+//!         │ summary, index of tenant 1 … n   counts by service and time, see `summary`; head + four zstd parts, see below
 //!         │ parquet offset index, footer ── key-value metadata "vivace.block" names the sections as the writer does
 //!         └ "PAR1"
 //!
@@ -135,6 +135,8 @@ pub(crate) const SERVERS_STAND_BELOW_CLIENTS: u16 = 4;
 /// A flag of an index section: behind its other parts stand those keys of spans' attributes for which the statistics had no
 /// room. Without it a reader that wants all keys has to look at the spans.
 pub(crate) const HAS_OTHER_KEYS: u16 = 8;
+/// A flag of an index section: a [`crate::summary`] ends where the section begins.
+pub(crate) const HAS_SUMMARY: u16 = 16;
 /// Marks a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.

@@ -69,6 +69,11 @@ pub fn block_parts(data: &[u8]) {
     fuzz_parts(data);
 }
 
+/// The parts of a summary behind their checksums.
+pub fn block_summary(data: &[u8]) {
+    crate::summary::fuzz(data);
+}
+
 /// Opens a bloom section.
 pub fn block_filters(data: &[u8]) {
     let _ = read_filters(data);

@@ -19,9 +19,9 @@ pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, HAS_NESTED_KEYS, HAS_OTHER_KEYS, INDEX_HEAD_BYTES,
-    INDEX_MAGIC, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION,
-    part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_SUMMARY,
+    INDEX_HEAD_BYTES, INDEX_MAGIC, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX,
+    VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
@@ -105,6 +105,8 @@ pub struct BlockIndex {
     other_keys: Option<Vec<Box<[u8]>>>,
     nested: nested::Keys,
     seconds_are_rounded_up: bool,
+    /// Offset in the object; `None` for blocks of releases without summaries.
+    pub(crate) summary_end: Option<u64>,
     servers_stand_below_clients: bool,
     chunks: Vec<u8>,
     /// Where each row group's page lists start in `chunks`; one entry more than there are row groups.
@@ -214,6 +216,7 @@ impl BlockIndex {
         index
             .read_chunks(chunks)
             .ok_or_else(|| corrupt("index chunks", INDEX_HEAD_BYTES))?;
+        index.summary_end = (flags & HAS_SUMMARY != 0).then_some(offset);
         index.seconds_are_rounded_up = flags & SECONDS_ARE_ROUNDED_UP != 0;
         index.servers_stand_below_clients = flags & SERVERS_STAND_BELOW_CLIENTS != 0;
         // Parts behind the four that the head names, one after the other.
@@ -294,6 +297,7 @@ impl BlockIndex {
             other_keys: None,
             nested: nested::Keys::default(),
             seconds_are_rounded_up: false,
+            summary_end: None,
             servers_stand_below_clients: false,
             chunks: Vec::new(),
             chunk_starts: Vec::new(),

@@ -3,6 +3,7 @@
 //! A merge walks all inputs in trace order, in batches of a few row groups: it takes every trace below a bound for which
 //! all inputs have been read far enough, lays the rows out afresh (pieces of a trace meet here, so subtrees and parent
 //! distances are computed anew) and appends them to the writer. Spans that are equal in everything they say are kept once.
+//! The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input (about 4 MB each) and one decoded batch
 //! ([`MergeOptions::batch_rows`], about 350 bytes a row), whatever the size of the inputs. Time is CPU but for the reads:
@@ -12,6 +13,7 @@ use std::collections::VecDeque;
 use std::io::Write;
 
 use model::TraceId;
+use seeded_bugs::SeededBug;
 
 use crate::error::{Error, Result};
 use crate::format::ROW_GROUP_ROWS;
@@ -19,6 +21,7 @@ use crate::order::{self, Duplicates};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
+use crate::summary::Summary;
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Blocks in one merge, at most: what 512 MiB of compaction memory holds row groups of.
@@ -70,7 +73,14 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     let mut stats = BlockStats::default();
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
     let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
-    writer.begin(&tenant);
+    let mut summary = Summary::default();
+    for input in inputs {
+        summary.add(&Summary::of_block(input).await?);
+        if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
+            break;
+        }
+    }
+    writer.begin(&tenant, summary);
     // With many inputs a batch must span at least a page of each, or pages are decoded again and again.
     let target = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
     let mut inputs: Vec<Input<'_>> = inputs.iter().map(Input::new).collect();

@@ -30,7 +30,7 @@ use crate::writer::SectionSummary;
 /// One tenant's part of a block, ready to be read.
 #[derive(Debug, Clone)]
 pub struct Block {
-    reader: Arc<dyn RangeReader>,
+    pub(crate) reader: Arc<dyn RangeReader>,
     object: Arc<str>,
     index: Arc<BlockIndex>,
 }

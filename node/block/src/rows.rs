@@ -453,10 +453,14 @@ impl SpanRows {
 
     /// Appends every row to a live table, as if it had just arrived.
     pub fn append_to(&self, table: &mut SpanTable) -> crate::Result<()> {
+        self.append_rows_to(0..self.len() as u32, table)
+    }
+
+    pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
         let view = self.view();
         let (mut resources, mut scopes) = (Ids::default(), Ids::default());
         let mut span = Vec::new();
-        for row in 0..self.len() as u32 {
+        for row in rows {
             let resource = resources.of(self.resource[row as usize], self.resource(row), |m, u| {
                 table.intern_resource(m, u)
             })?;

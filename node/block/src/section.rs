@@ -17,6 +17,7 @@ use crate::order::NONE;
 use crate::page::crc32;
 use crate::rows::{Owners, Text};
 use crate::schema::Schema;
+use crate::summary::Summary;
 
 /// The filter of trace ids. No attribute's seed is this: those hash a key.
 pub(crate) const TRACE_SEED: u64 = 0;
@@ -70,10 +71,11 @@ pub(crate) struct Section {
     /// Traces that were cut into several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
+    pub summary: Summary,
 }
 
 impl Section {
-    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize) -> Self {
+    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize, summary: Summary) -> Self {
         Self {
             tenant: tenant.clone(),
             first_group,
@@ -95,6 +97,7 @@ impl Section {
             tail_hashes: Vec::new(),
             split_traces: Vec::new(),
             last_trace: None,
+            summary,
         }
     }
 

@@ -47,6 +47,7 @@ use crate::page::{Compress, Encoding};
 use crate::rows::RowsView;
 use crate::schema::Schema;
 use crate::section::{Section, TRACE_SEED};
+use crate::summary::Summary;
 
 /// In the form that Parquet's own version parser understands.
 const CREATED_BY: &str = concat!("vivace version ", env!("CARGO_PKG_VERSION"), " (build block-1)");
@@ -114,17 +115,17 @@ impl<W: Write + Send> BlockWriter<W> {
 
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
-        self.begin(tenant);
         let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
+        self.begin(tenant, Summary::of_rows(&sources)?);
         self.append(&sources, Duplicates::Keep)?;
         self.end();
         Ok(())
     }
 
     /// Starts the section of `tenant`; ends the one before.
-    pub(crate) fn begin(&mut self, tenant: &TenantId) {
+    pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summary) {
         self.end();
-        self.open = Some(Section::new(tenant, &self.schema, self.row_groups));
+        self.open = Some(Section::new(tenant, &self.schema, self.row_groups, summary));
     }
 
     /// Appends rows to the open section. Every trace must sort after those appended before.
@@ -213,7 +214,9 @@ impl<W: Write + Send> BlockWriter<W> {
             self.file.write_all(&section.blooms(&self.schema))?;
             blooms.push(start..self.file.bytes_written() as u64);
         }
-        for (section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {
+        for (mut section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {
+            let summary = std::mem::take(&mut section.summary);
+            self.file.write_all(&summary.encode(&section.tenant)?)?;
             let start = self.file.bytes_written() as u64;
             let tenant = section.tenant.clone();
             let first = section.first_group as u32;

@@ -54,6 +54,16 @@ fn block_parts() {
 }
 
 #[test]
+fn block_summary() {
+    replay("block_summary", fuzzing::block_summary, ROUNDS, || {
+        // Tenant `t`, two groups of service `s`, a cell of each.
+        let counts = [1, b't', 2, 3, 1, b's', 2, 0, 0, 3, 2, 6, 0, 9, 3, 1, 9, 1, 0];
+        let durations = [7, 5, 4, 111, 2, 0, 28, 1, 4, 1, 0, 1, 1];
+        vec![[&[counts.len() as u8][..], &counts, &durations].concat()]
+    });
+}
+
+#[test]
 fn block_filters() {
     replay("block_filters", fuzzing::block_filters, ROUNDS, || {
         let (bytes, _, bloom) = block(12);

@@ -6,6 +6,7 @@ mod support;
 
 use std::sync::Arc;
 
+use block::summary::{Detail, Grain, StoredSummary};
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{Block, BlockSummary, Columns, Kind, MemoryReader, SectionLocation};
 use bytes::Bytes;
@@ -66,6 +67,32 @@ fn a_flipped_bit_is_found_or_harmless() {
             );
             broken[at as usize] ^= 0x10;
         }
+    }
+}
+
+#[test]
+fn every_changed_byte_of_a_summary_is_found_and_so_is_another_tenant() {
+    let (bytes, block) = small_block();
+    let section = &block.sections[0];
+    let read = |bytes: Vec<u8>, owner: &str| {
+        let reader: Arc<dyn block::RangeReader> = Arc::new(MemoryReader::new(Bytes::from(bytes)));
+        [Grain::FiveMinutes, Grain::Hour].into_iter().try_for_each(|grain| {
+            let stored = wait(StoredSummary::read(
+                &reader,
+                &"a".into(),
+                section.index.start,
+                grain,
+                Detail::Durations,
+            ))?;
+            stored.unwrap().decode(&tenant(owner)).map(drop)
+        })
+    };
+    read(bytes.clone(), "acme").unwrap();
+    assert_eq!(read(bytes.clone(), "other").unwrap_err().kind(), Kind::Corrupt);
+    for at in section.bloom.end..section.index.start {
+        let mut broken = bytes.clone();
+        broken[at as usize] ^= 1 << (at % 8);
+        assert_eq!(read(broken, "acme").unwrap_err().kind(), Kind::Corrupt, "byte {at}");
     }
 }
 

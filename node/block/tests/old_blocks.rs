@@ -10,7 +10,8 @@ mod support;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use block::{Block, Columns, MemoryReader, SectionLocation};
+use block::summary::{Detail, Grain, StoredSummary};
+use block::{Block, Columns, MemoryReader, MergeOptions, RangeReader, SectionLocation};
 use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
@@ -73,7 +74,30 @@ fn check(path: &Path) {
         let wanted: Vec<&str> = parts.next().unwrap().lines().skip(1).collect();
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
+        let counted = summarised_spans(bytes.clone(), location.index.start, &owner);
+        assert_eq!(counted, path.ends_with("summarised.block").then_some(spans.len()));
+        let (merged, block) = wait(block::merge(&[opened], Vec::new(), MergeOptions::default())).unwrap();
+        let counted = summarised_spans(merged.into(), block.sections[0].index.start, &owner);
+        assert_eq!(counted, Some(spans.len()), "a merge gives every block a summary");
     }
+}
+
+fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<usize> {
+    let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(object));
+    let stored = wait(StoredSummary::read(
+        &reader,
+        &"old".into(),
+        end,
+        Grain::Hour,
+        Detail::Durations,
+    ))
+    .unwrap()?;
+    let summary = stored.decode(owner).unwrap();
+    let buckets = summary
+        .cells
+        .iter()
+        .flat_map(|cell| model::cells::Durations::new(cell.durations).unwrap());
+    Some(buckets.map(|(_, spans)| spans as usize).sum())
 }
 
 /// Writes a block of the current version beside the old ones, once. Run it when a version is released:
@@ -82,11 +106,11 @@ fn check(path: &Path) {
 #[ignore = "writes into testdata"]
 fn freeze_a_block_of_this_version() {
     let folder = testdata().join(format!("v{}", block::format::VERSION));
-    let path = folder.join("shop.block");
+    let path = folder.join("summarised.block");
     assert!(!path.exists(), "a frozen block is never written again");
     let mut runner = TestRunner::deterministic();
     let odd = table(&owned_spans(60).new_tree(&mut runner).unwrap().current());
-    let plain = table(&sample_spans(1_030));
+    let plain = table(&sample_spans(100));
     let (alice, bob) = (tenant("alice"), tenant("bob"));
     let (bytes, block) = write(&[(&alice, &[&odd]), (&bob, &[&plain])]);
     let mut text = String::new();

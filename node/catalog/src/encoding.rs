@@ -513,6 +513,7 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
         times,
         shared_times,
         hashes,
+        is_thinned,
     } = &block.extent;
     if !times.is_empty() {
         put_times(out, 20, times);
@@ -523,6 +524,9 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
     if let Some((first, last)) = hashes {
         write_fixed64(out, 22, *first);
         write_fixed64(out, 23, *last);
+    }
+    if *is_thinned {
+        write_varint_field(out, 24, 1);
     }
 }
 
@@ -582,6 +586,7 @@ fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
             21 => extent.shared_times = Some(get_times(entry)?),
             22 => hashes.0 = Some(entry.fixed64()?),
             23 => hashes.1 = Some(entry.fixed64()?),
+            24 => extent.is_thinned = entry.varint()? != 0,
             _ => {}
         }
         Ok(())

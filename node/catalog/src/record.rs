@@ -84,13 +84,17 @@ pub struct BlockExtent {
     pub shared_times: Option<TimeCoverage>,
     /// The smallest and the largest [`TenantId::placement_hash`] of its traces.
     pub hashes: Option<(u64, u64)>,
+    /// Only the traces that rules keep are left. `times` and the summary still cover all spans that the block had.
+    pub is_thinned: bool,
 }
 
 impl BlockExtent {
     /// Of a block with the spans of all these. What it shares with others is for its maker to find out.
     pub fn merged<'a>(records: impl IntoIterator<Item = &'a BlockRecord>) -> Self {
         let (mut times, mut hashes) = (TimeCoverage::default(), Some((u64::MAX, 0)));
+        let mut is_thinned = false;
         for record in records {
+            is_thinned |= record.extent.is_thinned;
             times.add_all(&record.times());
             let both = hashes.zip(record.extent.hashes);
             hashes = both.map(|(one, other)| (one.0.min(other.0), one.1.max(other.1)));
@@ -99,6 +103,7 @@ impl BlockExtent {
             times,
             hashes,
             shared_times: None,
+            is_thinned,
         }
     }
 }

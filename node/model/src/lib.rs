@@ -11,10 +11,12 @@
 //! Out of scope: HTTP and gRPC messages (`wire`), the log (`wal`), files (`block`), TraceQL (`query`).
 
 pub mod byte_reader;
+pub mod cells;
 pub mod clock;
 pub mod column;
 pub mod ids;
 pub mod limit;
+pub mod log_buckets;
 pub mod otlp;
 pub mod proto;
 pub mod table;

@@ -17,6 +17,7 @@ pub mod partial;
 pub mod scan;
 mod series_cells;
 pub mod sketch;
+pub mod summary;
 mod tables;
 mod tally;
 pub mod weight;
@@ -225,6 +226,7 @@ pub struct MetricsPlan {
     /// The pipelines, in the order in which `expr` mentions them.
     pub(crate) legs: Vec<Leg>,
     pub(crate) expr: MetricsExpr,
+    is_long_range: bool,
     text: String,
 }
 
@@ -232,6 +234,8 @@ pub struct MetricsPlan {
 #[derive(Clone, Debug)]
 pub(crate) struct Leg {
     pub(crate) spans: Plan,
+    /// The query text of `spans`.
+    spans_text: String,
     pub(crate) first: FirstStage,
     /// The field that is measured, as a program.
     pub(crate) measured: Option<Program>,
@@ -283,6 +287,7 @@ impl MetricsPlan {
             exemplars: exemplars.min(limits::EXEMPLARS_MAX),
             legs,
             expr: expr.clone(),
+            is_long_range: false,
             text: query.to_string(),
         })
     }
@@ -414,6 +419,7 @@ fn collect_legs(expr: &MetricsExpr, legs: &mut Vec<Leg>) -> Result<()> {
             };
             legs.push(Leg {
                 spans: Plan::new(spans)?,
+                spans_text: spans.to_string(),
                 first: first.clone(),
                 measured,
                 selection,

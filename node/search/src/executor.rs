@@ -62,6 +62,8 @@ pub struct ScanStats {
     pub block_bytes: u64,
     /// Blocks outside of it that were not scanned.
     pub blocks_outside: u32,
+    /// Blocks inside the window that were answered from their summaries.
+    pub blocks_summarised: u32,
     /// Row groups that were read.
     pub row_groups: u32,
     /// Row groups that hold nothing, by what their index and filters say.
@@ -97,6 +99,7 @@ impl ScanStats {
         self.blocks += other.blocks;
         self.block_bytes += other.block_bytes;
         self.blocks_outside += other.blocks_outside;
+        self.blocks_summarised += other.blocks_summarised;
         self.row_groups += other.row_groups;
         self.row_groups_skipped += other.row_groups_skipped;
         self.jobs += other.jobs;

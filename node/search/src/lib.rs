@@ -21,6 +21,7 @@ pub mod snapshot;
 pub mod split_set;
 mod split_traces;
 mod stage;
+pub mod summary;
 mod tail_parts;
 pub mod trace;
 pub mod whole_traces;

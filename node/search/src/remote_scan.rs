@@ -161,6 +161,7 @@ impl RemoteScanResponse {
             blocks: _,
             block_bytes: _,
             blocks_outside: _,
+            blocks_summarised: _,
             row_groups,
             row_groups_skipped,
             jobs,

@@ -534,7 +534,7 @@ fn is_unlisted_pair(one: &FilteredBlock, other: &FilteredBlock) -> bool {
         && one.record.may_share_traces(&other.record)
 }
 
-fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
+pub(crate) fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
     format!("block {}: {}", record.id, chain(error))
 }
 

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use model::TenantId;
+use query::source::TimeRange;
 
 use catalog::{BlockRecord, CatalogView};
 use shard::catalog_client::CatalogClient;
@@ -18,7 +19,7 @@ use shard::{Error, Result};
 /// How often a newer catalog is taken before giving up. A flush takes seconds and forgets once, so twice is already rare.
 const ATTEMPTS: usize = 16;
 /// See the module's documentation.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Snapshot {
     /// The catalog.
     pub view: Arc<CatalogView>,
@@ -75,6 +76,18 @@ impl Snapshot {
     /// The tenant's blocks, oldest id first.
     pub fn blocks(&self) -> impl Iterator<Item = &Arc<BlockRecord>> {
         self.view.blocks_of(&self.tenant)
+    }
+
+    /// The tenant's blocks with spans that may count for `window`.
+    pub fn blocks_in(&self, window: TimeRange) -> impl Iterator<Item = &Arc<BlockRecord>> {
+        self.blocks()
+            .filter(move |record| record.overlaps(window.start_unix_nanos, window.end_unix_nanos))
+    }
+
+    /// The end of the latest thinned block in `window`.
+    pub fn thinned_until(&self, window: TimeRange) -> Option<u64> {
+        let thinned = self.blocks_in(window).filter(|record| record.extent.is_thinned);
+        thinned.map(|record| record.ages_from_unix_nanos()).max()
     }
 
     /// Live tables, newest last within a shard.

@@ -70,6 +70,14 @@ seeded_bugs! {
     CountsFormerTerms = "counts-former-terms",
     /// An object that no record names is never deleted.
     KeepOrphans = "keep-orphans",
+    /// A merged block has the summary of its first input alone.
+    SummaryOfOneInput = "summary-of-one-input",
+    /// Blocks are thinned before they are `thin_after` old.
+    ThinYoung = "thin-young",
+    /// A rewritten block counts only the spans that it keeps.
+    ThinWithoutSummary = "thin-without-summary",
+    /// Other tenants' blocks stay in an object from which a trace was erased, and keep it in the bucket.
+    EraseLeavesSharedObject = "erase-leaves-shared-object",
 }
 
 #[cfg(feature = "on")]

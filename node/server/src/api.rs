@@ -20,6 +20,7 @@ pub(crate) mod params;
 mod queries;
 mod query_queue;
 pub(crate) mod route;
+mod scrape;
 mod span_metrics;
 mod status;
 pub(crate) mod streaming;
@@ -382,6 +383,7 @@ impl Api {
             Route::Ready => status::ready(&self.readiness)?.into(),
             Route::Metrics => status::metrics(&self.metrics).into(),
             Route::SpanMetrics => self.span_metrics(headers).await?.into(),
+            Route::QueryScrape => self.scrape(headers, query).await?.into(),
             Route::Status => status::overview(self).into(),
             Route::StatusVersion => status::version(self.access.knows(headers).await).into(),
             Route::StatusAccess => status::text(&self.access.page()).into(),

@@ -82,7 +82,7 @@ limits! {
         trim_trace_ids: bool = false,
         /// Longest range (`end` - `start`) of a search.
         search_range_max: Period = Period::hours(168),
-        /// Longest range of a metrics query.
+        /// Longest range of a metrics query that scans spans. Queries that summaries answer may have any.
         metrics_range_max: Period = Period::hours(24),
         /// Largest `limit` of a search, in traces.
         search_limit_max: u32 = 262_144,

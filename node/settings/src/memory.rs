@@ -76,6 +76,13 @@ const SPAN_METRICS: Share = Share {
     most: ByteSize::mib(128),
     taken_percent: 100,
 };
+/// A panel of percentiles of 40 services over 30 days takes some 8 MB.
+const SUMMARIES: Share = Share {
+    percent: 2,
+    least: ByteSize::mib(2),
+    most: ByteSize::mib(128),
+    taken_percent: 100,
+};
 /// All merges that run at once.
 const MERGES: Share = Share {
     percent: 13,
@@ -125,6 +132,8 @@ pub struct Budgets {
     pub queries: ByteSize,
     /// `memory.span_metrics`
     pub span_metrics: ByteSize,
+    /// `memory.summaries`
+    pub summaries: ByteSize,
     /// `compaction.job_memory`
     pub job_memory: ByteSize,
     /// `compaction.jobs_max`, or fewer where memory is short and [`Budgets::job_memory`] is not written.
@@ -161,6 +170,7 @@ impl Budgets {
             column_cache: memory.column_cache.unwrap_or_else(|| COLUMN_CACHE.of(available)),
             queries: memory.queries.unwrap_or_else(|| QUERIES.of(available)),
             span_metrics: memory.span_metrics.unwrap_or_else(|| SPAN_METRICS.of(available)),
+            summaries: memory.summaries.unwrap_or_else(|| SUMMARIES.of(available)),
             job_memory,
             jobs_max,
         }
@@ -177,6 +187,7 @@ impl Budgets {
             column_cache: Some(self.column_cache),
             queries: Some(self.queries),
             span_metrics: Some(self.span_metrics),
+            summaries: Some(self.summaries),
         };
         settings.compaction = self.compaction(&settings);
         settings
@@ -201,6 +212,7 @@ impl Budgets {
             COLUMN_CACHE.taken(self.column_cache),
             QUERIES.taken(self.queries),
             SPAN_METRICS.taken(self.span_metrics),
+            SUMMARIES.taken(self.summaries),
             MERGES.taken(merges),
         ];
         ByteSize(parts.into_iter().fold(PROCESS_BYTES.0, u64::saturating_add))
@@ -272,7 +284,7 @@ mod tests {
     #[test]
     fn what_is_written_wins() {
         let text = "memory: {heads: 300MiB, in_flight: 20MiB, in_flight_per_shard: 3MiB, block_cache: 4MiB, \
-                    column_cache: 5MiB, queries: 6MiB, span_metrics: 7MiB}\ncompaction: {job_memory: 99MiB, jobs_max: 5}";
+                    column_cache: 5MiB, queries: 6MiB, span_metrics: 7MiB, summaries: 8MiB}\ncompaction: {job_memory: 99MiB, jobs_max: 5}";
         for available in [MEMORY_LEAST, ByteSize::gib(64)] {
             let expected = Budgets {
                 heads: ByteSize::mib(300),
@@ -282,6 +294,7 @@ mod tests {
                 column_cache: ByteSize::mib(5),
                 queries: ByteSize::mib(6),
                 span_metrics: ByteSize::mib(7),
+                summaries: ByteSize::mib(8),
                 job_memory: ByteSize::mib(99),
                 jobs_max: 5,
             };

@@ -47,6 +47,9 @@ section! {
         /// Counters of metrics from spans, and recent spans of which edges may be found.
         #[serde(skip_serializing_if = "Option::is_none")]
         span_metrics: Option<ByteSize> = None,
+        /// Sums of block summaries by day, kept for metrics queries over long ranges.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        summaries: Option<ByteSize> = None,
     }
 }
 
@@ -136,6 +139,7 @@ impl MemorySettings {
             ("column_cache", self.column_cache, ByteSize::mib(1)),
             ("queries", self.queries, ByteSize::mib(1)),
             ("span_metrics", self.span_metrics, ByteSize::mib(1)),
+            ("summaries", self.summaries, ByteSize::mib(1)),
         ] {
             if let Some(written) = written {
                 problems.at_least(field, written, least);

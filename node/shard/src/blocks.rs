@@ -12,6 +12,7 @@ use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use block::summary::{Detail, Grain, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
 use block::{Block, BlockIndex, Filters, RangeReader, SectionLocation, SectionSummary, TraceFilter};
 use catalog::{BlockRecord, CatalogView, ObjectId, TraceIndexRecord};
@@ -208,6 +209,18 @@ impl Blocks {
         let mut parts = self.reader.read(&path, std::slice::from_ref(&range)).await?;
         let bytes = parts.pop().unwrap_or_default();
         Ok((path, bytes))
+    }
+
+    /// Fetches a block's summary without opening the block. `None`: it has none.
+    pub async fn summary(
+        &self,
+        view: &CatalogView,
+        record: &BlockRecord,
+        grain: Grain,
+        detail: Detail,
+    ) -> Result<Option<StoredSummary>> {
+        let path: Arc<str> = self.path_of(view, record)?.as_ref().into();
+        Ok(StoredSummary::read(&self.reader, &path, record.index.offset, grain, detail).await?)
     }
 
     fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {

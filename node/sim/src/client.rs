@@ -61,6 +61,7 @@ struct Asking {
 }
 
 struct Counting {
+    from_summaries: bool,
     tenant: TenantId,
     floor: u64,
     must_be_whole: bool,
@@ -94,6 +95,9 @@ pub(crate) struct Clients {
     /// Batches that an answer had whole although nobody was told that they are stored.
     seen: BTreeMap<Trace, BTreeSet<u64>>,
     plan: Arc<MetricsPlan>,
+    counts_asked: u64,
+    /// Whether no batch can have been stored twice; summaries would count both copies.
+    pub(crate) knows_batches: bool,
     pub(crate) tally: Tally,
     /// New batches per thousand ticks.
     pub(crate) rate_per_mille: u64,
@@ -122,6 +126,8 @@ impl Clients {
             counting: Vec::new(),
             seen: BTreeMap::new(),
             plan: Arc::new(MetricsPlan::new(&query, request)?),
+            counts_asked: 0,
+            knows_batches: false,
             tally: Tally::default(),
             rate_per_mille: 0,
             last_stored: 0,
@@ -258,19 +264,25 @@ impl Clients {
         }
     }
 
-    /// Asks `machine` how many spans a tenant has.
+    /// Asks `machine` how many spans a tenant has, by a scan and from summaries in turn.
     pub(crate) fn count(&mut self, tenant: TenantId, machine: &Machine, must_be_whole: bool) {
         let (done, answer) = oneshot::channel();
         let stored = self.fates.iter().filter(|(_, fate)| **fate == Fate::Stored);
         let floor = self.spans_of(stored.map(|(batch, _)| *batch), &tenant);
+        self.counts_asked += 1;
+        let from_summaries = self.counts_asked.is_multiple_of(2);
         let query = MetricsQuery {
             tenants: Arc::from([tenant.clone()]),
             consistency: Consistency::Strict,
             limits: budget_limits(&settings::Limits::default()),
-            plan: Arc::clone(&self.plan),
+            plan: match from_summaries {
+                true => Arc::new(MetricsPlan::clone(&self.plan).into_long_range()),
+                false => Arc::clone(&self.plan),
+            },
         };
         if machine.ask(Request::Metrics { query, done }) {
             self.counting.push(Counting {
+                from_summaries,
                 tenant,
                 floor,
                 must_be_whole,
@@ -469,7 +481,7 @@ impl Clients {
             "client",
             &format!("{counted} spans of {tenant}, lacking {:?}", answer.stats.missing),
         );
-        if counted > sent {
+        if counted > sent && (self.knows_batches || !asked.from_summaries) {
             self.world.broken(format!(
                 "I2 tenant {tenant}: {counted} spans counted, {sent} were ever sent"
             ));

@@ -373,7 +373,9 @@ impl Run {
         self.check_objects()?;
         self.check_replicas();
         self.check_coverage();
+        self.clients.knows_batches = self.knows_batches();
         self.ask_all(true)?;
+        self.clients.knows_batches = false;
         if self.scenario.has_night && !self.is_over() {
             self.pass_a_night()?;
         }

@@ -8,8 +8,8 @@ use model::proto::{write_sized, write_varint};
 use super::{AttributeSummary, Fence, Totals};
 use crate::error::{Error, Result};
 use crate::format::{
-    HAS_NESTED_KEYS, HAS_OTHER_KEYS, INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX, SECONDS_ARE_ROUNDED_UP,
-    SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL,
+    HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX,
+    SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL,
 };
 use crate::nested::NestedKeys;
 use crate::page::{ChunkMeta, Encoding, crc32};
@@ -50,7 +50,7 @@ impl IndexParts<'_> {
         head.extend_from_slice(&INDEX_MAGIC);
         head.extend_from_slice(&VERSION.to_le_bytes());
         let other_keys = self.other_keys.as_ref().filter(|_| !self.catalogue_is_whole);
-        let mut flags = HAS_NESTED_KEYS | SECONDS_ARE_ROUNDED_UP | SERVERS_STAND_BELOW_CLIENTS;
+        let mut flags = HAS_NESTED_KEYS | HAS_SUMMARY | SECONDS_ARE_ROUNDED_UP | SERVERS_STAND_BELOW_CLIENTS;
         if other_keys.is_some() {
             flags |= HAS_OTHER_KEYS;
         }

@@ -2,20 +2,11 @@
 //!
 //! Merging adds counts, so it loses nothing and knows no order. Values below [`SMALLEST`] in size count as zero.
 
-use std::sync::LazyLock;
-
+use model::cells::{Cell, Durations};
+pub(crate) use model::log_buckets::NanosCodes;
+use model::log_buckets::representative;
+pub use model::log_buckets::{RELATIVE_ERROR, SMALLEST, code};
 use model::weight::ONE;
-
-/// The answered quantile differs from the exact one by at most this part of it.
-pub const RELATIVE_ERROR: f64 = 0.01;
-/// Smallest size told from zero: a nanosecond in seconds, a thousand times over.
-pub const SMALLEST: f64 = 1e-12;
-
-/// One over the logarithm of γ, the factor between bucket edges: `(1 + e) / (1 - e)` for a relative error `e` of 0.01.
-const BUCKETS_PER_E_FOLD: f64 = 49.998_333_288_886_78;
-const GAMMA: f64 = (1.0 + RELATIVE_ERROR) / (1.0 - RELATIVE_ERROR);
-/// Added to bucket numbers, so that codes of positive values are positive: finite doubles reach ±37 300 buckets.
-pub(crate) const CODE_OFFSET: i32 = 50_000;
 
 /// See the module's documentation.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +16,9 @@ pub struct Sketch {
     counts: Counts,
     /// Of all.
     count: u64,
+    /// The histogram of a summary's cell, in place of `zeros` and `counts` until something is added. Most cells of a long range
+    /// are never added to.
+    packed: Box<[u8]>,
 }
 
 /// Counts in parts of [`ONE`] by [`code`]. Few stand in a list. A long one becomes a table of all codes between the first and
@@ -186,96 +180,6 @@ impl PartialEq for Sketch {
     }
 }
 
-/// The bucket of a value as a number that orders like the value. None for NaN and infinities, which are not values.
-pub fn code(value: f64) -> Option<i32> {
-    if !value.is_finite() {
-        return None;
-    }
-    let size = value.abs();
-    if size < SMALLEST {
-        return Some(0);
-    }
-    // Bucket `b` holds sizes in `(γ^(b-1), γ^b]`.
-    let scaled = size.ln() * BUCKETS_PER_E_FOLD;
-    // Rounded up; without an instruction for it, `ceil` is a call.
-    let whole = scaled as i32;
-    let bucket = whole + i32::from(scaled > f64::from(whole));
-    Some(if value > 0.0 {
-        CODE_OFFSET + bucket
-    } else {
-        -(CODE_OFFSET + bucket)
-    })
-}
-
-/// Cells per doubling: narrower than a bucket, so that a cell meets one edge at most. No more, so that those of common
-/// durations stay in the nearest cache.
-const CELLS: usize = 64;
-/// Bits of a double below those that tell cells apart.
-const CELL_SHIFT: u32 = 52 - CELLS.ilog2();
-/// The cell of one nanosecond.
-const FIRST_CELL: usize = 1023 * CELLS;
-
-/// Per cell of durations, up to which nanosecond they are in the bucket of its first, and that bucket.
-static EDGES: LazyLock<Vec<(i64, i32)>> = LazyLock::new(|| {
-    let of = |nanos: i64| code(nanos as f64 / 1e9).unwrap_or_default();
-    let first_of = |cell: usize| f64::from_bits(((FIRST_CELL + cell) as u64) << CELL_SHIFT).ceil() as i64;
-    let edge = |cell: usize| {
-        let (first, mut beyond) = (first_of(cell), first_of(cell + 1));
-        let bucket = of(first);
-        if first >= beyond || of(beyond - 1) == bucket {
-            return (i64::MAX, bucket);
-        }
-        let mut last = first;
-        while beyond - last > 1 {
-            let middle = last + (beyond - last) / 2;
-            if of(middle) == bucket {
-                last = middle;
-            } else {
-                beyond = middle;
-            }
-        }
-        (last, bucket)
-    };
-    (0..63 * CELLS).map(edge).collect()
-});
-
-/// [`code`] of durations, without a logarithm.
-#[derive(Clone, Copy)]
-pub(crate) struct NanosCodes {
-    edges: &'static [(i64, i32)],
-}
-
-impl NanosCodes {
-    /// To be asked many times.
-    pub(crate) fn get() -> NanosCodes {
-        NanosCodes { edges: &EDGES }
-    }
-
-    /// Orders as durations do.
-    #[inline(always)]
-    pub(crate) fn of(self, nanos: i64) -> i32 {
-        if nanos <= 0 {
-            return 0;
-        }
-        let cell = ((nanos as f64).to_bits() >> CELL_SHIFT) as usize - FIRST_CELL;
-        // The largest numbers round up to 2^63, the cell behind the last.
-        match self.edges.get(cell) {
-            Some((last, bucket)) => bucket + i32::from(nanos > *last),
-            None => code(nanos as f64 / 1e9).unwrap_or_default(),
-        }
-    }
-}
-
-/// The value that is nearest, in proportion, to everything in a bucket.
-fn representative(code: i32) -> f64 {
-    let of = |bucket: i32| 2.0 * GAMMA.powi(bucket) / (GAMMA + 1.0);
-    match code {
-        0 => 0.0,
-        code if code > 0 => of(code - CODE_OFFSET),
-        code => -of(-code - CODE_OFFSET),
-    }
-}
-
 impl Sketch {
     /// Of zeros and of counts by code, ascending, in parts of [`ONE`].
     pub(crate) fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
@@ -283,6 +187,42 @@ impl Sketch {
             zeros,
             count: zeros + counts.iter().map(|(_, count)| count).sum::<u64>(),
             counts: Counts::Few(counts),
+            packed: Box::default(),
+        }
+    }
+
+    pub(crate) fn of_cell(cell: Cell<'_>) -> Sketch {
+        Sketch {
+            count: cell.spans.saturating_mul(ONE),
+            packed: cell.durations.into(),
+            ..Sketch::default()
+        }
+    }
+
+    /// The packed counts by code, descending. Together they never exceed `count`, whatever was stored.
+    fn packed_codes(&self) -> impl Iterator<Item = (i32, u64)> {
+        let mut left = self.count;
+        Durations::new(&self.packed)
+            .into_iter()
+            .flatten()
+            .map(move |(code, spans)| {
+                let count = spans.saturating_mul(ONE).min(left);
+                left -= count;
+                (code, count)
+            })
+    }
+
+    fn unpacked(&self) -> Sketch {
+        let mut counts: Vec<_> = self.packed_codes().collect();
+        let zeros = counts.pop_if(|(code, _)| *code == 0).map_or(0, |(_, count)| count);
+        counts.reverse();
+        Sketch::of_codes(zeros, counts)
+    }
+
+    #[inline]
+    fn unpack(&mut self) {
+        if !self.packed.is_empty() {
+            *self = self.unpacked();
         }
     }
 
@@ -295,6 +235,7 @@ impl Sketch {
 
     /// Counts values of one bucket, in parts of [`ONE`].
     pub fn add_code(&mut self, code: i32, count: u64) {
+        self.unpack();
         self.count += count;
         match code {
             0 => self.zeros += count,
@@ -304,6 +245,10 @@ impl Sketch {
 
     /// Adds another sketch.
     pub fn merge(&mut self, other: &Sketch) {
+        if !other.packed.is_empty() {
+            return self.merge(&other.unpacked());
+        }
+        self.unpack();
         self.count += other.count;
         self.zeros += other.zeros;
         self.counts.merge(&other.counts);
@@ -314,29 +259,39 @@ impl Sketch {
         let is_negative = |(code, _): &(i32, u64)| *code < 0;
         let zeros = (self.zeros > 0).then_some((0, self.zeros));
         let below = self.counts.iter().take_while(is_negative);
-        below.chain(zeros).chain(self.counts.iter().skip_while(is_negative))
+        let packed: Vec<_> = self.packed_codes().collect();
+        below
+            .chain(zeros)
+            .chain(self.counts.iter().skip_while(is_negative))
+            .chain(packed.into_iter().rev())
     }
 
-    /// The value below which `q` of the values lie (`0.0..=1.0`); None when there are none.
+    /// The smallest value that at least the share `q` (`0.0..=1.0`) of the values does not exceed: the nearest rank. None when
+    /// there are no values.
     pub fn quantile(&self, q: f64) -> Option<f64> {
-        // Of whole values the one nearest to the rank.
-        let rank = (q * self.count.checked_sub(ONE)? as f64 / ONE as f64).round() as u64 * ONE;
+        // The factor keeps a product that is a whole number on paper from being rounded up to the next.
+        let rank = ((q * self.count as f64 * (1.0 - 4.0 * f64::EPSILON)).ceil() as u64).max(1);
         let mut seen = 0;
-        for (code, count) in self.codes() {
+        let mut reaches = |count: u64, rank: u64| {
             seen += count;
-            if seen > rank {
-                return Some(representative(code));
-            }
-        }
-        None
+            seen >= rank
+        };
+        let found = if self.packed.is_empty() {
+            self.codes().find(|(_, count)| reaches(*count, rank))
+        } else {
+            let from_above = self.count.checked_sub(rank)? + 1;
+            self.packed_codes().find(|(_, count)| reaches(*count, from_above))
+        };
+        found.map(|(code, _)| representative(code))
     }
 
     /// Approximate bytes it holds.
     pub fn held_bytes(&self) -> usize {
-        48 + match &self.counts {
-            Counts::Few(few) => few.len() * 16,
-            Counts::Many { counts, .. } => counts.len() * 8,
-        }
+        48 + self.packed.len()
+            + match &self.counts {
+                Counts::Few(few) => few.len() * 16,
+                Counts::Many { counts, .. } => counts.len() * 8,
+            }
     }
 }
 
@@ -347,13 +302,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_written_out_factor_is_the_right_one() {
-        assert!(
-            (BUCKETS_PER_E_FOLD * GAMMA.ln() - 1.0).abs() < 1e-14,
-            "{:?}",
-            1.0 / GAMMA.ln()
-        );
-        assert!(code(f64::MAX).unwrap() < 2 * CODE_OFFSET && code(SMALLEST).unwrap() > 0);
+    fn a_percentile_is_the_value_of_the_nearest_rank() {
+        // 0.07 * 100 is a little more than 7 in floating point.
+        for (count, q, rank) in [
+            (12, 0.95, 12),
+            (20, 0.95, 19),
+            (100, 0.07, 7),
+            (4, 0.5, 2),
+            (4, 0.0, 1),
+            (4, 1.0, 4),
+        ] {
+            let mut sketch = Sketch::default();
+            (1..=count).for_each(|n| sketch.add(2_f64.powi(n)));
+            assert_eq!(
+                sketch.quantile(q).unwrap().log2().round(),
+                f64::from(rank),
+                "{q} of {count}"
+            );
+        }
     }
 
     #[test]
@@ -371,14 +337,6 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn durations_need_no_logarithm(bits in 0..63u32, fraction in any::<u64>()) {
-            let nanos = ((1u64 << bits) | (fraction & ((1 << bits) - 1))).cast_signed();
-            for nanos in [nanos, nanos - 1, nanos.saturating_add(1), -nanos, 1 << bits] {
-                prop_assert_eq!(Some(NanosCodes::get().of(nanos)), code(nanos.max(0) as f64 / 1e9), "{}", nanos);
-            }
-        }
-
         #[test]
         fn merging_adds_up_however_counts_are_kept(
             parts in proptest::collection::vec(proptest::collection::vec((prop_oneof![9 => -40..40i32, 1 => 5000..5010i32], 1..5u64), 0..60), 1..6),
@@ -407,7 +365,7 @@ mod tests {
             values[at..].iter().for_each(|v| two.add(*v));
             one.merge(&two);
             values.sort_by(f64::total_cmp);
-            let exact = values[(q * (values.len() - 1) as f64).round() as usize];
+            let exact = values[((q * values.len() as f64).ceil() as usize).max(1) - 1];
             let answer = one.quantile(q).unwrap();
             prop_assert!((answer - exact).abs() <= exact.abs() * RELATIVE_ERROR * 1.000_001, "{answer} for {exact}");
         }

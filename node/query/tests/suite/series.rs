@@ -85,7 +85,7 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                         Some(if n.is_empty() {
                             0.0
                         } else {
-                            n[(q * (n.len() - 1) as f64).round() as usize]
+                            n[((q * n.len() as f64 - 1e-9).ceil() as usize).max(1) - 1]
                         })
                     });
                 }

@@ -21,17 +21,19 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest, SeriesSet};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::executor::QueryContext;
+use search::executor::{QueryContext, ScanStats};
 use search::fair_scheduler::FairScheduler;
 use search::measure::{MetricsAnswer, measure};
 use search::remote_scan::RemoteScanners;
 use search::search::{SearchAnswer, SearchObserver, search};
 use search::snapshot::Snapshot;
+use search::summary::DaySums;
 use search::trace::{TraceSources, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::{CatalogClient, LocalCatalog};
 use shard::circuit_breaker::WatchedReader;
 use shard::command::ShardCommand;
+use shard::compaction::{Compactor, CompactorOptions};
 use shard::decoded_cache::DecodedCache;
 use shard::flush::Flusher;
 use shard::shard_state::{Appended, Shard, ShardOptions};
@@ -63,6 +65,7 @@ pub(crate) struct Fixture {
     pub(crate) tenant: TenantId,
     /// Who else looks at blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
+    pub(crate) day_sums: DaySums,
     log: Vec<Bytes>,
     dir: tempfile::TempDir,
 }
@@ -113,6 +116,7 @@ impl Fixture {
             blocks,
             tenant: TenantId::single(),
             scanners: None,
+            day_sums: DaySums::new(128 << 20),
             log: Vec::new(),
             dir,
         }
@@ -210,6 +214,43 @@ impl Fixture {
         (answer.partial.finish(&plan, &Budget::default()).unwrap(), answer)
     }
 
+    /// The answer from summaries; `None` if the plan is left to a scan.
+    pub(crate) async fn summarised(&self, plan: &MetricsPlan) -> Option<(SeriesSet, ScanStats)> {
+        let (snapshots, context) = ([self.snapshot().await], self.context(Budget::default()));
+        let (plan, answer) = search::summary::answer(&snapshots, plan, &context, &self.day_sums)
+            .await
+            .unwrap()?;
+        Some((answer.partial.finish(&plan, &context.budget).unwrap(), answer.stats))
+    }
+
+    /// Merges two blocks at once, in windows of a week.
+    pub(crate) fn compactor(&self) -> Compactor {
+        Compactor::new(CompactorOptions {
+            settings: settings::CompactionSettings {
+                input_blocks_max: 2,
+                ..Default::default()
+            },
+            scratch_dir: self.dir.path().join("merge"),
+            store: self.flusher.store.clone(),
+            catalog: Arc::clone(&self.catalog) as _,
+            blocks: Arc::clone(&self.blocks),
+            new_block_id: Arc::clone(&self.flusher.new_block_id),
+            clock: Arc::new(ManualClock::at(NOW)),
+            retention_of: Arc::new(|_| std::time::Duration::MAX),
+            metrics: Arc::default(),
+        })
+        .unwrap()
+    }
+
+    /// Does the next merge; false if there is none.
+    pub(crate) async fn merge(&self) -> bool {
+        let compactor = self.compactor();
+        let Some(claim) = compactor.next() else { return false };
+        let (_running, stop) = tokio::sync::watch::channel(false);
+        compactor.run(claim, stop).await.unwrap();
+        true
+    }
+
     pub(crate) async fn find(&self, query: &str) -> Vec<TraceMatch> {
         let answer = self.search(query, TimeRange::ALWAYS).await;
         assert_eq!(answer.stats.missing, Vec::<String>::new());
@@ -267,6 +308,15 @@ fn open_blocks(store: &Store, reads: Arc<WatchedReader>, spool_dir: &FilePath) -
     let reader = Arc::new(JoiningReader::new(reads));
     let decoded = Arc::new(DecodedCache::new(64 << 20));
     Arc::new(Blocks::new(store.clone(), reader, decoded, spool_dir, 64 << 20).unwrap())
+}
+
+/// A plan without exemplars.
+pub(crate) fn metrics_plan(query: &str, intervals: Intervals) -> MetricsPlan {
+    let request = MetricsRequest {
+        intervals,
+        exemplars: 0,
+    };
+    MetricsPlan::new(&query::parse(query).unwrap(), request).unwrap()
 }
 
 pub(crate) fn trace_id(trace: u8) -> model::TraceId {

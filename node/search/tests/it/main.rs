@@ -35,6 +35,7 @@ mod stand_ins;
 #[path = "../../../shard/src/housekeeping/fixture/mod.rs"]
 #[allow(dead_code, reason = "the tests of `shard` use the rest")]
 mod store_fixture;
+mod summaries;
 mod threads;
 mod trace_indexes;
 

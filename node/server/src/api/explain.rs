@@ -39,6 +39,7 @@ fn page(plan: String, found: &str, stats: &ScanStats, took: Duration) -> Encoded
         blocks,
         block_bytes,
         blocks_outside,
+        blocks_summarised,
         row_groups,
         row_groups_skipped,
         jobs,
@@ -54,6 +55,9 @@ fn page(plan: String, found: &str, stats: &ScanStats, took: Duration) -> Encoded
         out,
         "blocks: {blocks} inside the window ({block_bytes} bytes), {blocks_outside} outside and not read"
     );
+    if *blocks_summarised > 0 {
+        let _ = writeln!(out, "{blocks_summarised} blocks from summaries");
+    }
     let _ = writeln!(
         out,
         "row groups: {row_groups} read, {row_groups_skipped} skipped by their index and filters"

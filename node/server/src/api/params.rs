@@ -23,7 +23,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::querier::TraceSources;
 
 pub(crate) use compare::parse_compare;
-pub(crate) use metrics::{MetricsParams, Shape, flag, parse_metrics, window_of};
+pub(crate) use metrics::{MetricsParams, Shape, flag, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};

@@ -214,9 +214,7 @@ impl Api {
     }
 
     pub(super) fn plan_metrics(&self, params: &MetricsParams) -> Result<Arc<MetricsPlan>, ApiError> {
-        let plan = query::parse(&params.query).and_then(|query| MetricsPlan::new(&query, params.request));
-        let plan = plan.map_err(|error| refuse(format!("invalid TraceQL query: {error}")))?;
-        Ok(Arc::new(plan))
+        params.plan().map(Arc::new)
     }
 
     pub(super) async fn run_metrics(

@@ -30,6 +30,7 @@ pub(crate) enum Route {
     Ready,
     Metrics,
     SpanMetrics,
+    QueryScrape,
     Status,
     StatusVersion,
     StatusConfig,
@@ -62,6 +63,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         "/ready" => Route::Ready,
         "/metrics" => Route::Metrics,
         "/metrics/spans" => Route::SpanMetrics,
+        "/metrics/query" => Route::QueryScrape,
         "/status" => Route::Status,
         "/status/version" => Route::StatusVersion,
         "/status/config" => Route::StatusConfig,
@@ -175,6 +177,7 @@ impl Route {
             | Self::MetricsRange
             | Self::MetricsInstant
             | Self::Compare
+            | Self::QueryScrape
             | Self::TraceDiff
             | Self::Mcp => &[Role::Read],
         }
@@ -204,6 +207,7 @@ impl Route {
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
             Self::SpanMetrics => "/metrics/spans",
+            Self::QueryScrape => "/metrics/query",
             Self::Status => "/status",
             Self::StatusVersion => "/status/version",
             Self::StatusConfig => "/status/config",
@@ -242,6 +246,7 @@ impl Route {
             Self::Ready,
             Self::Metrics,
             Self::SpanMetrics,
+            Self::QueryScrape,
             Self::Status,
             Self::StatusVersion,
             Self::StatusConfig,

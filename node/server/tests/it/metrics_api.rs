@@ -207,3 +207,66 @@ async fn a_metrics_query_has_a_deadline() {
         (504, "query exceeds query.metrics_timeout: 50ms".into())
     );
 }
+
+#[tokio::test]
+async fn a_long_range_is_taken_if_summaries_answer_it_and_else_refused_with_advice() {
+    let server = open("").await;
+    for (query, refusal) in [
+        (
+            "%7Bkind=server%7D|quantile_over_time(duration,.99)by(resource.service.name)",
+            None,
+        ),
+        ("(%7Bstatus=error%7D|rate())/(%7B%7D|rate())&step=1h", None),
+        ("%7B%7D|rate()&step=7m", Some("a multiple of 5m")),
+        (
+            "%7B%7D|rate()by(name)",
+            Some("only resource.service.name, kind and status"),
+        ),
+        ("%7B%7D|rat()", Some("invalid TraceQL query")),
+    ] {
+        let answer = server
+            .get(&format!("/api/metrics/query_range?since=720h&q={query}"), &[])
+            .await;
+        assert_eq!(answer.status(), refusal.map_or(200, |_| 400), "{query}");
+        let text = answer.text().await.unwrap();
+        assert!(text.contains(refusal.unwrap_or_default()), "{text}");
+        let asked = server.script.measured.lock().pop();
+        assert_eq!(
+            asked.map(|asked| asked.plan.is_long_range()),
+            refusal.is_none().then_some(true)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_scraped_query_is_complete_or_fails() {
+    const PAGE: &str = "/metrics/query?q=%7B%7D|count_over_time()&since=5m&name=errors";
+    let server = open("").await;
+    *server.script.metrics.lock() = found();
+    let page = server.get(PAGE, &[]).await.text().await.unwrap();
+    let expected = "# TYPE errors gauge\n\
+        errors{resource_service_name=\"cart\",span_http_status_code=\"500\",status=\"error\"} 2\nerrors{p=\"0.9\"} 0\n# EOF\n";
+    assert_eq!(page, expected);
+    let window = || server.script.measured.lock().pop().unwrap().plan.intervals().window();
+    let delayed = window();
+    assert_eq!(delayed.end_unix_nanos - delayed.start_unix_nanos, 300 * SECOND);
+    server.get(&format!("{PAGE}&delay=0s"), &[]).await;
+    assert!(window().end_unix_nanos >= delayed.end_unix_nanos + 60 * SECOND);
+
+    assert_eq!(server.get(&format!("{PAGE}%0Aup"), &[]).await.status(), 400);
+    let mut twins = found();
+    twins.series[1].labels = twins.series[0].labels.clone();
+    twins.series[1].labels[1].1 = Static::str("500");
+    let partial = MetricsAnswer {
+        stats: unread("shard 0"),
+        ..found()
+    };
+    let cut = MetricsAnswer {
+        is_cut: true,
+        ..found()
+    };
+    for (answer, status) in [(twins, 400), (partial, 503), (cut, 503)] {
+        *server.script.metrics.lock() = answer;
+        assert_eq!(server.get(PAGE, &[]).await.status(), status);
+    }
+}

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use query::metrics::{Intervals, MetricsRequest};
+use model::cells::INTERVAL_NANOS;
+use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 
 use super::time::instant;
 use super::{NANOS, Params, Rules, check_length, refuse, shown};
@@ -10,6 +11,10 @@ use crate::api_error::ApiError;
 
 /// Range of a metrics query that names none, as in Tempo.
 const SINCE: Duration = Duration::from_secs(3600);
+/// Time for spans to arrive before a scrape counts them.
+const SCRAPE_DELAY_NANOS: u64 = 60 * NANOS;
+/// The page repeats the name for each series.
+const METRIC_NAME_BYTES_MAX: usize = 200;
 
 /// A checked metrics query, before it is planned.
 #[derive(Debug, PartialEq)]
@@ -17,6 +22,8 @@ pub(crate) struct MetricsParams {
     pub(crate) query: String,
     pub(crate) request: MetricsRequest,
     pub(crate) series_max: u32,
+    /// Longer than `metrics_range_max`, so that only summaries may answer it.
+    is_long_range: bool,
 }
 
 /// Which form of metrics query.
@@ -37,21 +44,14 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     if end <= start {
         return Err(refuse("http parameter start must be before end"));
     }
-    let range_max = rules.limits.metrics_range_max.duration();
-    if u128::from(end - start) > range_max.as_nanos() {
-        let text = |nanos: u128| query::value::duration_text(i64::try_from(nanos).unwrap_or(i64::MAX));
-        return Err(refuse(format!(
-            "metrics query time range exceeds metrics_range_max: {} is longer than {}",
-            text(u128::from(end - start)),
-            text(range_max.as_nanos())
-        )));
-    }
+    let is_long_range = u128::from(end - start) > rules.limits.metrics_range_max.duration().as_nanos();
     let is_instant = flag(params, "instant")?.unwrap_or(false) || shape == Shape::Instant;
     let step = step(params)?;
     let intervals = if is_instant {
         Intervals::instant(start, end)
     } else {
         let step = match step {
+            None | Some(0) if is_long_range => Intervals::auto_step_nanos(start, end).next_multiple_of(INTERVAL_NANOS),
             None | Some(0) => Intervals::auto_step_nanos(start, end),
             Some(step) => step,
         };
@@ -77,14 +77,69 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
         None | Some(0) => rules.limits.metrics_series_max,
         Some(count) => count.min(rules.limits.metrics_series_max),
     };
-    Ok(MetricsParams {
+    let params = MetricsParams {
         query,
         request: MetricsRequest {
             intervals: intervals.map_err(|error| refuse(error.to_string()))?,
             exemplars: exemplars as usize,
         },
         series_max,
-    })
+        is_long_range,
+    };
+    if is_long_range {
+        check_long_range(&params.plan()?, end - start, rules)?;
+    }
+    Ok(params)
+}
+
+impl MetricsParams {
+    pub(crate) fn plan(&self) -> Result<MetricsPlan, ApiError> {
+        let plan = query::parse(&self.query).and_then(|query| MetricsPlan::new(&query, self.request));
+        let plan = plan.map_err(|error| refuse(format!("invalid TraceQL query: {error}")))?;
+        Ok(if self.is_long_range {
+            plan.into_long_range()
+        } else {
+            plan
+        })
+    }
+}
+
+/// Refuses a range beyond `metrics_range_max` unless summaries answer it.
+fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> Result<(), ApiError> {
+    let advice = if plan.summary_pipelines().is_none() {
+        "Longer ranges are answered for rate(), count_over_time() and quantile_over_time(duration, ...) whose filter and by() \
+         name only resource.service.name, kind and status"
+    } else if !plan.intervals().is_instant() && !plan.intervals().are_of_whole_cells() {
+        "Longer ranges need a step that is a multiple of 5m, or none"
+    } else {
+        return Ok(());
+    };
+    let text = |nanos: u128| query::value::duration_text(i64::try_from(nanos).unwrap_or(i64::MAX));
+    Err(refuse(format!(
+        "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
+        text(range_nanos.into()),
+        text(rules.limits.metrics_range_max.duration().as_nanos())
+    )))
+}
+
+/// The name of the gauge and the instant query behind `/metrics/query`, over the `since` that ended `delay` ago.
+pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String, MetricsParams), ApiError> {
+    let name = params.get("name").unwrap_or_default();
+    let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_' || letter == ':';
+    let is_valid =
+        name.starts_with(is_letter) && name.chars().all(|letter| is_letter(letter) || letter.is_ascii_digit());
+    if !is_valid || name.len() > METRIC_NAME_BYTES_MAX {
+        let name = shown(name);
+        return Err(refuse(format!(
+            "invalid name: {name:?} is not a metric name such as checkout_seconds"
+        )));
+    }
+    let delay = params.duration_nanos("delay")?.unwrap_or(SCRAPE_DELAY_NANOS);
+    let earlier = Rules {
+        now_unix_nanos: rules.now_unix_nanos.saturating_sub(delay),
+        ..*rules
+    };
+    Ok((name.to_owned(), parse_metrics(params, Shape::Instant, &earlier)?))
 }
 
 /// `start` and `end`, each with a default: the end is now, the start `since` before the end.

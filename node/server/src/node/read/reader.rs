@@ -20,6 +20,7 @@ use search::executor::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::remote_scan::{self, RemoteScanRequest, RemoteScanners};
 use search::snapshot::Snapshot;
+use search::summary::DaySums;
 use seeded_bugs::SeededBug;
 use settings::NodeSettings;
 use shard::blocks::Blocks;
@@ -69,6 +70,7 @@ pub(crate) struct Reader {
     pub(super) peers: Option<PeerTransport>,
     resting: PeerBackoff,
     pub(super) verdicts: VerdictCache,
+    day_sums: DaySums,
 }
 
 /// Stops the threads of a query that nobody waits for any more.
@@ -118,6 +120,7 @@ impl Reader {
             peers,
             resting: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
+            day_sums: DaySums::new(common.budgets.summaries.bytes()),
             common,
         }
     }
@@ -298,11 +301,20 @@ impl Reader {
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
+        let mut snapshots = Vec::new();
         for tenant in query.tenants.iter() {
-            let snapshot = self.snapshot(tenant, query.consistency).await?;
-            let found = search::measure::measure(&snapshot, &query.plan, &context, Option::clone(&observer)).await?;
-            sums.merge(found.partial, limits.series_max);
-            stats.add(found.stats);
+            snapshots.push(self.snapshot(tenant, query.consistency).await?);
+        }
+        let mut plan = query.plan;
+        match search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await? {
+            Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
+            None => {
+                for snapshot in snapshots {
+                    let found = search::measure::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?;
+                    sums.merge(found.partial, limits.series_max);
+                    stats.add(found.stats);
+                }
+            }
         }
         // Thousands of series make this up to seconds of work, which is done in turns with others as all of it.
         let slot = query.tenants.first().map(|tenant| self.scheduler.of(tenant));
@@ -315,7 +327,7 @@ impl Reader {
                     budget.pausing(Arc::new(move || slot.yield_if_due()))
                 }
             };
-            finish(&sums, &query.plan, series_max, stats, &budget)
+            finish(&sums, &plan, series_max, stats, &budget)
         });
         let mut answer = finishing
             .await

@@ -1,0 +1,88 @@
+//! Writes a block again without some of its traces: the operation behind thinning and erasure.
+//!
+//! Kept spans are copied into a fresh table, as if they had just arrived, and the columns are chosen from them. So no
+//! dictionary, resource, filter or statistic carries anything of a removed span over. Only the summary stays as it is.
+//!
+//! Memory: one decoded row group of the input, and one of the result.
+
+use std::io::Write;
+
+use model::{SpanTable, TenantId, TraceId};
+use seeded_bugs::SeededBug;
+
+use crate::error::Result;
+use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
+use crate::order::Duplicates;
+use crate::reader::{Block, Columns, RowGroup};
+use crate::rows::RowsView;
+use crate::schema::{BlockStats, Schema};
+use crate::summary::Summary;
+use crate::writer::{BlockSummary, BlockWriter};
+
+/// Writes the traces of `input` that `keeps` accepts, and its whole summary, to `sink`. The section has no rows if none is
+/// kept.
+///
+/// Errors, cancel: as [`crate::merge()`].
+pub async fn rewrite<W: Write + Send>(
+    input: &Block,
+    keeps: &(dyn Fn(&TraceId) -> bool + Sync),
+    sink: W,
+) -> Result<(W, BlockSummary)> {
+    let tenant = input.index().tenant();
+    let mut output = Output::Waiting(sink, Summary::of_block(input).await?);
+    let mut table = SpanTable::new();
+    let mut last = None;
+    for group in 0..input.index().fences().len() {
+        if !input.trace_ids(group).await?.iter().any(keeps) {
+            continue;
+        }
+        let spans = input.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
+        let (mut rows, mut end) = (Vec::new(), 0);
+        let mut is_heavy = table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
+        for run in spans.trace.chunk_by(|a, b| a == b) {
+            let start = end;
+            end += run.len() as u32;
+            let trace = spans.trace_id(start);
+            if !keeps(&trace) {
+                continue;
+            }
+            // The pieces of a trace that fills several row groups have to be appended together.
+            let is_next_trace = last.replace(trace).is_some_and(|last| last != trace);
+            if is_next_trace && (is_heavy || table.len() + rows.len() + run.len() > ROW_GROUP_ROWS as usize) {
+                spans.append_rows_to(rows.drain(..), &mut table)?;
+                output = Output::Writing(output.append(tenant, &table)?);
+                (table, is_heavy) = (SpanTable::new(), false);
+            }
+            rows.extend(start..end);
+        }
+        spans.append_rows_to(rows.into_iter(), &mut table)?;
+    }
+    output.append(tenant, &table)?.finish()
+}
+
+/// The writer starts with the first row group, a fair sample for the choice of columns since trace ids are random.
+enum Output<W: Write + Send> {
+    Waiting(W, Summary),
+    Writing(Box<BlockWriter<W>>),
+}
+
+impl<W: Write + Send> Output<W> {
+    fn append(self, tenant: &TenantId, table: &SpanTable) -> Result<Box<BlockWriter<W>>> {
+        let rows = [RowsView::of_table(table)];
+        let mut writer = match self {
+            Self::Writing(writer) => writer,
+            Self::Waiting(sink, mut summary) => {
+                if seeded_bugs::is(SeededBug::ThinWithoutSummary) {
+                    summary = Summary::of_rows(&rows)?;
+                }
+                let mut stats = BlockStats::default();
+                stats.add_table(table);
+                let mut writer = Box::new(BlockWriter::new(sink, Schema::choose(&stats))?);
+                writer.begin(tenant, summary);
+                writer
+            }
+        };
+        writer.append(&rows, Duplicates::Keep)?;
+        Ok(writer)
+    }
+}

@@ -1,0 +1,311 @@
+//! A summary's bytes. They end where the tenant's index section begins, so the catalog needs no field for them and earlier
+//! readers pass over them.
+//!
+//! ```text
+//! part 0   five minutes: per cell its packed durations, with their length in front
+//! part 1   hours: the same
+//! part 2   counts: tenant, groups; per grain, with its length in front, per cell: group delta, interval delta, spans
+//! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
+//! ```
+//! Parts are zstd; a grain that is left out has no stored bytes. Hours are left out where they would save little, and are then
+//! added up from five minutes. Counts mostly take one read, durations a second one.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::cells::{Cell, CellTable, interval_of};
+use model::proto::{write_sized, write_varint};
+use model::{ByteReader, TenantId};
+
+use super::{CELLS_MAX, Grain, Group, Service, Summary};
+use crate::error::{Error, Result};
+use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
+use crate::page::crc32;
+use crate::range::{RangeReader, read_checked};
+
+const MAGIC: [u8; 4] = *b"VSUM";
+const VERSION: u16 = 1;
+const TAIL_BYTES: usize = 3 * 12 + 12;
+const COUNTS: usize = 2;
+/// The first read: the tail, and the counts of some thousand cells.
+const FIRST_READ_BYTES: u64 = 16 << 10;
+/// Hours are stored if five minutes take this many times as many cells.
+const HOURS_GAIN_MIN: usize = 3;
+/// Spans that a reader accepts in one summary, so that sums of many stay far from overflowing.
+const SPANS_MAX: u64 = 1 << 40;
+
+/// How much of a summary is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    Counts,
+    /// Counts and histograms.
+    Durations,
+}
+
+/// Parts of a summary, fetched and checked but still compressed.
+#[derive(Debug)]
+pub struct StoredSummary {
+    object: Arc<str>,
+    end: u64,
+    grain: Option<Grain>,
+    /// Counts, then durations if they were asked for: stored bytes, and their length when decompressed.
+    parts: Vec<(Bytes, usize)>,
+    /// Reads that fetching took.
+    pub reads: u64,
+}
+
+#[derive(Debug, Default)]
+struct Part {
+    range: Range<u64>,
+    plain: u32,
+    crc: u32,
+}
+
+impl Summary {
+    /// The bytes that stand before the index section of `tenant`.
+    pub fn encode(mut self, tenant: &TenantId) -> Result<Vec<u8>> {
+        self.shrink(CELLS_MAX);
+        let hours = self.hours_pay().then(|| Self::sum(&[&self], Some(Grain::Hour)));
+        let grains = match self.grain {
+            Some(Grain::FiveMinutes) => [Some(&self.cells), hours.as_ref().map(|hours| &hours.cells)],
+            Some(Grain::Hour) => [None, Some(&self.cells)],
+            None => [None, None],
+        };
+        let mut counts = Vec::new();
+        write_sized(&mut counts, tenant.as_str().as_bytes());
+        write_groups(&mut counts, &self.groups);
+        let [fine, coarse] = grains.map(|cells| {
+            let (listed, durations) = cells.map(encode_cells).unzip();
+            write_sized(&mut counts, &listed.unwrap_or_default());
+            durations
+        });
+        let (mut out, mut tail) = (Vec::new(), Vec::new());
+        for plain in [fine, coarse, Some(counts)] {
+            let stored = plain.as_ref().map(|plain| zstd::bulk::compress(plain, ZSTD_LEVEL));
+            let (stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
+            tail.extend(
+                [stored.len() as u32, plain.len() as u32, crc32(&stored)]
+                    .map(u32::to_le_bytes)
+                    .as_flattened(),
+            );
+            out.extend(stored);
+        }
+        tail.extend(u32::from(VERSION).to_le_bytes());
+        tail.extend(crc32(&tail).to_le_bytes());
+        Ok([out, tail, MAGIC.to_vec()].concat())
+    }
+
+    fn hours_pay(&self) -> bool {
+        let hour = |cell: Cell<'_>| (cell.group, cell.interval.div_ceil(Grain::Hour.intervals()));
+        let mut hours: Vec<_> = self.cells.iter().map(hour).collect();
+        hours.dedup();
+        self.grain == Some(Grain::FiveMinutes) && hours.len() * HOURS_GAIN_MIN <= self.cells.iter().len()
+    }
+}
+
+fn write_groups(out: &mut Vec<u8>, groups: &[Group]) {
+    write_varint(out, groups.len() as u64);
+    let mut before = None;
+    for group in groups {
+        match &group.service {
+            service if before == Some(service) => out.push(0),
+            Service::Unnamed => out.push(1),
+            Service::Overflow => out.push(2),
+            Service::Named(name) => {
+                out.push(3);
+                write_sized(out, name);
+            }
+        }
+        out.extend([group.kind, group.status]);
+        before = Some(&group.service);
+    }
+}
+
+fn read_groups(from: &mut ByteReader<'_>) -> Option<Vec<Group>> {
+    let count = from.count(CELLS_MAX)?;
+    let mut groups: Vec<Group> = Vec::with_capacity(count);
+    for _ in 0..count {
+        let service = match from.u8()? {
+            0 => groups.last()?.service.clone(),
+            1 => Service::Unnamed,
+            2 => Service::Overflow,
+            3 => Service::Named(from.bytes()?.into()),
+            _ => return None,
+        };
+        let [kind, status] = from.array()?;
+        groups.push(Group { service, kind, status });
+    }
+    Some(groups)
+}
+
+/// Counts and durations of cells that ascend. The first interval of each group is written in full.
+fn encode_cells(cells: &CellTable) -> (Vec<u8>, Vec<u8>) {
+    let (mut counts, mut durations, mut before) = (Vec::new(), Vec::new(), (0, 0));
+    for cell in cells.iter() {
+        let base = if cell.group == before.0 { before.1 } else { 0 };
+        for number in [
+            (cell.group - before.0).into(),
+            (cell.interval - base).into(),
+            cell.spans,
+        ] {
+            write_varint(&mut counts, number);
+        }
+        write_sized(&mut durations, cell.durations);
+        before = (cell.group, cell.interval);
+    }
+    (counts, durations)
+}
+
+/// The tenant and the summary in decompressed parts.
+fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], Summary)> {
+    let from = &mut ByteReader::new(counts);
+    let (tenant, groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
+    let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
+    let mut durations = durations.map(ByteReader::new);
+    let (mut cells, mut group, mut interval, mut spans_left) = (CellTable::default(), 0_u32, 0_u32, SPANS_MAX);
+    while !from.is_empty() {
+        let step = from.varint32()?;
+        group = group
+            .checked_add(step)
+            .filter(|group| (*group as usize) < groups.len())?;
+        let base = if step == 0 { interval } else { 0 };
+        interval = base
+            .checked_add(from.varint32()?)
+            .filter(|interval| *interval <= interval_of(u64::MAX))?;
+        let spans = from.varint().filter(|_| cells.iter().len() < CELLS_MAX)?;
+        spans_left = spans_left.checked_sub(spans)?;
+        let durations = durations.as_mut().map_or(Some(&[][..]), ByteReader::bytes)?;
+        cells.push(Cell {
+            group,
+            interval,
+            spans,
+            durations,
+        });
+    }
+    Some((tenant, Summary { groups, grain, cells }))
+}
+
+fn corrupt(object: &Arc<str>, offset: u64) -> Error {
+    let (object, what) = (Arc::clone(object), "summary");
+    Error::Corrupt { object, offset, what }
+}
+
+/// The parts that the tail at the end of `bytes` names. `None`: these bytes belong to something else.
+fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
+    let Some(tail) = bytes.last_chunk::<TAIL_BYTES>() else {
+        return Ok(None);
+    };
+    let number = |at: usize| u32::from_le_bytes(tail.as_chunks().0[at]);
+    // Either mark alone shows a summary, so that a damaged one is not taken for none.
+    match (tail.ends_with(&MAGIC), number(10) == crc32(&tail[..40])) {
+        (false, false) => return Ok(None),
+        (true, true) => {}
+        _ => return Err(corrupt(object, end)),
+    }
+    let found = number(9) as u16;
+    if found > VERSION {
+        let (object, known) = (Arc::clone(object), VERSION);
+        return Err(Error::TooNew { object, found, known });
+    }
+    let mut parts: [Part; 3] = Default::default();
+    let mut behind = end - TAIL_BYTES as u64;
+    for (at, part) in parts.iter_mut().enumerate().rev() {
+        let [stored, plain, crc] = [0, 1, 2].map(|field| number(3 * at + field));
+        let start = behind
+            .checked_sub(stored.into())
+            .filter(|_| stored.max(plain) <= PART_BYTES_MAX);
+        let range = start.ok_or_else(|| corrupt(object, end))?..behind;
+        behind = range.start;
+        *part = Part { range, plain, crc };
+    }
+    Ok(Some(parts))
+}
+
+impl StoredSummary {
+    /// Fetches the summary that ends at `end`, the start of an index section: at the `preferred` grain if that is stored, else
+    /// at the other. `None`: the block was written without a summary.
+    pub async fn read(
+        reader: &Arc<dyn RangeReader>,
+        object: &Arc<str>,
+        end: u64,
+        preferred: Grain,
+        detail: Detail,
+    ) -> Result<Option<Self>> {
+        let start = end.saturating_sub(FIRST_READ_BYTES);
+        let with_tail = |bytes: Bytes| Ok((read_tail(object, &bytes, end)?, bytes));
+        let (Some(parts), last) = read_checked(reader, object, start..end, with_tail).await? else {
+            return Ok(None);
+        };
+        let is_stored = |grain: &Grain| !parts[*grain as usize].range.is_empty();
+        let grain = [preferred, Grain::FiveMinutes, Grain::Hour].into_iter().find(is_stored);
+        let mut summary = Self {
+            object: Arc::clone(object),
+            end,
+            grain,
+            parts: Vec::new(),
+            reads: 1,
+        };
+        let durations = grain
+            .filter(|_| detail == Detail::Durations)
+            .map(|grain| grain as usize);
+        for at in std::iter::once(COUNTS).chain(durations) {
+            let Part { range, plain, crc } = &parts[at];
+            let checked = |bytes: Bytes| match crc32(&bytes) == *crc {
+                true => Ok(bytes),
+                false => Err(corrupt(object, range.start)),
+            };
+            let at_hand = (range.start >= start)
+                .then(|| last.slice((range.start - start) as usize..(range.end - start) as usize));
+            let stored = match at_hand.map(checked) {
+                Some(Ok(stored)) => stored,
+                Some(Err(_)) | None => {
+                    summary.reads += 1;
+                    read_checked(reader, object, range.clone(), checked).await?
+                }
+            };
+            summary.parts.push((stored, *plain as usize));
+        }
+        Ok(Some(summary))
+    }
+
+    /// The grain that [`StoredSummary::decode`] gives.
+    pub fn grain(&self) -> Option<Grain> {
+        self.grain
+    }
+
+    /// Bytes of the parts as they are stored.
+    pub fn stored_bytes(&self) -> usize {
+        self.parts.iter().map(|(stored, _)| stored.len()).sum()
+    }
+
+    /// Decompresses and decodes the parts.
+    ///
+    /// Errors: [`Error::WrongTenant`], [`Error::Corrupt`].
+    pub fn decode(&self, tenant: &TenantId) -> Result<Summary> {
+        let inflate = |(stored, plain): &(Bytes, usize)| zstd::bulk::decompress(stored, *plain).ok();
+        let parts: Option<Vec<Vec<u8>>> = self.parts.iter().map(inflate).collect();
+        let decoded = parts
+            .as_ref()
+            .and_then(|parts| decode(parts.first()?, parts.get(1).map(Vec::as_slice), self.grain));
+        match decoded {
+            Some((owner, summary)) if owner == tenant.as_str().as_bytes() => Ok(summary),
+            Some(_) => Err(Error::WrongTenant {
+                object: Arc::clone(&self.object),
+                offset: self.end,
+            }),
+            None => Err(corrupt(&self.object, self.end)),
+        }
+    }
+}
+
+/// Decodes `[length of the counts][counts][durations]`, adds the result to itself and encodes the sum.
+pub(crate) fn fuzz(data: &[u8]) {
+    let _ = read_tail(&"fuzz".into(), data, data.len() as u64);
+    let mut from = ByteReader::new(data);
+    let counts = from.bytes().unwrap_or_default();
+    if let Some((_, mut summary)) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
+        summary.add(&summary.clone());
+        summary.encode(&TenantId::single()).expect("memory takes any bytes");
+    }
+}

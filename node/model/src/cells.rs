@@ -1,0 +1,258 @@
+//! Pre-aggregated spans: per group and interval of time, a count and a histogram of durations.
+//!
+//! Blocks store such cells as their summaries, and long-range queries add them up. Histograms stay packed in memory, at about
+//! a byte a bucket; they are unpacked only where two cells are added.
+//!
+//! ```text
+//! durations ── shortest, longest - shortest, highest bucket, then downwards: spans of a bucket | 0, buckets to skip
+//! ```
+//! All numbers are LEB128. Buckets descend, so that a high percentile is found after a few bytes.
+
+use crate::ByteReader;
+use crate::log_buckets::NanosCodes;
+use crate::proto::write_varint;
+
+/// The shortest interval. Interval `k` covers the starts in `((k - 1) * INTERVAL_NANOS, k * INTERVAL_NANOS]`.
+pub const INTERVAL_NANOS: u64 = 300 * 1_000_000_000;
+
+/// Bucket 0 holds durations of zero; any other is its [`crate::log_buckets::code`] less this.
+const CODE_BASE: i32 = 48_963;
+/// Durations up to `i64::MAX` nanoseconds take 2,186.
+const BUCKETS: usize = 2_200;
+
+/// The interval in which a span with this start counts.
+#[inline]
+pub fn interval_of(unix_nanos: u64) -> u32 {
+    // Fits: 64 bits of nanoseconds are 61 million intervals.
+    unix_nanos.div_ceil(INTERVAL_NANOS) as u32
+}
+
+/// The spans of one group in one interval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cell<'a> {
+    /// Numbered by the table's owner.
+    pub group: u32,
+    /// In a unit that the table's owner chooses.
+    pub interval: u32,
+    pub spans: u64,
+    /// Packed, see [`Durations`]. Empty in tables that only count.
+    pub durations: &'a [u8],
+}
+
+/// Cells, with their histograms end to end in one buffer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CellTable {
+    /// Group, interval, spans, and the end of the histogram in `durations`.
+    cells: Vec<(u32, u32, u64, usize)>,
+    durations: Vec<u8>,
+}
+
+impl CellTable {
+    /// Adds up cells of the same group and interval. The result ascends by group, then by interval.
+    pub fn sum(mut cells: Vec<Cell<'_>>) -> Self {
+        let key = |cell: &Cell<'_>| u64::from(cell.group) << 32 | u64::from(cell.interval);
+        cells.sort_by_key(key);
+        let (mut table, mut histogram) = (Self::default(), Histogram::default());
+        for run in cells.chunk_by(|a, b| key(a) == key(b)) {
+            if let [only] = run {
+                table.push(*only);
+                continue;
+            }
+            let mut spans = 0_u64;
+            for cell in run {
+                spans = spans.saturating_add(cell.spans);
+                histogram.merge(cell.durations);
+            }
+            table.push_histogram(run[0].group, run[0].interval, spans, &mut histogram);
+        }
+        table.cells.shrink_to_fit();
+        table.durations.shrink_to_fit();
+        table
+    }
+
+    /// Appends a cell as it is.
+    #[inline]
+    pub fn push(&mut self, cell: Cell<'_>) {
+        self.durations.extend_from_slice(cell.durations);
+        self.cells
+            .push((cell.group, cell.interval, cell.spans, self.durations.len()));
+    }
+
+    /// Appends a cell and empties `histogram` for the next one.
+    pub fn push_histogram(&mut self, group: u32, interval: u32, spans: u64, histogram: &mut Histogram) {
+        histogram.drain_into(&mut self.durations);
+        self.cells.push((group, interval, spans, self.durations.len()));
+    }
+
+    /// The cells in the order in which they were appended.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Cell<'_>> {
+        let mut start = 0;
+        self.cells.iter().map(move |&(group, interval, spans, end)| Cell {
+            group,
+            interval,
+            spans,
+            durations: &self.durations[std::mem::replace(&mut start, end)..end],
+        })
+    }
+
+    /// Bytes in use, for budgets of memory.
+    pub fn heap_bytes(&self) -> usize {
+        size_of_val(self.cells.as_slice()) + self.durations.len()
+    }
+}
+
+/// The durations of one cell while they are collected.
+#[derive(Debug)]
+pub struct Histogram {
+    counts: Vec<u64>,
+    /// Lowest and highest bucket in use; the wrong way round while there is none.
+    used: (usize, usize),
+    /// Shortest and longest duration.
+    nanos: (u64, u64),
+    codes: NanosCodes,
+}
+
+impl Default for Histogram {
+    fn default() -> Self {
+        Self {
+            counts: vec![0; BUCKETS],
+            used: (BUCKETS, 0),
+            nanos: (u64::MAX, 0),
+            codes: NanosCodes::get(),
+        }
+    }
+}
+
+impl Histogram {
+    /// Counts one span. A negative duration counts as zero, as it does in queries.
+    #[inline]
+    pub fn add(&mut self, nanos: i64) {
+        let bucket = (self.codes.of(nanos) - CODE_BASE).max(0) as usize;
+        self.counts[bucket] += 1;
+        let nanos = nanos.max(0).cast_unsigned();
+        self.widen((bucket, bucket), (nanos, nanos));
+    }
+
+    #[inline]
+    fn widen(&mut self, used: (usize, usize), nanos: (u64, u64)) {
+        self.used = (self.used.0.min(used.0), self.used.1.max(used.1));
+        self.nanos = (self.nanos.0.min(nanos.0), self.nanos.1.max(nanos.1));
+    }
+
+    fn merge(&mut self, packed: &[u8]) {
+        let Some(mut durations) = Durations::new(packed) else {
+            return;
+        };
+        let highest = durations.above - 1;
+        let counts = self.counts.as_mut_slice();
+        while let Some((bucket, spans)) = durations.next_bucket() {
+            counts[bucket] = counts[bucket].wrapping_add(spans);
+        }
+        self.widen((durations.above, highest), (durations.min_nanos, durations.max_nanos));
+    }
+
+    fn drain_into(&mut self, out: &mut Vec<u8>) {
+        let (lowest, highest) = std::mem::replace(&mut self.used, (BUCKETS, 0));
+        let (min, max) = std::mem::replace(&mut self.nanos, (u64::MAX, 0));
+        if lowest > highest {
+            return;
+        }
+        for number in [min, max - min, highest as u64] {
+            write_varint(out, number);
+        }
+        let mut skipped = 0;
+        for count in self.counts[lowest..=highest].iter_mut().rev() {
+            if *count == 0 {
+                skipped += 1;
+                continue;
+            }
+            if skipped > 0 {
+                out.push(0);
+                write_varint(out, std::mem::take(&mut skipped));
+            }
+            write_varint(out, std::mem::take(count));
+        }
+    }
+}
+
+/// A packed histogram. Iterates over [`crate::log_buckets::code`] and spans, the longest durations first.
+#[derive(Debug, Clone)]
+pub struct Durations<'a> {
+    /// Exact, so that a percentile never lies outside of the durations that occurred.
+    pub min_nanos: u64,
+    pub max_nanos: u64,
+    /// The bucket above the next one.
+    above: usize,
+    rest: ByteReader<'a>,
+}
+
+impl<'a> Durations<'a> {
+    /// `None` if the cell only counts.
+    #[inline]
+    pub fn new(packed: &'a [u8]) -> Option<Self> {
+        let mut rest = ByteReader::new(packed);
+        let min_nanos = rest.varint()?;
+        let max_nanos = min_nanos.checked_add(rest.varint()?)?;
+        let highest = rest.varint32()? as usize;
+        (highest < BUCKETS).then_some(Self {
+            min_nanos,
+            max_nanos,
+            above: highest + 1,
+            rest,
+        })
+    }
+
+    #[inline(always)]
+    fn next_bucket(&mut self) -> Option<(usize, u64)> {
+        let mut spans = self.rest.varint()?;
+        if spans == 0 {
+            self.above = self.above.checked_sub(self.rest.varint32()? as usize)?;
+            spans = self.rest.varint()?;
+        }
+        self.above = self.above.checked_sub(1)?;
+        Some((self.above, spans))
+    }
+}
+
+impl Iterator for Durations<'_> {
+    type Item = (i32, u64);
+
+    #[inline]
+    fn next(&mut self) -> Option<(i32, u64)> {
+        let (bucket, spans) = self.next_bucket()?;
+        Some((if bucket == 0 { 0 } else { CODE_BASE + bucket as i32 }, spans))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_sum_has_the_buckets_of_all_its_durations(
+            parts in prop::collection::vec(prop::collection::vec(prop_oneof![-2..9i64, any::<i64>(), Just(i64::MAX)], 1..200), 1..4),
+        ) {
+            let (mut table, mut histogram) = (CellTable::default(), Histogram::default());
+            let mut expected = BTreeMap::<i32, u64>::new();
+            for part in &parts {
+                for nanos in part {
+                    histogram.add(*nanos);
+                    *expected.entry(NanosCodes::get().of(*nanos)).or_default() += 1;
+                }
+                table.push_histogram(7, 9, part.len() as u64, &mut histogram);
+            }
+            let sum = CellTable::sum(table.iter().collect());
+            let cell = sum.iter().next().unwrap();
+            let all = || parts.iter().flatten().map(|nanos| (*nanos).max(0).cast_unsigned());
+            prop_assert_eq!((sum.iter().len(), cell.spans), (1, all().count() as u64));
+            let durations = Durations::new(cell.durations).unwrap();
+            prop_assert_eq!((Some(durations.min_nanos), Some(durations.max_nanos)), (all().min(), all().max()));
+            prop_assert!(durations.eq(expected.into_iter().rev()));
+        }
+    }
+}

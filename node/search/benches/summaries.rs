@@ -1,0 +1,140 @@
+//! Metrics over thirty days of ten billion spans: `cargo bench -p vivace-search --bench summaries`.
+//!
+//! The store is a catalog of 1,500 blocks and their summaries, without rows: 40 services of three kinds, whose durations are
+//! log-normal. Times are medians, on two threads, up to the finished series.
+
+#![allow(clippy::disallowed_methods, reason = "measures time")]
+#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+
+extern crate vivace_search as search;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use block::summary::{Group, Service, Summary};
+use catalog::{BlockExtent, BlockRecord, ByteRange, CatalogView, ObjectId};
+use model::cells::{Cell, CellTable, Histogram, INTERVAL_NANOS, interval_of};
+use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
+use query::metrics::Intervals;
+use search::summary::DaySums;
+use shard::catalog_client::CatalogClient as _;
+
+use self::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
+
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../tests/it/fixture.rs"]
+mod fixture;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+const DAY: u64 = 86_400 * SECOND;
+const BLOCKS: u32 = 1_500;
+const GROUPS: u32 = 120;
+/// Intervals of thirty days.
+const INTERVALS: u32 = 8_640;
+const CELL_SPANS: u64 = 10_000_000_000 / (GROUPS * INTERVALS) as u64;
+/// Different histograms of each group; no block has one twice.
+const VARIANTS: u32 = 7;
+
+fn histograms() -> CellTable {
+    let (mut table, mut histogram, mut state) = (CellTable::default(), Histogram::default(), 1_u64);
+    let mut uniform = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        ((state >> 11) + 1) as f64 / (1_u64 << 53) as f64
+    };
+    for group in (0..GROUPS * VARIANTS).map(|number| number / VARIANTS) {
+        for _ in 0..CELL_SPANS {
+            let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
+            histogram.add((1e6 * f64::from(1 + group % 11) * normal.exp()) as i64);
+        }
+        table.push_histogram(group, 0, CELL_SPANS, &mut histogram);
+    }
+    table
+}
+
+/// Returns the bytes of all summaries.
+async fn fill(world: &mut Fixture) -> u64 {
+    world.send(&[span(0, 0, 0, 0, 0)]);
+    world.flush().await;
+    let view = world.catalog.view();
+    let template = view.blocks_of(&world.tenant).next().unwrap();
+    let histograms = histograms();
+    let histograms: Vec<Cell<'_>> = histograms.iter().collect();
+    let mut total = 0;
+    for block in 0..BLOCKS {
+        let [first, end] = [block, block + 1].map(|block| interval_of(NOW) - INTERVALS + block * INTERVALS / BLOCKS);
+        let mut summary = Summary::default();
+        for group in 0..GROUPS {
+            let service = Service::Named(format!("service-{:02}", group / 3).as_bytes().into());
+            summary.groups.push(Group {
+                service,
+                kind: 1 + (group % 3) as u8,
+                status: 0,
+            });
+            for interval in first..end {
+                let cell = histograms[(group * VARIANTS + interval % VARIANTS) as usize];
+                summary.cells.push(Cell { interval, ..cell });
+            }
+        }
+        let bytes = summary.encode(&world.tenant).unwrap();
+        let mut object = (**view.object(template.object).unwrap()).clone();
+        object.id = ObjectId((world.flusher.new_block_id)());
+        object.path = format!("summaries/{block}").into();
+        let record = BlockRecord {
+            id: (world.flusher.new_block_id)(),
+            object: object.id,
+            index: ByteRange {
+                offset: bytes.len() as u64,
+                length: 0,
+            },
+            spans: u64::from(GROUPS * (end - first)) * CELL_SPANS,
+            min_unix_nanos: u64::from(first - 1) * INTERVAL_NANOS + 1,
+            max_unix_nanos: u64::from(end - 1) * INTERVAL_NANOS,
+            extent: BlockExtent::default(),
+            ..(**template).clone()
+        };
+        total += record.index.offset;
+        world.flusher.store.upload(&object.path, bytes.into()).await.unwrap();
+        let part = CatalogView::of_object(object, vec![record]);
+        world.catalog.edit(|catalog| catalog.absorb(&part)).unwrap();
+    }
+    total
+}
+
+#[tokio::main]
+async fn main() {
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
+    let mut world = Fixture::over(Arc::clone(&store) as _);
+    println!("summaries take {} MB", fill(&mut world).await / 1_000_000);
+    println!("{:44} {:>8} {:>8}", "ms, by service", "rate", "p99");
+    for (name, days, is_first, read_millis, rounds) in [
+        ("30 days", 30, false, 0, 31),
+        ("7 days", 7, false, 0, 31),
+        ("24 hours", 1, false, 0, 31),
+        ("30 days, first time, summaries in memory", 30, true, 0, 5),
+        ("30 days, first time, 20 ms a read", 30, true, 20, 3),
+    ] {
+        store.config_mut(|config| config.wait_get_per_call = Duration::from_millis(read_millis));
+        let start = NOW - days * DAY;
+        let intervals = Intervals::range(start, NOW, Intervals::auto_step_nanos(start, NOW)).unwrap();
+        print!("{name:44}");
+        for function in ["rate()", "quantile_over_time(duration, .99)"] {
+            let plan = metrics_plan(&format!("{{ }} | {function} by (resource.service.name)"), intervals);
+            let mut times = Vec::new();
+            for _ in 0..rounds {
+                if is_first {
+                    world.day_sums = DaySums::new(128 << 20);
+                }
+                let begun = Instant::now();
+                let (set, stats) = world.summarised(&plan).await.unwrap();
+                times.push(begun.elapsed());
+                assert_eq!((set.series.len(), stats.missing), (41, Vec::new()));
+            }
+            times.sort();
+            print!(" {:8.1}", times[rounds / 2].as_secs_f64() * 1e3);
+        }
+        println!();
+    }
+}

@@ -1,0 +1,317 @@
+//! Metrics over long ranges: the summaries of blocks are added up, and only live spans are scanned.
+//!
+//! ```text
+//! blocks in the window ─► by the day of their latest span ─► sum of the day, cached ─┬► MetricsPartial
+//! live and spooled spans ─► scan ────────────────────────────────────────────────────┘
+//! ```
+//! A cached sum lists its blocks. Blocks that came since are added to it, and it is made anew if one has gone; so merges and
+//! deletions need not invalidate anything.
+//!
+//! Invariants: the series equal those of a scan unless a span was stored twice; a block that is not counted is named.
+
+mod day_sum;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use block::summary::{Detail, SERVICES_MAX};
+use catalog::BlockRecord;
+use futures::{StreamExt as _, TryStreamExt as _};
+use model::{BlockId, TenantId};
+use query::budget::Budget;
+use query::metrics::partial::LegPartial;
+use query::metrics::summary::SummaryPipeline;
+use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
+
+pub use self::day_sum::DaySums;
+use self::day_sum::{Binning, DayKey, DaySum};
+use crate::error::Result;
+use crate::executor::{QueryContext, ScanStats};
+use crate::measure::{MetricsAnswer, measure, rfc3339};
+use crate::scan_plan::unreadable;
+use crate::snapshot::Snapshot;
+
+const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
+/// Up to so many spans a short range is scanned: that takes a quarter of a second, and gives exemplars.
+const SCANNED_SPANS_MAX: u64 = 10_000_000;
+/// From this length on, widening an instant query to whole cells changes it by less than one per cent.
+const WIDENED_NANOS_MIN: u64 = 20 * HOUR_NANOS;
+/// Days that are summed side by side, and summaries of each that are fetched at once: 64 reads in flight.
+const DAYS_AT_ONCE: usize = 4;
+const BLOCKS_AT_ONCE: usize = 16;
+
+/// Answers from summaries, with the plan whose intervals the answer has. `None`: the snapshots are to be scanned.
+///
+/// Errors: those of the budget.
+pub async fn answer(
+    snapshots: &[Arc<Snapshot>],
+    plan: &MetricsPlan,
+    context: &QueryContext,
+    cache: &DaySums,
+) -> Result<Option<(Arc<MetricsPlan>, MetricsAnswer)>> {
+    let Some(pipelines) = plan.summary_pipelines() else {
+        return Ok(None);
+    };
+    let asked = plan.intervals();
+    let is_thinned = snapshots
+        .iter()
+        .any(|snapshot| snapshot.thinned_until(asked.window()).is_some());
+    let may_scan = !plan.is_long_range() && !is_thinned;
+    if may_scan && !is_worth_it(snapshots, &asked) {
+        return Ok(None);
+    }
+    let plan = Arc::new(plan.at_whole_cells()?);
+    let pipelines: Vec<_> = pipelines.into_iter().map(Arc::new).collect();
+    let (series_max, held_before) = (context.budget.limits().series_max, context.budget.held());
+    let mut answer = MetricsAnswer::default();
+    for snapshot in snapshots {
+        let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
+        let mut uncounted = 0;
+        for pipeline in &pipelines {
+            let summing = Summing {
+                snapshot,
+                pipeline,
+                intervals: plan.intervals(),
+                context,
+                cache,
+            };
+            let sum = summing.run().await?;
+            if may_scan && sum.scan_is_better {
+                context
+                    .budget
+                    .release(context.budget.held().saturating_sub(held_before) as usize);
+                return Ok(None);
+            }
+            legs.push(sum.partial);
+            stats.add(sum.stats);
+            uncounted = sum.uncounted.max(uncounted);
+        }
+        for record in snapshot.blocks_in(plan.intervals().window()) {
+            stats.blocks += 1;
+            stats.block_bytes += record.bytes;
+        }
+        stats.blocks_outside = snapshot.blocks().count() as u32 - stats.blocks;
+        stats.blocks_summarised = stats.blocks - uncounted;
+        (stats.jobs, stats.jobs_done) = (stats.blocks, stats.blocks_summarised);
+        answer.partial.merge(MetricsPartial { legs }, series_max);
+        answer.stats.add(stats);
+
+        let live = Arc::new(Snapshot {
+            view: Arc::default(),
+            ..Snapshot::clone(snapshot)
+        });
+        let here = QueryContext {
+            scanners: None,
+            ..context.clone()
+        };
+        let live = measure(&live, &plan, &here, None).await?;
+        answer.partial.merge(live.partial, series_max);
+        answer.stats.add(live.stats);
+    }
+    Ok(Some((plan, answer)))
+}
+
+/// Whether a query that could be scanned is large enough for summaries, and its intervals fit them.
+fn is_worth_it(snapshots: &[Arc<Snapshot>], asked: &Intervals) -> bool {
+    let fits = asked.are_of_whole_cells() || (asked.is_instant() && asked.step_nanos() >= WIDENED_NANOS_MIN);
+    let blocks = snapshots.iter().flat_map(|snapshot| snapshot.blocks_in(asked.window()));
+    fits && blocks.map(|record| record.spans).sum::<u64>() > SCANNED_SPANS_MAX
+}
+
+/// One pipeline over the blocks of one tenant.
+struct Summing<'a> {
+    snapshot: &'a Snapshot,
+    pipeline: &'a Arc<SummaryPipeline>,
+    intervals: Intervals,
+    context: &'a QueryContext,
+    cache: &'a DaySums,
+}
+
+#[derive(Default)]
+struct PipelineSum {
+    partial: LegPartial,
+    stats: ScanStats,
+    /// Blocks of the window that are not in the sum.
+    uncounted: u32,
+    /// The rows hold something that the summaries lack.
+    scan_is_better: bool,
+}
+
+/// The sum of a day, and how fetching its new blocks went.
+#[derive(Default)]
+struct Day {
+    sum: Arc<DaySum>,
+    records: Vec<Arc<BlockRecord>>,
+    stats: ScanStats,
+    failures: Vec<(Arc<BlockRecord>, shard::Error)>,
+}
+
+impl Summing<'_> {
+    async fn run(&self) -> Result<PipelineSum> {
+        let mut by_day: BTreeMap<(u64, Binning), Vec<Arc<BlockRecord>>> = BTreeMap::new();
+        for record in self.snapshot.blocks_in(self.intervals.window()) {
+            let key = (
+                record.max_unix_nanos / (24 * HOUR_NANOS),
+                Binning::of(&self.intervals, record),
+            );
+            by_day.entry(key).or_default().push(Arc::clone(record));
+        }
+        let days: Vec<_> = by_day
+            .into_iter()
+            .map(|((day, binning), records)| self.day(day, binning, records))
+            .collect();
+        let days: Vec<Day> = futures::stream::iter(days)
+            .buffer_unordered(DAYS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let mut total = self.report(&days);
+        let (sums, intervals): (Vec<_>, _) = (days.into_iter().map(|day| day.sum).collect(), self.intervals);
+        let series = compute(self.context, &self.snapshot.tenant, move |budget| {
+            let legs = vec![day_sum::series(&sums, &intervals, budget)?];
+            budget.release(sums.iter().map(|sum| sum.heap_bytes()).sum());
+            let mut partial = MetricsPartial { legs };
+            budget.hold(partial.held_bytes())?;
+            Ok(partial.legs.remove(0))
+        });
+        total.partial = series.await?;
+        Ok(total)
+    }
+
+    /// Names everything that the sums lack.
+    fn report(&self, days: &[Day]) -> PipelineSum {
+        let mut total = PipelineSum::default();
+        let (mut blocks, mut absent, mut overflowing) = (0, Vec::new(), 0);
+        for day in days {
+            total.stats.add(day.stats.clone());
+            for (record, error) in &day.failures {
+                total.stats.missing.push(unreadable(record, error));
+                total.scan_is_better |= error.kind() == shard::Kind::Corrupt;
+                total.uncounted += 1;
+            }
+            blocks += day.records.len();
+            for record in &day.records {
+                absent.extend(
+                    day.sum
+                        .without_summary
+                        .contains(&record.id)
+                        .then_some(record.max_unix_nanos),
+                );
+                overflowing += usize::from(self.pipeline.needs_services && day.sum.overflowing.contains(&record.id));
+            }
+        }
+        if let Some(latest) = absent.iter().max() {
+            let (count, latest) = (absent.len(), rfc3339(*latest));
+            let reason = format!("{count} of {blocks} blocks have no summary, the latest ends at {latest}");
+            total.stats.missing.push(reason);
+        }
+        if overflowing > 0 {
+            total.stats.missing.push(format!(
+                "{overflowing} of {blocks} blocks have more than {SERVICES_MAX} services: those with the fewest spans are \
+                 counted together, without a name"
+            ));
+        }
+        total.uncounted += absent.len() as u32;
+        total.scan_is_better |= !absent.is_empty() || overflowing > 0;
+        total
+    }
+
+    /// The sum of `records`, which ascend by id. Its memory is held in the budget.
+    async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
+        let key = DayKey {
+            tenant: self.snapshot.tenant.clone(),
+            pipeline: self.pipeline.cache_key.clone(),
+            day,
+            binning,
+        };
+        let is_harmless = |id: &BlockId| match binning {
+            // The steps of a block outside the window are passed over, so a window that moves on keeps its first day.
+            Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
+            Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
+        };
+        let cached = self.cache.get(&key).filter(|sum| sum.blocks.iter().all(is_harmless));
+        let sum = cached.unwrap_or_default();
+        self.context.budget.hold(sum.heap_bytes())?;
+        let new: Vec<_> = records
+            .iter()
+            .filter(|record| !sum.blocks.contains(&record.id))
+            .cloned()
+            .collect();
+        let mut day = Day {
+            sum,
+            records,
+            ..Day::default()
+        };
+        for batch in new.chunks(BLOCKS_AT_ONCE) {
+            self.add(&mut day, batch, binning).await?;
+            // After each batch: a query that runs out of time leaves its work to the next one.
+            self.cache.insert(key.clone(), Arc::clone(&day.sum));
+        }
+        Ok(day)
+    }
+
+    async fn add(&self, day: &mut Day, records: &[Arc<BlockRecord>], binning: Binning) -> Result<()> {
+        let (blocks, view, budget) = (&self.context.blocks, &self.snapshot.view, &self.context.budget);
+        let detail = if self.pipeline.needs_durations {
+            Detail::Durations
+        } else {
+            Detail::Counts
+        };
+        let reads: Vec<_> = records
+            .iter()
+            .map(|record| blocks.summary(view, record, binning.grain(), detail))
+            .collect();
+        let fetched = futures::future::join_all(reads).await;
+        let mut bytes = 0;
+        for stored in fetched.iter().flatten().flatten() {
+            bytes += stored.stored_bytes();
+            day.stats.reads += stored.reads;
+        }
+        day.stats.bytes += bytes as u64;
+        budget.spend_bytes(bytes)?;
+        budget.hold(bytes)?;
+        let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
+        let added = compute(self.context, &self.snapshot.tenant, move |budget| {
+            let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
+            for (record, stored) in records.into_iter().zip(fetched) {
+                budget.check()?;
+                let decoded = stored.and_then(|stored| {
+                    let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= binning.grain()));
+                    Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)
+                });
+                match decoded {
+                    Ok(summary) => {
+                        // Twice: the cells are listed once more while they are sorted.
+                        let bytes = summary.as_ref().map_or(0, |summary| 2 * summary.cells.heap_bytes());
+                        budget.hold(bytes)?;
+                        held += bytes;
+                        summaries.push((record.id, summary));
+                    }
+                    Err(error) => failures.push((record, error)),
+                }
+            }
+            let sum = before.with(&summaries, &pipeline, binning, budget)?;
+            budget.release(held);
+            budget.hold(sum.heap_bytes())?;
+            Ok((sum, failures))
+        });
+        let (sum, failures) = added.await?;
+        day.sum = Arc::new(sum);
+        day.failures.extend(failures);
+        Ok(())
+    }
+}
+
+/// Runs `work` on a query thread, in turns with other tenants.
+async fn compute<T: Send + 'static>(
+    context: &QueryContext,
+    tenant: &TenantId,
+    work: impl FnOnce(&Budget) -> query::Result<T> + Send + 'static,
+) -> query::Result<T> {
+    let (slot, budget) = (context.scheduler.of(tenant), context.budget.clone());
+    let thread = context.scheduler.spawn(move || {
+        slot.take();
+        work(&budget.pausing(Arc::new(move || slot.yield_if_due())))
+    });
+    // A runtime that shuts down drops the work.
+    thread.await.unwrap_or(Err(query::Error::Cancelled))
+}

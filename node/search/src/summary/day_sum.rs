@@ -1,0 +1,248 @@
+//! The summaries of one day's blocks, added up for one pipeline and step, and the cache of such sums. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use block::summary::{Grain, Group, Service, Summary};
+use catalog::BlockRecord;
+use hashbrown::HashMap;
+use model::cells::{Cell, CellTable, interval_of};
+use model::otlp::{SpanParts, write_span};
+use model::proto::write_bytes;
+use model::{BlockId, SpanTable, TenantId, ValueRef};
+use parking_lot::Mutex;
+use query::budget::Budget;
+use query::metrics::Intervals;
+use query::metrics::partial::{GroupKey, LegPartial};
+use query::metrics::summary::SummaryPipeline;
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+
+use crate::chunk::{TableChunk, corrupt};
+
+/// Which intervals of five minutes are added up into one cell of a sum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Binning {
+    /// So many each, counted from the epoch: the sum serves every window with this step.
+    Steps(u32),
+    /// For blocks that lie wholly inside the window of an instant query.
+    All,
+    /// First and last interval of an instant query, for the blocks at its ends.
+    Within(u32, u32),
+}
+
+impl Binning {
+    pub(super) fn of(intervals: &Intervals, record: &BlockRecord) -> Self {
+        let cells = intervals.cells();
+        if !intervals.is_instant() {
+            Self::Steps(interval_of(intervals.step_nanos()))
+        } else if [record.min_unix_nanos, record.max_unix_nanos]
+            .iter()
+            .all(|at| cells.contains(&interval_of(*at)))
+        {
+            Self::All
+        } else {
+            Self::Within(*cells.start(), *cells.end())
+        }
+    }
+
+    /// The coarsest grain whose cells lie in one bin each.
+    pub(super) fn grain(self) -> Grain {
+        match self {
+            Self::Steps(length) if length.is_multiple_of(Grain::Hour.intervals()) => Grain::Hour,
+            Self::All => Grain::Hour,
+            Self::Steps(_) | Self::Within(..) => Grain::FiveMinutes,
+        }
+    }
+
+    fn bin(self, interval: u32) -> Option<u32> {
+        match self {
+            Self::Steps(length) => Some(interval.div_ceil(length)),
+            Self::All => Some(0),
+            Self::Within(first, last) => (first..=last).contains(&interval).then_some(0),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DaySum {
+    /// Every block that was looked at, the next two sets included.
+    pub(super) blocks: BTreeSet<BlockId>,
+    pub(super) without_summary: BTreeSet<BlockId>,
+    /// Blocks whose summaries do not name all services.
+    pub(super) overflowing: BTreeSet<BlockId>,
+    /// The number of each series, which is the group of its cells.
+    series: BTreeMap<GroupKey, u32>,
+    cells: CellTable,
+}
+
+impl DaySum {
+    /// This sum and the summaries of further blocks.
+    pub(super) fn with(
+        &self,
+        summaries: &[(BlockId, Option<Summary>)],
+        pipeline: &SummaryPipeline,
+        binning: Binning,
+        budget: &Budget,
+    ) -> query::Result<Self> {
+        let mut sum = Self {
+            blocks: self.blocks.clone(),
+            without_summary: self.without_summary.clone(),
+            overflowing: self.overflowing.clone(),
+            series: self.series.clone(),
+            cells: CellTable::default(),
+        };
+        let mut series_of: HashMap<&Group, Option<u32>> = HashMap::new();
+        let mut cells: Vec<Cell<'_>> = self.cells.iter().collect();
+        for (block, summary) in summaries {
+            sum.blocks.insert(*block);
+            let Some(summary) = summary else {
+                sum.without_summary.insert(*block);
+                continue;
+            };
+            if summary.groups.iter().any(|group| group.service == Service::Overflow) {
+                sum.overflowing.insert(*block);
+            }
+            let new: Vec<&Group> = summary
+                .groups
+                .iter()
+                .filter(|group| !series_of.contains_key(group))
+                .collect();
+            if !new.is_empty() {
+                let keys = pipeline.series_of(&TableChunk::new(&table_of(&new)?), budget)?;
+                let numbers = keys.into_iter().map(|key| Some(number(&mut sum.series, key?)));
+                series_of.extend(new.into_iter().zip(numbers));
+            }
+            let numbers: Vec<Option<u32>> = summary.groups.iter().map(|group| series_of[&group]).collect();
+            let unit = summary.grain.map_or(1, Grain::intervals);
+            cells.extend(summary.cells.iter().filter_map(|cell| {
+                let (group, interval) = (numbers[cell.group as usize]?, binning.bin(cell.interval * unit)?);
+                Some(Cell {
+                    group,
+                    interval,
+                    ..cell
+                })
+            }));
+        }
+        sum.cells = CellTable::sum(cells);
+        Ok(sum)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len()
+    }
+}
+
+fn number(series: &mut BTreeMap<GroupKey, u32>, key: GroupKey) -> u32 {
+    let next = series.len() as u32;
+    *series.entry(key).or_insert(next)
+}
+
+/// One span for each group.
+fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
+    let mut table = SpanTable::new();
+    let scope = table.intern_scope(None, b"");
+    for (id, group) in (1_u64..).zip(groups) {
+        let [mut value, mut pair, mut resource, mut span] = [const { Vec::new() }; 4];
+        if let Service::Named(name) = &group.service {
+            ValueRef::String(name).write_any_value(&mut value);
+            write_bytes(&mut pair, 1, b"service.name");
+            write_bytes(&mut pair, 2, &value);
+            write_bytes(&mut resource, 1, &pair);
+        }
+        let parts = SpanParts {
+            trace_id: [1; 16],
+            span_id: id.to_be_bytes(),
+            kind: group.kind,
+            status: group.status.saturating_add(1),
+            ..SpanParts::default()
+        };
+        write_span(&mut span, &parts, |_| {});
+        let resource = table.intern_resource(Some(&resource), b"");
+        table
+            .append(resource, scope, &span)
+            .map_err(|error| corrupt("groups of a summary", error))?;
+    }
+    Ok(table)
+}
+
+/// The series of all days, at the samples of `intervals`.
+pub(super) fn series(days: &[Arc<DaySum>], intervals: &Intervals, budget: &Budget) -> query::Result<LegPartial> {
+    let first = match intervals.is_instant() {
+        true => 0,
+        false => (intervals.timestamp_unix_nanos(0) / intervals.step_nanos()) as u32,
+    };
+    let keys: BTreeSet<&GroupKey> = days.iter().flat_map(|day| day.series.keys()).collect();
+    let keys: Vec<GroupKey> = keys.into_iter().cloned().collect();
+    let mut cells = Vec::new();
+    for day in days {
+        budget.check()?;
+        let mut numbers = vec![0; day.series.len()];
+        for (key, own) in &day.series {
+            numbers[*own as usize] = keys.partition_point(|other| other < key) as u32;
+        }
+        cells.extend(day.cells.iter().filter_map(|cell| {
+            let interval = cell
+                .interval
+                .checked_sub(first)
+                .filter(|sample| *sample < intervals.count())?;
+            let group = numbers[cell.group as usize];
+            Some(Cell {
+                group,
+                interval,
+                ..cell
+            })
+        }));
+    }
+    // Asked for before it is taken: a bucket of a series is several times as large as a small cell.
+    let bytes = cells
+        .iter()
+        .map(|cell| {
+            if cell.durations.is_empty() {
+                96
+            } else {
+                304 + 2 * cell.durations.len()
+            }
+        })
+        .sum();
+    budget.hold(bytes)?;
+    let partial = LegPartial::of_cells(&keys, &CellTable::sum(cells), budget.limits().series_max);
+    budget.release(bytes);
+    Ok(partial)
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct DayKey {
+    pub(super) tenant: TenantId,
+    pub(super) pipeline: String,
+    pub(super) day: u64,
+    pub(super) binning: Binning,
+}
+
+#[derive(Debug, Clone)]
+struct ByBytes;
+
+impl Weighter<DayKey, Arc<DaySum>> for ByBytes {
+    fn weight(&self, key: &DayKey, sum: &Arc<DaySum>) -> u64 {
+        (512 + key.pipeline.len() + sum.heap_bytes()) as u64
+    }
+}
+
+/// Sums of days that queries have made. Not sharded, so that one sum may take a large part of the room.
+#[derive(Debug)]
+pub struct DaySums(Mutex<Cache<DayKey, Arc<DaySum>, ByBytes>>);
+
+impl DaySums {
+    /// Keeps at most `capacity` bytes; the least used sums go.
+    pub fn new(capacity: u64) -> Self {
+        Self(Mutex::new(Cache::with_weighter(1024, capacity, ByBytes)))
+    }
+
+    pub(super) fn get(&self, key: &DayKey) -> Option<Arc<DaySum>> {
+        self.0.lock().get(key).cloned()
+    }
+
+    pub(super) fn insert(&self, key: DayKey, sum: Arc<DaySum>) {
+        self.0.lock().insert(key, sum);
+    }
+}

@@ -1,0 +1,326 @@
+//! Metrics from the summaries of blocks: equal to a scan, at a cost that follows the blocks and not their spans.
+
+use std::sync::atomic::Ordering;
+
+use object_store::ObjectStoreExt as _;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use proptest::prelude::*;
+use prost::Message as _;
+use query::budget::{Budget, Limits};
+use query::metrics::{Intervals, SeriesSet};
+use search::executor::ScanStats;
+use search::summary::DaySums;
+use shard::catalog_client::CatalogClient as _;
+
+use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, request, span, text};
+use crate::stand_ins::{DAY, count_reads, fill};
+
+const MINUTE: u64 = 60 * SECOND;
+const HOUR: u64 = 60 * MINUTE;
+/// Ten o'clock on a day whose window of merges is closed.
+const TEN: u64 = (NOW / DAY - 8) * DAY + 10 * HOUR;
+const COUNT: &str = "{ } | count_over_time()";
+const BY_SERVICE: &str = "{ } | count_over_time() by (resource.service.name)";
+
+/// A span of a trace of its own. `flavour` decides service, kind and status.
+fn at(number: usize, start: u64, nanos: u64, flavour: u8) -> Span {
+    Span {
+        trace_id: (number as u128 + 1).to_be_bytes().to_vec(),
+        start_time_unix_nano: start,
+        end_time_unix_nano: start + nanos,
+        ..span(0, 0, 0, 0, flavour)
+    }
+}
+
+fn month(step: u64) -> Intervals {
+    Intervals::range(NOW - 30 * DAY, NOW, step).unwrap()
+}
+
+async fn long(world: &Fixture, query: &str, intervals: Intervals) -> (SeriesSet, ScanStats) {
+    world
+        .summarised(&metrics_plan(query, intervals).into_long_range())
+        .await
+        .unwrap()
+}
+
+/// The samples other than zero, series after series.
+fn samples(set: &SeriesSet) -> Vec<(u64, f64)> {
+    let all = set.series.iter().flat_map(|series| series.samples.iter().copied());
+    all.filter(|(_, value)| *value != 0.0).collect()
+}
+
+async fn flushed(blocks: &[&[Span]]) -> Fixture {
+    let mut world = Fixture::new();
+    for spans in blocks {
+        world.send(spans);
+        world.flush().await;
+    }
+    world
+}
+
+fn any_query() -> impl Strategy<Value = String> {
+    use prop::sample::select;
+    let filters = vec![
+        "",
+        "status != error",
+        "span:kind = server || status = unset",
+        "resource.service.name =~ \".*-1\" && !(kind = client)",
+        "resource.service.name = nil",
+    ];
+    let functions = vec![
+        "rate()",
+        "count_over_time()",
+        "quantile_over_time(span:duration, 0, .5, .99, 1)",
+    ];
+    let rests = vec![
+        "",
+        "by (status)",
+        "by (kind, resource.service.name)",
+        "by (kind) | topk(2)",
+    ];
+    let parts = (select(filters), select(functions), select(rests), any::<bool>());
+    parts.prop_map(|(filter, function, rest, is_ratio)| match is_ratio {
+        true => format!("({{ {filter} }} | {function} {rest}) / ({{ }} | rate())"),
+        false => format!("{{ {filter} }} | {function} {rest}"),
+    })
+}
+
+fn any_time() -> impl Strategy<Value = u64> {
+    let minutes = prop_oneof![8 => 0..130_u64, 1 => 0..4_000_u64];
+    (minutes, 0..2_u64).prop_map(|(minutes, nanos)| TEN - minutes * MINUTE + nanos)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn summaries_give_the_series_of_a_scan_at_every_revision(
+        batches in prop::collection::vec(
+            (prop::collection::vec((any_time(), prop_oneof![0..3_u64, 0..SECOND], 0..6_u8), 1..90), 0..4),
+            1..6,
+        ),
+        query in any_query(),
+        starts in [any_time(), any_time()],
+        minutes in prop::sample::select(vec![5, 35, 60, 180]),
+    ) {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let (mut world, mut sent) = (Fixture::new(), 0);
+            for (spans, then) in batches {
+                let spans = (sent..).zip(spans).map(|(number, (start, nanos, flavour))| at(number, start, nanos, flavour));
+                let spans: Vec<_> = spans.collect();
+                sent += spans.len();
+                world.send(&spans);
+                if then > 0 {
+                    world.flush().await;
+                }
+                if then > 1 {
+                    world.merge().await;
+                }
+                let counted: f64 = samples(&long(&world, COUNT, month(DAY)).await.0).iter().map(|(_, count)| count).sum();
+                assert_eq!(counted, sent as f64);
+                let end = TEN + MINUTE;
+                let windows = starts.map(|start| [Intervals::range(start, end, minutes * MINUTE), Intervals::instant(start, end)]);
+                for intervals in windows.into_iter().flatten().map(Result::unwrap) {
+                    let (summed, stats) = long(&world, &query, intervals).await;
+                    let widened = metrics_plan(&query, intervals).at_whole_cells().unwrap().intervals();
+                    let (scanned, _) = world.measure(&format!("{query} with (exemplars=false)"), widened).await;
+                    assert_eq!(summed, scanned, "{intervals:?}");
+                    assert_eq!((stats.row_groups, stats.missing), (0, Vec::new()));
+                }
+            }
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_span_counts_in_the_step_that_ends_at_or_after_its_start() {
+    let late = TEN - 3 * DAY;
+    let starts = [late, TEN, TEN + 1, TEN + 5 * MINUTE].into_iter().enumerate();
+    let world = flushed(&[&starts
+        .map(|(number, start)| at(number, start, 1, 1))
+        .collect::<Vec<_>>()])
+    .await;
+    for step in [5 * MINUTE, HOUR] {
+        let (set, _) = long(&world, COUNT, month(step)).await;
+        assert_eq!(samples(&set), [(late, 1.0), (TEN, 1.0), (TEN + step, 2.0)]);
+    }
+    let (set, _) = long(
+        &world,
+        COUNT,
+        Intervals::instant(TEN + MINUTE, TEN + 2 * MINUTE).unwrap(),
+    )
+    .await;
+    assert_eq!(
+        samples(&set),
+        [(TEN + 5 * MINUTE, 2.0)],
+        "an instant covers whole five minutes"
+    );
+    let (set, stats) = long(&world, COUNT, Intervals::range(DAY, 9 * DAY, HOUR).unwrap()).await;
+    assert_eq!(
+        (set.series, stats.missing),
+        (Vec::new(), Vec::new()),
+        "a range without any data"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_percentile_is_the_same_before_and_after_a_merge() {
+    let half = |first: usize| {
+        (first..=1_000)
+            .step_by(2)
+            .map(|ms| at(ms, TEN, ms as u64 * 1_000_000, 1))
+            .collect::<Vec<_>>()
+    };
+    let world = flushed(&[&half(1), &half(2)]).await;
+    let p99 = async || {
+        samples(
+            &long(&world, "{ } | quantile_over_time(duration, .99)", month(HOUR))
+                .await
+                .0,
+        )[0]
+        .1
+    };
+    let before = p99().await;
+    assert!((0.9801..=0.9999).contains(&before), "{before}");
+    assert!(world.merge().await);
+    assert_eq!(p99().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_and_groups_are_evaluated_without_reading_a_row_group() {
+    let flavours = [4, 4, 4, 4, 2, 2, 1, 1, 1, 1, 1].into_iter().enumerate();
+    let world = flushed(&[&flavours
+        .map(|(number, flavour)| at(number, TEN, 1, flavour))
+        .collect::<Vec<_>>()])
+    .await;
+    let query = "{ resource.service.name = \"service-0\" } | rate() by (status)";
+    let (set, stats) = long(&world, query, month(HOUR)).await;
+    let mut rates = samples(&set);
+    rates.sort_by(|a, b| a.1.total_cmp(&b.1));
+    assert_eq!(rates, [(TEN, 2.0 / 3600.0), (TEN, 4.0 / 3600.0)]);
+    assert_eq!((stats.row_groups, stats.blocks_summarised), (0, 1));
+}
+
+#[test]
+fn other_fields_functions_and_hints_are_left_to_a_scan() {
+    for query in [
+        "{ name = \"a\" } | rate()",
+        "{ .service.name = \"a\" } | rate()",
+        "{ nestedSetParent < 0 } | rate()",
+        "{ kind = server && duration > 1s } | rate()",
+        "{ } > { } | rate()",
+        "{ } | rate() by (name)",
+        "{ } | avg_over_time(duration)",
+        "{ } | quantile_over_time(span.size, .5)",
+        "{ } | rate() with (sample=0.1)",
+        "{ } | rate() with (extrapolate=true)",
+        "({ } | rate()) / ({ name = \"a\" } | rate())",
+    ] {
+        assert!(
+            metrics_plan(query, month(HOUR)).summary_pipelines().is_none(),
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_is_stored_twice_counts_twice_in_summaries_alone() {
+    let spans: Vec<_> = (0..10).map(|number| at(number, TEN, 1, 1)).collect();
+    let again: Vec<_> = spans.iter().rev().cloned().collect();
+    let world = flushed(&[&spans, &again]).await;
+    for merges in [true, false] {
+        assert_eq!(samples(&long(&world, COUNT, month(HOUR)).await.0), [(TEN, 20.0)]);
+        assert_eq!(samples(&world.measure(COUNT, month(HOUR)).await.0), [(TEN, 10.0)]);
+        assert_eq!(world.merge().await, merges);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn services_beyond_a_thousand_are_counted_together_and_the_answer_says_so() {
+    let mut world = Fixture::new();
+    let of_service = |number: usize| {
+        let mut one = ExportTraceServiceRequest::decode(&*request(&[at(number, TEN, 1, 1)])).unwrap();
+        let resource = one.resource_spans[0].resource.as_mut().unwrap();
+        resource.attributes = vec![text("service.name", format!("s{}", number % 1_001))];
+        one.encode_to_vec()
+    };
+    world.send_body(&(0..2_001).flat_map(of_service).collect::<Vec<u8>>());
+    world.flush().await;
+    let (set, stats) = long(&world, BY_SERVICE, month(DAY)).await;
+    let counts: Vec<f64> = samples(&set).iter().map(|(_, count)| *count).collect();
+    assert_eq!((set.series[0].labels[0].1.display().as_str(), counts[0]), ("nil", 1.0));
+    assert_eq!(counts[1..], [2.0; 1_000]);
+    assert!(stats.missing[0].starts_with("1 of 1 blocks have more than 1000 services"));
+    assert!(
+        long(&world, COUNT, month(DAY)).await.1.missing.is_empty(),
+        "a total needs no names"
+    );
+}
+
+/// Changes the bytes before the index of the oldest block, and forgets all that was read.
+async fn change_oldest(world: &mut Fixture, change: impl FnOnce(&mut [u8])) {
+    let (view, store) = (world.catalog.view(), &world.flusher.store);
+    let record = view.blocks_of(&world.tenant).next().unwrap();
+    let path = store.path(&view.object(record.object).unwrap().path);
+    let mut bytes = store.inner().get(&path).await.unwrap().bytes().await.unwrap().to_vec();
+    change(&mut bytes[..record.index.offset as usize]);
+    store.inner().put(&path, bytes.into()).await.unwrap();
+    world.day_sums = DaySums::new(1 << 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_or_absent_summary_is_named_and_short_ranges_are_scanned_then() {
+    let mut world = flushed(&[&[at(0, TEN, 0, 1)], &[at(1, TEN, 0, 1)]]).await;
+    let oldest = world.snapshot().await.blocks().next().unwrap().id;
+    let short = metrics_plan(COUNT, month(HOUR));
+    assert!(world.summarised(&short).await.is_none(), "few spans are scanned");
+    fill(&world, 1, DAY);
+    count_reads(&mut world);
+    assert!(world.summarised(&short).await.is_some(), "ten million are not");
+    let unfit = [month(61 * MINUTE), Intervals::instant(NOW - HOUR, NOW).unwrap()];
+    for intervals in unfit {
+        assert!(world.summarised(&metrics_plan(COUNT, intervals)).await.is_none());
+    }
+    let damaged = format!("block {oldest}");
+    for (bytes, reason) in [
+        (1, &*damaged),
+        (
+            48,
+            "1 of 3 blocks have no summary, the latest ends at 2023-11-06T10:00:00Z",
+        ),
+    ] {
+        change_oldest(&mut world, |all| all.rchunks_mut(bytes).next().unwrap().fill(7)).await;
+        for _cached in [false, true] {
+            let (set, stats) = long(&world, COUNT, month(HOUR)).await;
+            assert_eq!((samples(&set), stats.blocks_summarised), (vec![(TEN, 2.0)], 2));
+            assert!(stats.missing[0].starts_with(reason), "{:?}", stats.missing);
+        }
+        assert!(world.summarised(&short).await.is_none());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_month_of_blocks_costs_a_read_each_and_then_only_the_new_ones() {
+    let mut world = flushed(&[&[at(0, TEN, 1, 1)]]).await;
+    // No row group is left.
+    let rows = world.snapshot().await.blocks().next().unwrap().bloom.offset as usize;
+    change_oldest(&mut world, |all| all[..rows].fill(0)).await;
+    fill(&world, 1_499, DAY / 50);
+    let reads = count_reads(&mut world);
+    for (spans, expected) in [(1_500, 1_500), (1_501, 1)] {
+        reads.store(0, Ordering::Relaxed);
+        let (set, stats) = long(&world, COUNT, month(HOUR)).await;
+        assert_eq!((samples(&set), stats.missing), (vec![(TEN, spans as f64)], Vec::new()));
+        assert_eq!(reads.load(Ordering::Relaxed), expected);
+        world.send(&[at(spans, TEN, 1, 1)]);
+        world.flush().await;
+    }
+    let context = world.context(Budget::new(Limits {
+        memory_max: 10_000,
+        ..Limits::default()
+    }));
+    let plan = metrics_plan(COUNT, month(HOUR));
+    let refused = search::summary::answer(&[world.snapshot().await], &plan, &context, &world.day_sums).await;
+    assert!(refused.unwrap_err().to_string().contains("query_memory_max"));
+}
