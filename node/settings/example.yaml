@@ -165,6 +165,10 @@ limits:
     events_max: 1000 # of one span
     links_max: 1000
     retention: 14d
+    # thin_after: 48h # from then on only these traces stay:
+    # keep: ['{ status = error }', '{ traceDuration > 2s }']
+    # keep_percent: 1 # and so many of all others; 0 unless it is written
+    # erase: ['{ span.db.password != nil }'] # traces that go at once, whatever their age
     queries_concurrent_max: 20 # per node
     queries_queued_max: 2000
     query_time_max: 1m

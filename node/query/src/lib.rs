@@ -59,6 +59,7 @@ mod plan;
 mod predicate;
 mod print;
 mod rowset;
+mod selector;
 pub mod source;
 pub mod tags;
 pub mod trace_reader;
@@ -75,6 +76,7 @@ pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate};
 pub use error::{Error, Kind, Result};
 pub use pick::{Levels, SpanPick, pick_spans};
 pub use plan::{SearchPlan, SearchRequest};
+pub use selector::TraceSelector;
 
 use model::TraceId;
 

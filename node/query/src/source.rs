@@ -108,6 +108,11 @@ pub trait Chunk: Send + Sync {
         self.time_range()
     }
 
+    /// Whether its dictionaries and lists of keys may hold entries of rows that it leaves out.
+    fn is_subset(&self) -> bool {
+        false
+    }
+
     /// Says what will be asked for next, so that storage which is far away can fetch it in one go. A hint: it may be
     /// ignored, more may be asked for, and less.
     fn expect(&self, expected: &Expected) -> Result<()> {

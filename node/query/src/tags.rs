@@ -85,7 +85,7 @@ impl TagFilter {
     /// The wanted rows; None for all.
     fn rows(&self, ctx: &Context<'_>) -> Result<Option<RowSet>> {
         let covered = self.window.covers(&ctx.chunk.time_range());
-        if covered && matches!(self.predicate, Predicate::All) {
+        if covered && matches!(self.predicate, Predicate::All) && !ctx.chunk.is_subset() {
             return Ok(None);
         }
         let mut within = RowSet::full(ctx.rows);

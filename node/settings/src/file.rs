@@ -37,6 +37,11 @@ pub fn load(path: &Path) -> Result<NodeSettings, SettingsError> {
 
 /// Reads and validates, for callers that do not need every secret file: one that is missing is none of their problems.
 pub fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
+    parse(&read_text(path)?)
+}
+
+/// The text of a file as people save it: UTF-8, or as its byte order mark says.
+pub fn read_text(path: &Path) -> Result<String, SettingsError> {
     let failed = |source| SettingsError::Read {
         path: path.to_owned(),
         source,
@@ -49,13 +54,12 @@ pub fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
             message,
         }]));
     }
-    let text = decode(&std::fs::read(path).map_err(failed)?).map_err(|message| {
+    decode(&std::fs::read(path).map_err(failed)?).map_err(|message| {
         SettingsError::Invalid(vec![Problem {
             field: String::new(),
             message: format!("{}: {message}", path.display()),
         }])
-    })?;
-    parse(&text)
+    })
 }
 
 /// The text of a file without its byte order mark.

@@ -29,6 +29,7 @@ mod problem;
 pub mod quantity;
 pub mod query;
 pub mod receivers;
+pub mod retention_rules;
 mod section;
 mod shape;
 pub mod span_metrics;
@@ -36,7 +37,7 @@ pub mod storage;
 
 pub use access::{AccessMode, AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, TokenDigest};
 pub use cluster::{ClusterSettings, PeerTlsSettings};
-pub use file::{check_secret_files, load, parse, read};
+pub use file::{check_secret_files, load, parse, read, read_text};
 pub use lifecycle::{CompactionSettings, FlushSettings, RetentionSettings};
 pub use limits::{LimitSettings, Limits, LimitsPatch};
 pub use listen::ClientTlsSettings;

@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::problem::Problems;
+use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
 use crate::section::{limits, named, section};
 
 /// The shortest that spans are kept. A slip of the unit ("14s" for "14d") would delete everything; less than an hour is more than
 /// compaction can honour.
 pub const RETENTION_MIN: Period = Period::hours(1);
+/// Queries in `keep`, and in `erase`.
+pub const RULES_MAX: usize = 32;
 
 /// What happens to an attribute that is longer than allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -59,6 +61,14 @@ limits! {
         links_max: u32 = 1_000,
         /// How long spans are kept after their block ends.
         retention: Period = Period::days(14),
+        /// From this age on only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
+        thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
+        /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`.
+        keep: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
+        /// Share of all other traces that stays after `thin_after`, from 0 to 100.
+        keep_percent: f64 = 0.0 => #[serde(skip_serializing_if = "is_unset")],
+        /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
+        erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.
         queries_concurrent_max: u32 = 20,
         /// Queries of this tenant that wait on one node before 429.
@@ -99,6 +109,11 @@ limits! {
     }
 }
 
+/// Such fields are not written, because nodes of earlier releases refuse keys that they do not know.
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 section! {
     /// Limits for everyone and the exceptions. This section is read again while the node runs.
     pub struct LimitSettings {
@@ -116,6 +131,36 @@ impl LimitSettings {
             Some(patch) => self.defaults.patched(patch),
             None => self.defaults.clone(),
         }
+    }
+
+    /// The tenant's `erase`, without a copy of its other limits.
+    pub fn erase_of(&self, tenant: &str) -> &[String] {
+        let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
+        own.unwrap_or(&self.defaults.erase)
+    }
+
+    /// The queries of `keep` and `erase` that `parse` refuses. This crate does not know TraceQL.
+    pub fn query_problems<T, E: std::fmt::Display>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Vec<Problem> {
+        let defaults = (
+            "defaults".to_owned(),
+            Some(&self.defaults.keep),
+            Some(&self.defaults.erase),
+        );
+        let tenants = self.tenants.iter();
+        let tenants =
+            tenants.map(|(tenant, patch)| (format!("tenants.{tenant}"), patch.keep.as_ref(), patch.erase.as_ref()));
+        let mut problems = Vec::new();
+        for (section, keep, erase) in std::iter::once(defaults).chain(tenants) {
+            for (list, queries) in [("keep", keep), ("erase", erase)] {
+                for (at, query) in queries.into_iter().flatten().enumerate() {
+                    problems.extend(parse(query).err().map(|error| Problem {
+                        field: format!("limits.{section}.{list}[{at}]"),
+                        message: error.to_string(),
+                    }));
+                }
+            }
+        }
+        problems
     }
 
     pub(crate) fn check(&self, problems: &mut Problems) {
@@ -141,6 +186,11 @@ impl Limits {
     /// The rate that holds, if any does.
     pub fn ingest_rate_where(&self, multitenancy: bool) -> Option<ByteSize> {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))
+    }
+
+    /// `thin_after`, if spans become that old.
+    pub fn thins_after(&self) -> Option<Period> {
+        self.thin_after.filter(|after| *after < self.retention)
     }
 
     fn check(&self, problems: &mut Problems) {
@@ -174,6 +224,17 @@ impl Limits {
             }
         }
         problems.at_least("retention", self.retention, RETENTION_MIN);
+        if let Some(after) = self.thin_after {
+            problems.at_least("thin_after", after, RETENTION_MIN);
+        }
+        if !(0.0..=100.0).contains(&self.keep_percent) {
+            problems.add("keep_percent", "must be between 0 and 100");
+        }
+        for (field, queries) in [("keep", &self.keep), ("erase", &self.erase)] {
+            if queries.len() > RULES_MAX {
+                problems.add(field, format!("has more than {RULES_MAX} queries: join some with ||"));
+            }
+        }
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));
         problems.at_least("metrics_range_max", self.metrics_range_max, Period::minutes(1));
     }

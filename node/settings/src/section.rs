@@ -33,10 +33,15 @@ macro_rules! section {
     };
 }
 
-/// Declares limits and their per-tenant override: the same fields, each of which may be absent.
+/// Declares limits and their per-tenant override: the same fields, each of which may be absent. Attributes behind `=>` are not
+/// the override's.
 macro_rules! limits {
-    ($(#[$meta:meta])* pub struct $name:ident, $patch:ident { $($(#[$field_meta:meta])* $field:ident: $type:ty = $default:expr,)* }) => {
-        $crate::section::section! { $(#[$meta])* pub struct $name { $($(#[$field_meta])* $field: $type = $default,)* } }
+    ($(#[$meta:meta])* pub struct $name:ident, $patch:ident {
+        $($(#[$field_meta:meta])* $field:ident: $type:ty = $default:expr $(=> #[$own:meta])?,)*
+    }) => {
+        $crate::section::section! {
+            $(#[$meta])* pub struct $name { $($(#[$field_meta])* $(#[$own])? $field: $type = $default,)* }
+        }
 
         $crate::section::patch! {
             /// The fields one tenant has otherwise; absent ones follow the defaults of the file.

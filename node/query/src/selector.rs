@@ -1,0 +1,54 @@
+//! A search as a predicate on traces, without window, order or limit: a rule of `keep` or `erase`.
+
+use model::TraceId;
+
+use crate::ast::Body;
+use crate::budget::Budget;
+use crate::error::{Error, Result};
+use crate::plan::{SearchPlan, SearchRequest};
+use crate::source::{Chunk, TimeRange};
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub struct TraceSelector(SearchPlan);
+
+impl TraceSelector {
+    /// Errors: as [`crate::parse`], and [`Error::Invalid`] for a metrics query or an empty text.
+    pub fn parse(text: &str) -> Result<TraceSelector> {
+        if text.trim().is_empty() {
+            return Err(Error::invalid("a TraceQL search is expected"));
+        }
+        let request = SearchRequest {
+            window: TimeRange::ALWAYS,
+            limit: usize::MAX,
+            spans_per_spanset: 1,
+            after: None,
+        };
+        let query = crate::parse(text)?;
+        if matches!(query.body, Body::Metrics(_)) {
+            return Err(Error::invalid("a TraceQL search is expected, not a metrics query"));
+        }
+        SearchPlan::new(&query, request).map(TraceSelector)
+    }
+
+    /// False if a trace matches exactly when one of its spans does, each judged alone.
+    pub fn needs_whole_trace(&self) -> bool {
+        self.0.plan.needs_whole_trace()
+    }
+
+    /// The matching traces of the chunk, among those that are not `is_split`.
+    ///
+    /// Errors: as [`crate::search_chunk`].
+    pub fn select(
+        &self,
+        chunk: &dyn Chunk,
+        is_split: &dyn Fn(&TraceId) -> bool,
+        budget: &Budget,
+    ) -> Result<Vec<TraceId>> {
+        if !self.0.may_match(chunk, false) {
+            return Ok(Vec::new());
+        }
+        let finds = crate::find_traces(&self.0, chunk, is_split, None, budget)?;
+        Ok(finds.whole.iter().map(|find| find.place().trace_id()).collect())
+    }
+}
