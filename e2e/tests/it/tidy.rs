@@ -35,6 +35,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["compat", "model", "wire"]),
     ("vivace-comparison", &["model", "query"]),
+    (
+        "vivace-lifecycle",
+        &[
+            "block",
+            "catalog",
+            "model",
+            "query",
+            "search",
+            "seeded-bugs",
+            "settings",
+            "shard",
+        ],
+    ),
     // Raft replicates the catalog and knows nothing of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
     (
@@ -46,6 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "comparison",
             "consensus",
             "migrate",
+            "lifecycle",
             "model",
             "query",
             "search",

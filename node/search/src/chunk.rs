@@ -5,6 +5,7 @@
 //! for the query that asks.
 
 mod gather;
+pub(crate) mod hidden;
 pub(crate) mod joined;
 pub mod nested;
 pub mod row_group;

@@ -22,8 +22,9 @@ use shard::blocks::{Blocks, OpenBlock};
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
-use crate::chunk::TableChunk;
+use crate::chunk::joined::Place;
 use crate::chunk::row_group::{Fetching, RowGroupChunk};
+use crate::chunk::{TableChunk, hidden};
 use crate::error::Result;
 use crate::fair_scheduler::{CpuSlot, FairScheduler};
 use crate::remote_scan::{RemoteMatches, RemoteQuery, RemoteScanners};
@@ -295,7 +296,11 @@ pub(crate) async fn run<W: ScanOperator>(
     let shared = Arc::new(Shared {
         work: Arc::clone(work),
         snapshot: Arc::clone(snapshot),
-        context: context.clone(),
+        context: QueryContext {
+            // Another node may not know all hidden traces yet.
+            scanners: context.scanners.clone().filter(|_| snapshot.hidden.is_empty()),
+            ..context.clone()
+        },
         jobs,
         news: Notify::new(),
         state: Mutex::new(State {
@@ -512,9 +517,9 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 let table = chunk.table();
                 // Without pauses: while the table is borrowed, nothing can be appended to it.
-                let seen = self
-                    .work
-                    .look(job, &TableChunk::new(&table), part, &self.context.budget);
+                let (place, budget) = (Place::Table(TableChunk::new(&table)), &self.context.budget);
+                let look = |chunk: &dyn Chunk| self.work.look(job, chunk, part, budget);
+                let seen = hidden::without(&self.snapshot.hidden, place, budget, look);
                 drop(table);
                 slot.give_back();
                 if let ChunkOutcome::Inspected(inspected) = seen? {
@@ -525,13 +530,16 @@ impl<W: ScanOperator> Shared<W> {
                 let fetching = self.fetching(budget, slot);
                 let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetching.clone());
                 slot.take();
+                let erased = hidden::in_row_group(&self.snapshot.hidden, block, *group);
                 let is_wanted = match job.outside() {
-                    None => Ok(true),
+                    None => Ok(erased.is_empty() || self.work.may_match(job, &chunk)),
                     Some(_) if !self.work.may_match(job, &chunk) => Ok(false),
                     Some(parts) => parts.is_confirmed(&chunk, &fetching),
                 };
                 let seen = is_wanted.and_then(|is_wanted| match is_wanted {
-                    true => self.work.look(job, &chunk, part, budget),
+                    true => hidden::without(erased, Place::Group(&chunk), budget, |chunk| {
+                        self.work.look(job, chunk, part, budget)
+                    }),
                     false => Ok(ChunkOutcome::Skipped),
                 });
                 slot.give_back();

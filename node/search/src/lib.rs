@@ -17,6 +17,7 @@ pub mod remote_scan;
 pub mod scan;
 mod scan_plan;
 pub mod search;
+pub mod select;
 pub mod snapshot;
 pub mod split_set;
 mod split_traces;

@@ -130,7 +130,7 @@ pub async fn measure(
     }
     let seen = std::mem::take(&mut *measuring.seen.lock());
     context.budget.release(seen.held);
-    if stats.missing.is_empty() && stats.row_groups_skipped == 0 {
+    if stats.missing.is_empty() && stats.row_groups_skipped == 0 && snapshot.hidden.is_empty() {
         context
             .blocks
             .shared_traces()

@@ -273,6 +273,7 @@ pub async fn run(
         view,
         tenant: remote_scan.tenant,
         tails: Vec::new(),
+        hidden: Arc::default(),
         missing: Vec::new(),
     });
     let split = SplitSet::of(remote_scan.split);

@@ -183,6 +183,9 @@ pub(crate) struct ScanPlanner<'a> {
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
     stages: usize,
+    /// Whether every block within an hour is asked for parts of traces. Older records may lack the times of a third block, and
+    /// a deletion must not depend on them.
+    asks_all_neighbours: bool,
     /// Traces in several parts of the tails.
     split_tails: HashSet<TraceId>,
     /// Blocks outside the window of which something was scanned.
@@ -224,6 +227,7 @@ impl<'a> ScanPlanner<'a> {
             split_tails: HashSet::new(),
             scanned_outside: HashSet::new(),
             compared: Vec::new(),
+            asks_all_neighbours: false,
         }
     }
 
@@ -281,6 +285,13 @@ impl<'a> ScanPlanner<'a> {
         stats.missing.extend(missing);
         self.stages += 1;
         Some((jobs, stage))
+    }
+
+    /// Leaves out all other blocks, before the first stage. They are still asked for parts of traces.
+    pub(crate) fn only(&mut self, blocks: &[BlockId]) {
+        let wanted: HashSet<&BlockId> = blocks.iter().collect();
+        self.inside.retain(|record| wanted.contains(&record.id));
+        self.asks_all_neighbours = true;
     }
 
     /// Refuses a query that has to scan what is left too, and would read far more than it may, judged by the stages so far.
@@ -358,7 +369,7 @@ impl<'a> ScanPlanner<'a> {
         );
         let known: HashSet<BlockId> = inside.iter().map(|(record, _)| record.id).collect();
         let is_related = |record: &&Arc<BlockRecord>| {
-            let shares = || inside.iter().any(|(other, _)| other.may_share_traces(record));
+            let shares = || self.asks_all_neighbours || inside.iter().any(|(other, _)| other.may_share_traces(record));
             !known.contains(&record.id)
                 && record.overlaps(from, to)
                 && ((is_live_inside && record.is_joined_with(&live)) || (record.is_joined_with(&times) && shares()))

@@ -393,7 +393,7 @@ impl ScanOperator for Search {
         let stage = self.stages.current();
         let is_split = |trace: &TraceId| stage.may_have_more(trace, job);
         let (block, group) = match job {
-            Job::RowGroup { block, group, .. } if !self.reads_at_once => (block, *group),
+            Job::RowGroup { block, group, .. } if !self.reads_at_once && !chunk.is_subset() => (block, *group),
             _ => {
                 let finds = query::search_chunk(&self.plan, chunk, &is_split, floor, budget)?;
                 let inspected = finds.inspected;

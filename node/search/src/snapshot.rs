@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use model::TenantId;
+use model::{TenantId, TraceId};
 use query::source::TimeRange;
 
 use catalog::{BlockRecord, CatalogView};
@@ -29,6 +29,8 @@ pub struct Snapshot {
     pub tails: Vec<(Arc<Shard>, Tail)>,
     /// Live spans that could not be asked for, for people; part of what every answer from this snapshot lacks.
     pub missing: Vec<String>,
+    /// Traces that are being erased, ascending. No answer shows anything of them.
+    pub hidden: Arc<[TraceId]>,
 }
 
 impl Snapshot {
@@ -70,7 +72,15 @@ impl Snapshot {
             tenant: tenant.clone(),
             tails: tails?,
             missing: Vec::new(),
+            hidden: Arc::default(),
         })
+    }
+
+    /// Whether the tenant has no spans at all.
+    pub fn is_empty(&self) -> bool {
+        self.blocks().next().is_none()
+            && self.chunks().next().is_none()
+            && self.spooled().all(|block| block.section_of(&self.tenant).is_none())
     }
 
     /// The tenant's blocks, oldest id first.

@@ -61,6 +61,9 @@ pub async fn whole_trace(
     sources: TraceSources,
     bytes_max: u64,
 ) -> WholeTrace {
+    if snapshot.hidden.binary_search(&trace).is_ok() {
+        return live_traces(snapshot, &[], bytes_max);
+    }
     let traces = &[trace];
     let mut whole = match sources.recent {
         true => live_traces(snapshot, traces, bytes_max),
@@ -161,7 +164,7 @@ fn append(table: &mut SpanTable, resource: &[u8], scope: &[u8], span: &[u8]) -> 
 }
 
 /// An error with its causes, on one line, as clients may see it: objects by their keys, and not where they lie on this machine.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

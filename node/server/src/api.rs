@@ -19,6 +19,7 @@ mod mcp;
 pub(crate) mod params;
 mod queries;
 mod query_queue;
+mod retention;
 pub(crate) mod route;
 mod scrape;
 mod span_metrics;
@@ -387,6 +388,7 @@ impl Api {
             Route::Status => status::overview(self).into(),
             Route::StatusVersion => status::version(self.access.knows(headers).await).into(),
             Route::StatusAccess => status::text(&self.access.page()).into(),
+            Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())).into(),
             Route::StatusTenants => status::tenants(&*self.querier, query)?.into(),
             Route::StatusConfig => status::config(&self.settings, query)?.into(),
             Route::StatusRuntimeConfig => {
@@ -423,7 +425,9 @@ impl Api {
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?.into(),
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?.into(),
             Route::Compare => self.compare(headers, &params::Params::parse(query)?, &[]).await?,
-            Route::TraceDiff | Route::Mcp => return Err(ApiError::new(Kind::WrongMethod, "use POST")),
+            Route::TraceDiff | Route::Mcp | Route::RetentionTrial => {
+                return Err(ApiError::new(Kind::WrongMethod, "use POST"));
+            }
             Route::Tags => {
                 let (answer, scope) = self.tags(headers, query).await?;
                 answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, form)?.into()
@@ -460,6 +464,7 @@ impl Api {
                 let params = params::Params::parse(head.uri.query())?;
                 self.compare(&head.headers, &params, &body).await
             }
+            Route::RetentionTrial => Ok(self.try_rules(&head.headers, &body).await?.into()),
             _ => self.mcp(&head.headers, &body).await,
         }
     }

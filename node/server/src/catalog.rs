@@ -5,7 +5,7 @@
 //! whoever rebuilds has lost their disks.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
@@ -63,6 +63,9 @@ pub struct FsckArgs {
     /// Read every byte: checksums, indexes and pages. Otherwise only names and lengths
     #[arg(long)]
     deep: bool,
+    /// Instead, prove that a secret is gone: read every object, decompressed, and end with 1 if one holds a line of this file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["deep", "output"])]
+    absent: Option<PathBuf>,
     /// Form of the answer
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
@@ -168,6 +171,9 @@ struct FoundProblem<'a> {
 pub async fn fsck(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let settings = settings::load(&args.config)?;
     let (store, cluster) = open(&settings).await?;
+    if let Some(file) = &args.absent {
+        return prove_absent(&store, file, out).await;
+    }
     let depth = if args.deep { Depth::Bytes } else { Depth::Names };
     let findings = shard::fsck::fsck(&store, cluster, depth).await?;
     let unfinished = store.unfinished().await;
@@ -201,6 +207,29 @@ pub async fn fsck(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Resul
     match findings.problems.len() {
         0 => Ok(()),
         problems => bail!("{problems} problems in the object store"),
+    }
+}
+
+/// Line by line, because an editor's line ending after the secret would make it absent everywhere.
+async fn prove_absent(store: &Store, file: &Path, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
+    let text = settings::read_text(file)?;
+    let secrets: Vec<&[u8]> = text
+        .lines()
+        .map(|line| line.trim().as_bytes())
+        .filter(|line| !line.is_empty())
+        .collect();
+    anyhow::ensure!(!secrets.is_empty(), "{} is empty", file.display());
+    let (objects, holding) = shard::fsck::absence::objects_holding(store, &secrets).await?;
+    for key in &holding {
+        writeln!(out, "{key}")?;
+    }
+    match holding.len() {
+        0 => Ok(writeln!(
+            out,
+            "none of {objects} objects holds a line of {}",
+            file.display()
+        )?),
+        count => bail!("{count} of {objects} objects hold a line of {}", file.display()),
     }
 }
 

@@ -46,6 +46,8 @@ pub enum Command {
     Export(crate::migration::ExportArgs),
     /// Delete everything under the bucket's prefix, after the last node has ended for good.
     Purge(crate::purge::PurgeArgs),
+    /// Try rules of keep and erase before they are switched on, or print the rule that keeps a trace.
+    Retention(crate::client::retention::RetentionArgs),
     /// Make a token, and the settings by which a node asks for it.
     Token(crate::access::token::TokenArgs),
     /// Print the version.
@@ -158,6 +160,7 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
         Err(SettingsError::Invalid(problems)) => problems,
         Err(error) => return Err(error),
     };
+    problems.extend(settings.limits.query_problems(query::TraceSelector::parse));
     let field = "log.level";
     if let Err(message) = crate::telemetry::levels(&settings.log)
         && problems.iter().all(|problem| problem.field != field)

@@ -6,6 +6,7 @@
 
 mod chart;
 pub mod compare;
+pub mod retention;
 mod table;
 pub(crate) mod time;
 mod tree;
@@ -313,7 +314,10 @@ impl Node {
             .map(|(name, value)| format!("{name}={}", escape(value)))
             .collect();
         let url = format!("{}{path}?{}", self.url, query.join("&"));
-        let request = self.client.get(&url).header("accept", accept);
+        self.send(self.client.get(&url).header("accept", accept)).await
+    }
+
+    async fn send(&self, request: reqwest::RequestBuilder) -> anyhow::Result<Fetched> {
         let mut request = request.header("x-vivace-fields", "all");
         if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);

@@ -45,6 +45,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Salvage(args) => runtime()?.block_on(server::salvage::command(args, out)),
         Command::Import(args) => runtime()?.block_on(server::migration::import(args, out)),
         Command::Export(args) => runtime()?.block_on(server::migration::export(args, out)),
+        Command::Retention(args) => runtime()?.block_on(server::client::retention::command(args, out)),
         Command::Purge(args) => runtime()?.block_on(server::purge::command(args, out)),
         Command::Load(args) => runtime()?.block_on(server::load::command(args, out)),
         Command::Standalone(args) => {

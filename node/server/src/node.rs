@@ -24,6 +24,7 @@
 //! | watch over the process's memory ([`crate::memory`]) | nothing | open | stop token |
 //! | ring clock, catalog watch, watch over the ring's log | nothing | open | stop token |
 //! | rounds of metrics from spans ([`crate::span_metrics::remote_write`]), and one task per receiver | series, requests | open; settings name it | stop token; settings name it no more |
+//! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: success is answered only when every sub-batch of the request is committed, which means synced on a
@@ -33,6 +34,7 @@ pub mod admin;
 mod membership;
 pub mod platform;
 mod read;
+mod retention_rules;
 mod storage;
 mod write;
 
@@ -66,7 +68,7 @@ use read::ReadPath;
 use storage::Storage;
 use write::WritePath;
 
-/// The newest feature level this program understands. Level 1 adds the catalog command `Adopt`.
+/// The newest feature level this program understands. Level 1 adds the catalog command `Adopt` and thinned blocks.
 pub const FEATURE_LEVEL: u32 = 1;
 /// How long leaderships may take to be taken over when the node stops.
 const RESIGN_WITHIN: Duration = Duration::from_secs(2);
@@ -161,7 +163,8 @@ impl Node {
             background.spawn(|stop| memory::keep_queries_within(queries, budget, available, stop));
         }
         membership.serve_shards(&storage, &write, &read, &background);
-        storage.maintain(&common, &platform, &membership, &background)?;
+        let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
+        storage.maintain(&common, &platform, &membership, rules, &background)?;
         let counters = Arc::clone(&common.span_counters);
         let name = NodeInfo::of(&common.settings, id).name;
         let remote_write = RemoteWrite::new(common.clone(), Arc::new(move || counters.collect()), name);

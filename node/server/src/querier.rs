@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
 use futures::future::BoxFuture;
+use lifecycle::ErasureStatus;
+use lifecycle::trial::Trial;
 use model::{Scope, TenantId, TraceId};
 use query::SearchPlan;
 use query::answer::{Place, TraceMatch};
@@ -19,6 +21,7 @@ use query::metrics::{MetricsPlan, Series};
 use query::source::TimeRange;
 use query::tags::ValueList;
 pub use search::executor::ScanStats;
+use settings::retention_rules::RetentionRules;
 
 use crate::api_error::ApiError;
 use crate::progress::OnProgress;
@@ -267,4 +270,16 @@ pub trait Querier: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
     /// The first `count_max` tenants after that name, in order, that have spans in blocks or live on this node.
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
+    /// A dry run of `keep` and `erase`. This default, and the next two, are those of a store without blocks.
+    fn try_rules(&self, _tenant: TenantId, _rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
+        Box::pin(async { Ok(Trial::default()) })
+    }
+    /// This node's part of the condition `Erased`.
+    fn erasure_status(&self) -> ErasureStatus {
+        ErasureStatus::default()
+    }
+    /// The end of the tenant's latest thinned block, in nanoseconds since the epoch.
+    fn thinned_until(&self, _tenant: &TenantId) -> Option<u64> {
+        None
+    }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use settings::SpanMetricsSettings;
+use settings::{NodeSettings, SettingsError, SpanMetricsSettings};
 use tokio_util::sync::CancellationToken;
 
 use crate::access::exposure::Exposure;
@@ -42,7 +42,7 @@ impl Reload {
 pub fn reload(path: &Path, common: &NodeContext) -> Reload {
     // What takes effect here names no secret files. A certificate that only the next start needs, since it is mounted with that,
     // must not keep limits and tokens from changing.
-    let settings = match settings::read(path) {
+    let settings = match settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings)) {
         Ok(settings) => settings,
         Err(error) => {
             let problems = error.to_string();
@@ -74,6 +74,16 @@ pub fn reload(path: &Path, common: &NodeContext) -> Reload {
         outcome = outcome.or_applied();
     }
     outcome
+}
+
+/// Refuses queries in `keep` and `erase` that are no TraceQL searches, which the settings cannot see by themselves.
+pub(crate) fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
+    let problems = settings.limits.query_problems(query::TraceSelector::parse);
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(SettingsError::Invalid(problems))
+    }
 }
 
 /// Names what was taken over from a file of Tempo and does nothing here.

@@ -3,8 +3,10 @@
 //! [`choose`] says what to merge: pure, from the catalog alone. [`Compactor`] does it:
 //!
 //! ```text
-//! claim ─► open inputs ─► merge into a scratch file ─► Announce, upload ─► split traces ─► Replace{inputs, result}
+//! claim ─► open inputs ─► merge into a scratch file ─► split traces ─► Announce, upload ─► Replace{inputs, result}
 //! ```
+//!
+//! A [`Rewrite`] takes the same steps with one input, of which it leaves traces out.
 //!
 //! Invariants:
 //! - Nobody needs to know who else merges. [`catalog::Command::Replace`] is all or nothing, so of two merges that
@@ -22,7 +24,7 @@ mod picker;
 pub(crate) mod scratch;
 mod splits;
 
-pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome};
+pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome, Rewrite};
 pub use self::picker::{BLOCK_SPANS_MAX, Job, Outstanding, Rules, Window, choose, outstanding};
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! The newest root ([`crate::catalog_checkpoint`]) is what the store is compared with, so what was flushed, merged or
 //! deleted since is not judged. Nothing is written.
 
+pub mod absence;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
 use std::sync::Arc;

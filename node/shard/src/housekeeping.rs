@@ -14,6 +14,8 @@ pub struct HousekeepingMetrics {
     pub merges_lost: AtomicU64,
     /// Merges that failed and are tried again.
     pub merges_failed: AtomicU64,
+    /// Blocks that were written again, or deleted, for thinning or erasure.
+    pub blocks_rewritten: AtomicU64,
     /// Blocks that finished merges replaced.
     pub merged_blocks_in: AtomicU64,
     /// Blocks they made.

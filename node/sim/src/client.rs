@@ -83,7 +83,7 @@ pub(crate) struct Tally {
 /// See the module's documentation.
 pub(crate) struct Clients {
     world: Arc<World>,
-    spans: Spans,
+    pub(crate) spans: Spans,
     dice: Dice,
     fates: BTreeMap<u64, Fate>,
     next_batch: u64,
@@ -96,6 +96,10 @@ pub(crate) struct Clients {
     seen: BTreeMap<Trace, BTreeSet<u64>>,
     plan: Arc<MetricsPlan>,
     counts_asked: u64,
+    /// Traces that rules may have removed; only summaries count their spans then.
+    pub(crate) may_be_gone: BTreeSet<Trace>,
+    /// Traces that no complete answer may show.
+    pub(crate) erased: BTreeSet<Trace>,
     /// Whether no batch can have been stored twice; summaries would count both copies.
     pub(crate) knows_batches: bool,
     pub(crate) tally: Tally,
@@ -127,6 +131,8 @@ impl Clients {
             seen: BTreeMap::new(),
             plan: Arc::new(MetricsPlan::new(&query, request)?),
             counts_asked: 0,
+            may_be_gone: BTreeSet::new(),
+            erased: BTreeSet::new(),
             knows_batches: false,
             tally: Tally::default(),
             rate_per_mille: 0,
@@ -243,6 +249,7 @@ impl Clients {
         let stored = |batch: &u64| self.fates.get(batch) == Some(&Fate::Stored);
         let mut floor: BTreeSet<u64> = Spans::batches_of(trace).filter(stored).collect();
         floor.extend(self.seen.get(&trace).into_iter().flatten());
+        floor.retain(|_| !self.may_be_gone.contains(&trace));
         let query = TraceQuery {
             tenants: Arc::from([self.spans.tenant_of(Spans::batches_of(trace).start)]),
             consistency: Consistency::Strict,
@@ -268,9 +275,11 @@ impl Clients {
     pub(crate) fn count(&mut self, tenant: TenantId, machine: &Machine, must_be_whole: bool) {
         let (done, answer) = oneshot::channel();
         let stored = self.fates.iter().filter(|(_, fate)| **fate == Fate::Stored);
-        let floor = self.spans_of(stored.map(|(batch, _)| *batch), &tenant);
+        // A block of nothing but erased traces goes with its summary.
+        let is_counted = |batch: &u64| !self.erased.contains(&Trace::Own(*batch));
+        let floor = self.spans_of(stored.map(|(batch, _)| *batch).filter(is_counted), &tenant);
         self.counts_asked += 1;
-        let from_summaries = self.counts_asked.is_multiple_of(2);
+        let from_summaries = self.counts_asked.is_multiple_of(2) || !self.may_be_gone.is_empty();
         let query = MetricsQuery {
             tenants: Arc::from([tenant.clone()]),
             consistency: Consistency::Strict,
@@ -446,6 +455,10 @@ impl Clients {
             return;
         }
         self.tally.whole_answers += 1;
+        if self.erased.contains(&trace) && !found.is_empty() {
+            self.world
+                .broken(format!("I15 {trace:?} is erased, and machine {place} shows it"));
+        }
         let mut size_of: BTreeMap<u64, u64> = BTreeMap::new();
         for batch in expected.values() {
             *size_of.entry(*batch).or_default() += 1;

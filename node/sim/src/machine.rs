@@ -20,7 +20,7 @@ use server::ingest::IngestOutcome;
 use server::node::Node;
 use server::node::admin::observer::Observer;
 use server::node::platform::{Platform, WalDriver};
-use server::querier::{MetricsAnswer, MetricsQuery, TraceAnswer, TraceQuery};
+use server::querier::{MetricsAnswer, MetricsQuery, Querier, TraceAnswer, TraceQuery};
 use server::span_metrics::counters::SpanCounters;
 use settings::NodeSettings;
 use tempfile::TempDir;
@@ -96,6 +96,7 @@ impl WalDriver for Keeper {
 /// What a running node shows.
 #[derive(Default)]
 struct Shown {
+    querier: Mutex<Option<std::sync::Weak<dyn Querier>>>,
     observer: Mutex<Option<Observer>>,
     /// It could not be opened because of what is on its disk.
     is_damaged: AtomicBool,
@@ -114,7 +115,8 @@ struct Life {
 pub(crate) struct Machine {
     pub(crate) place: Place,
     pub(crate) clock: Arc<MachineClock>,
-    around: Surroundings,
+    /// Its settings hold from the next start on.
+    pub(crate) around: Surroundings,
     address: SocketAddr,
     disk: SimVfs,
     folder: TempDir,
@@ -178,6 +180,35 @@ impl Machine {
     /// What the node knows, once it is open.
     pub(crate) fn observer(&self) -> Option<Observer> {
         self.life.as_ref()?.shown.observer.lock().clone()
+    }
+
+    /// Whether the node has nothing left to erase, and whether that covers the bucket. `None`: it is not open.
+    pub(crate) fn erased(&self) -> Option<(bool, bool)> {
+        let status = self
+            .life
+            .as_ref()?
+            .shown
+            .querier
+            .lock()
+            .as_ref()?
+            .upgrade()?
+            .erasure_status();
+        Some((status.pending.is_empty(), status.checks_bucket))
+    }
+
+    /// The bytes of each file of its log.
+    pub(crate) fn log_files(&self) -> std::io::Result<Vec<Vec<u8>>> {
+        use wal::Vfs as _;
+        let read = |path: std::path::PathBuf| {
+            let file = self.disk.open(&path)?;
+            let mut bytes = vec![0; file.len()? as usize];
+            file.read_at(&mut bytes, 0).map(|_| bytes)
+        };
+        self.disk
+            .list(&self.folder.path().join("wal"))?
+            .into_iter()
+            .map(read)
+            .collect()
     }
 
     /// Starts the node on what is on the disk.
@@ -399,6 +430,7 @@ async fn live(
     let observer = node.observer();
     *shown.observer.lock() = Some(observer.clone());
     let backend = node.backend();
+    *shown.querier.lock() = Some(Arc::downgrade(&backend.querier));
     world.note(&format!("machine {place}"), "is open");
     while let Some(request) = requests.recv().await {
         match request {

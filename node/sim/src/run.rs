@@ -2,6 +2,7 @@
 //! everything must be there.
 
 mod night;
+mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -378,6 +379,9 @@ impl Run {
         self.clients.knows_batches = false;
         if self.scenario.has_night && !self.is_over() {
             self.pass_a_night()?;
+        }
+        if self.scenario.has_rules && !self.is_over() {
+            self.erase_and_thin()?;
         }
         Ok(())
     }

@@ -77,6 +77,8 @@ pub(crate) struct Scenario {
     pub(crate) grows_under_load: bool,
     /// Whether half a day passes at the end.
     pub(crate) has_night: bool,
+    /// Whether a trace is erased and blocks are thinned at the end.
+    pub(crate) has_rules: bool,
     /// Whether nodes are only stopped in order and busy, never killed or cut off.
     pub(crate) is_orderly: bool,
     /// In order.
@@ -106,11 +108,13 @@ impl Scenario {
             splits: later.per_mille(250),
             grows_under_load: dice.per_mille(600),
             has_night: later.per_mille(250),
+            // Rarely: it takes as long as several other runs.
+            has_rules: seed % 40 == 2,
             is_orderly: Dice::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
         // Orphans are collected where merges are made, on the same beats.
-        scenario.has_night &= scenario.merges;
+        scenario.has_night &= scenario.merges && !scenario.has_rules;
         let mut at = dice.between(500, 3_000);
         while at < length_millis {
             scenario.draw_event(at, &mut dice);

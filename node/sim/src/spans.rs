@@ -80,7 +80,7 @@ impl Spans {
         2 + mix(self.seed ^ mix(batch ^ 0xba7c)) % 5
     }
 
-    fn span(&self, batch: u64, place: u64) -> Span {
+    pub(crate) fn span(&self, batch: u64, place: u64) -> Span {
         let random = |purpose: u64| mix(self.seed ^ mix(batch ^ mix(place ^ mix(purpose))));
         let trace = Self::traces_of(batch)[usize::from(place % 2 == 1)];
         let start = START_UNIX_NANOS + batch * 1_000_000 + place * 1_000;

@@ -47,6 +47,7 @@ mod space;
 mod state;
 mod vfs;
 mod wal;
+mod wipe;
 mod writer;
 
 pub use error::{ErrorKind, WalError};

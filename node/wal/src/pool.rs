@@ -5,7 +5,7 @@
 //! as a failed write, which poisons the log.) So a full disk is a refused append, never a failed write of a record,
 //! and it ends by itself when a later attempt to pre-write succeeds or a live segment is freed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -45,17 +45,19 @@ pub(crate) struct Pool {
     pub(crate) demand: usize,
     /// Number for the name of the next file.
     pub(crate) next_file: u64,
+    /// Files that [`crate::wipe`] removes instead of recycling them.
+    pub(crate) condemned: BTreeSet<PathBuf>,
 }
 
 impl Pool {
-    /// Marks the spares above `keep` for removal. Only those below `oldest` may go: recovery after a crash still
+    /// Marks the spares above `keep`, and condemned ones, for removal. Only those below `oldest` may go: recovery after a crash still
     /// expects the others, see [`crate::recovery`].
     pub(crate) fn trim(&mut self, keep: usize, oldest: u64) {
         let mut excess = self.ready.len().saturating_sub(keep);
         let mut kept = VecDeque::with_capacity(self.ready.len());
         for spare in self.ready.drain(..) {
-            if excess > 0 && spare.sequence < oldest {
-                excess -= 1;
+            if (excess > 0 || self.condemned.contains(&spare.path)) && spare.sequence < oldest {
+                excess = excess.saturating_sub(1);
                 self.surplus.push(spare);
             } else {
                 kept.push_back(spare);

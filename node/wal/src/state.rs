@@ -13,7 +13,7 @@ use std::thread::ThreadId;
 
 use bytes::Bytes;
 
-use crate::format::{Kind, Position, RecordHeader, SEGMENT_HEADER_BYTES, record_size};
+use crate::format::{Kind, Position, RecordHeader, SEGMENT_HEADER_BYTES, crc, record_size};
 use crate::group::{Group, Releases};
 use crate::pool::{Pool, SpareSegment};
 use crate::record::{Completion, GroupKey};
@@ -184,6 +184,20 @@ impl State {
         Some(at)
     }
 
+    /// Queues a record that says nothing but how far the log is durable.
+    pub(crate) fn place_mark(&mut self) -> bool {
+        let record = NewRecord {
+            kind: Kind::Mark,
+            flags: 0,
+            group: GroupKey(0),
+            index: 0,
+            term: 0,
+            payload: Bytes::new(),
+            payload_crc: crc(&[]),
+        };
+        self.place(record, Releases::default(), None).is_some()
+    }
+
     /// Queues a completion that has nothing to write.
     pub(crate) fn place_barrier(&mut self, done: Completion) {
         self.queue.push_back(Pending {
@@ -193,7 +207,7 @@ impl State {
         });
     }
 
-    fn rotate(&mut self, spare: SpareSegment) {
+    pub(crate) fn rotate(&mut self, spare: SpareSegment) {
         let sequence = self.tail.segment + 1;
         let segment = Segment {
             file: spare.file,

@@ -1,7 +1,7 @@
 //! The handle: what the owner of the log calls.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
@@ -269,6 +269,16 @@ impl Wal {
     /// what was written. Waits for the disk and for nobody else; nobody waits for it.
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: usize) -> ScrubStep {
         self.log.scrub(scrub, bytes_max)
+    }
+
+    /// Begins to remove every file that may hold bytes of entries purged so far. [`Wal::wipe`] does the work.
+    pub fn begin_wipe(&self) -> Result<(), WalError> {
+        self.log.begin_wipe()
+    }
+
+    /// Takes the next step of a wipe and returns the files that are left: to be called until there are none. Waits for the disk.
+    pub fn wipe(&self) -> Result<Vec<PathBuf>, WalError> {
+        self.log.wipe()
     }
 
     /// Returns the counters.

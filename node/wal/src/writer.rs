@@ -20,6 +20,7 @@ use crate::log::Log;
 use crate::options::WriterMode;
 use crate::read::Place;
 use crate::record::GroupKey;
+use crate::space::Level;
 use crate::state::{NewRecord, Pending, State};
 use crate::vfs::VfsFile;
 
@@ -281,7 +282,8 @@ impl Log {
             let Some((&sequence, segment)) = state.segments.first_key_value() else {
                 return;
             };
-            let few = segment.live > 0 && segment.live <= u64::from(segment.capacity) / REMNANT_PARTS;
+            let is_wiped = state.pool.condemned.contains(&segment.path) && self.usage_of(&state).level == Level::Normal;
+            let few = segment.live > 0 && (is_wiped || segment.live <= u64::from(segment.capacity) / REMNANT_PARTS);
             if !few || sequence >= state.durable.segment || state.moving == Some(sequence) || state.closing {
                 return;
             }
@@ -381,19 +383,7 @@ impl Log {
         if state.marked == state.tail || state.rotations(&[size], self.options.segment_bytes) > 0 {
             return false;
         }
-        let payload = Bytes::new();
-        let payload_crc = crc(&payload);
-        let group = GroupKey(0);
-        let record = NewRecord {
-            kind: Kind::Mark,
-            flags: 0,
-            group,
-            index: 0,
-            term: 0,
-            payload,
-            payload_crc,
-        };
-        let placed = state.place(record, Releases::default(), None).is_some();
+        let placed = state.place_mark();
         state.marked = state.tail;
         placed
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use support::*;
 use vivace_wal::sim_vfs::Crash;
-use vivace_wal::{ErrorKind, GroupKey, Level, SimVfs, Wal, WalError, WalOptions, WriterMode};
+use vivace_wal::{ErrorKind, GroupKey, Level, SimVfs, Vfs as _, Wal, WalError, WalOptions, WriterMode};
 
 /// 32 segments of 64 KiB, without threads.
 fn small() -> WalOptions {
@@ -265,5 +265,59 @@ fn a_segment_may_be_reused_as_soon_as_it_is_free() {
         );
         assert_eq!(wal.state(GroupKey(1)).purged.unwrap().index, 8, "seed {seed}");
         read_all(&wal, 1).unwrap();
+    }
+}
+
+#[test]
+fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power_goes() {
+    let holds_purged = |vfs: &SimVfs| {
+        let segments = vfs
+            .list(dir())
+            .unwrap()
+            .into_iter()
+            .filter(|path| !path.ends_with("LOCK"));
+        segments.map(|path| vfs.open(&path).unwrap()).any(|file| {
+            let mut bytes = vec![0; file.len().unwrap() as usize];
+            file.read_at(&mut bytes, 0).unwrap();
+            bytes.windows(4).any(|window| window == b"g1 i")
+        })
+    };
+    let wipe = |wal: &Wal| {
+        let step = |_| {
+            drain(wal);
+            wal.wipe().is_ok_and(|left| left.is_empty())
+        };
+        wal.begin_wipe().is_ok() && (0..5).any(step)
+    };
+    for nth in 1.. {
+        let vfs = SimVfs::new(nth);
+        let (wal, _) = open_ok(&vfs, tiny());
+        for index in 0..90 {
+            append(&wal, 1, index, 500);
+            wal.purge_to(GroupKey(1), index, 1, "mark".into(), ignore()).unwrap();
+            if index >= 80 {
+                append(&wal, 2, index - 80, 500);
+            }
+            drain(&wal);
+        }
+        let kept = read_all(&wal, 2).unwrap();
+        assert!(holds_purged(&vfs));
+        vfs.crash_in(nth, Crash::Torn);
+        let was_through = wipe(&wal);
+        vfs.crash(Crash::DropUnsynced);
+        drop(wal);
+        vfs.restart();
+        let (wal, recovery) = open_ok(&vfs, tiny());
+        assert_eq!(
+            (recovery.damage, recovery.lost_promises),
+            (Vec::new(), Vec::new()),
+            "step {nth}"
+        );
+        assert!(was_through || wipe(&wal), "step {nth}");
+        assert!(!holds_purged(&vfs), "step {nth}");
+        assert_eq!(read_all(&wal, 2).unwrap(), kept, "step {nth}");
+        if was_through {
+            break;
+        }
     }
 }

@@ -53,7 +53,13 @@ pub(crate) struct Source<'a> {
 
 impl Source<'_> {
     fn chunk(&self) -> &dyn Chunk {
-        match &self.place {
+        self.place.chunk()
+    }
+}
+
+impl Place<'_> {
+    pub(crate) fn chunk(&self) -> &dyn Chunk {
+        match self {
             Place::Group(chunk) => *chunk,
             Place::Table(chunk) => chunk,
         }
@@ -422,6 +428,10 @@ impl Chunk for JoinedChunk<'_> {
 
     fn start_range(&self) -> TimeRange {
         self.range(|chunk| chunk.start_range())
+    }
+
+    fn is_subset(&self) -> bool {
+        true
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {

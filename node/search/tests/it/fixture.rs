@@ -66,6 +66,8 @@ pub(crate) struct Fixture {
     /// Who else looks at blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
     pub(crate) day_sums: DaySums,
+    /// Left out of every snapshot.
+    pub(crate) hidden: Arc<[model::TraceId]>,
     log: Vec<Bytes>,
     dir: tempfile::TempDir,
 }
@@ -88,7 +90,13 @@ impl Fixture {
                 is_trusted: true,
             },
         ));
-        let new_block_id = ids();
+        let (next, ring) = (AtomicU64::new(1), Arc::clone(&catalog));
+        let new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync> = Arc::new(move || {
+            BlockId::from_parts(
+                ring.now().unix_nanos / 1_000_000,
+                next.fetch_add(1, Ordering::Relaxed).into(),
+            )
+        });
         let options = ShardOptions {
             spool_dir: spool_dir.clone(),
             live_bytes_max: usize::MAX,
@@ -117,6 +125,7 @@ impl Fixture {
             tenant: TenantId::single(),
             scanners: None,
             day_sums: DaySums::new(128 << 20),
+            hidden: Arc::default(),
             log: Vec::new(),
             dir,
         }
@@ -150,11 +159,11 @@ impl Fixture {
     }
 
     pub(crate) async fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::new(
-            Snapshot::take(&*self.catalog, &[Arc::clone(&self.shard)], &self.tenant)
-                .await
-                .unwrap(),
-        )
+        let snapshot = Snapshot::take(&*self.catalog, &[Arc::clone(&self.shard)], &self.tenant).await;
+        Arc::new(Snapshot {
+            hidden: Arc::clone(&self.hidden),
+            ..snapshot.unwrap()
+        })
     }
 
     pub(crate) fn context(&self, budget: Budget) -> QueryContext {

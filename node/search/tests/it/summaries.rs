@@ -66,7 +66,7 @@ fn any_query() -> impl Strategy<Value = String> {
         "status != error",
         "span:kind = server || status = unset",
         "resource.service.name =~ \".*-1\" && !(kind = client)",
-        "resource.service.name = nil",
+        "resource.service.name != nil",
     ];
     let functions = vec![
         "rate()",

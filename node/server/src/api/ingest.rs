@@ -25,7 +25,7 @@ impl Api {
         });
         // They are about the node, and may name buckets and other tenants: `/status` has them for whoever runs it.
         let notices = (!self.tenancy.is_multitenant()).then(|| self.notices.lines());
-        Ok(json_page(&json!({
+        let mut page = json!({
             "node": self.settings.cluster.name.as_deref().unwrap_or(&self.settings.node.cluster),
             "version": crate::VERSION,
             "ready": self.readiness.is_ready(),
@@ -39,7 +39,15 @@ impl Api {
             },
             "refused": refused(&arrived),
             "notices": notices.as_ref().map(|notices| notices.lines().collect::<Vec<_>>()),
-        })))
+        });
+        if let Some(until) = tenants
+            .iter()
+            .filter_map(|tenant| self.querier.thinned_until(tenant))
+            .max()
+        {
+            page["thinnedBeforeMs"] = json!(until / 1_000_000);
+        }
+        Ok(json_page(&page))
     }
 }
 

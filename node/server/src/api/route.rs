@@ -27,6 +27,7 @@ pub(crate) enum Route {
     Compare,
     TraceDiff,
     Mcp,
+    RetentionTrial,
     Ready,
     Metrics,
     SpanMetrics,
@@ -40,6 +41,7 @@ pub(crate) enum Route {
     StatusOverrides(Option<String>),
     StatusAccess,
     StatusTenants,
+    StatusErasure,
 }
 
 /// The route of a path as it came in the request line. `None`: nothing is there.
@@ -60,6 +62,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         "/api/compare" => Route::Compare,
         "/api/v2/traces/diff" => Route::TraceDiff,
         "/api/mcp" => Route::Mcp,
+        "/api/retention/try" => Route::RetentionTrial,
         "/ready" => Route::Ready,
         "/metrics" => Route::Metrics,
         "/metrics/spans" => Route::SpanMetrics,
@@ -73,6 +76,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         "/status/overrides" => Route::StatusOverrides(None),
         "/status/access" => Route::StatusAccess,
         "/status/tenants" => Route::StatusTenants,
+        "/status/erasure" => Route::StatusErasure,
         _ => {
             if let Some(id) = path.strip_prefix("/api/v2/traces/") {
                 Route::TraceV2(one_segment(id)?)
@@ -145,7 +149,7 @@ pub(crate) fn absence(path: &str) -> Option<&'static str> {
 impl Route {
     /// Whether the query is in the body, which then must be posted.
     pub(crate) fn is_posted(&self) -> bool {
-        matches!(self, Self::TraceDiff | Self::Mcp)
+        matches!(self, Self::TraceDiff | Self::Mcp | Self::RetentionTrial)
     }
 
     /// What a caller must be allowed to do, one of these. None: load balancers and browsers come without a credential.
@@ -162,6 +166,7 @@ impl Route {
             | Self::StatusEndpoints
             | Self::StatusOverrides(_)
             | Self::StatusAccess
+            | Self::StatusErasure
             | Self::StatusTenants => &[Role::Admin],
             Self::Echo
             | Self::BuildInfo
@@ -178,6 +183,7 @@ impl Route {
             | Self::MetricsInstant
             | Self::Compare
             | Self::QueryScrape
+            | Self::RetentionTrial
             | Self::TraceDiff
             | Self::Mcp => &[Role::Read],
         }
@@ -204,6 +210,7 @@ impl Route {
             Self::Compare => "/api/compare",
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::Mcp => "/api/mcp",
+            Self::RetentionTrial => "/api/retention/try",
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
             Self::SpanMetrics => "/metrics/spans",
@@ -218,6 +225,7 @@ impl Route {
             Self::StatusOverrides(Some(_)) => "/status/overrides/{tenant}",
             Self::StatusAccess => "/status/access",
             Self::StatusTenants => "/status/tenants",
+            Self::StatusErasure => "/status/erasure",
         }
     }
 
@@ -243,6 +251,7 @@ impl Route {
             Self::Compare,
             Self::TraceDiff,
             Self::Mcp,
+            Self::RetentionTrial,
             Self::Ready,
             Self::Metrics,
             Self::SpanMetrics,
@@ -257,6 +266,7 @@ impl Route {
             Self::StatusOverrides(Some(name())),
             Self::StatusAccess,
             Self::StatusTenants,
+            Self::StatusErasure,
         ]
         .iter()
         .map(Self::pattern)

@@ -43,6 +43,7 @@ use crate::app::NodeContext;
 use crate::node::membership::members::Restarts;
 use crate::node::membership::ring::RingClient;
 use crate::node::read::live_tails::LiveTails;
+use crate::node::read::reader::Reader;
 use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::span_metrics::remote_write::RemoteWrite;
@@ -53,6 +54,7 @@ pub(super) struct Admin {
     pub(super) ring: Arc<RingClient>,
     pub(super) shards: Arc<Shards>,
     pub(super) tails: Arc<LiveTails>,
+    pub(super) reader: Arc<Reader>,
     pub(super) reads: Arc<WatchedReader>,
     pub(super) wal: Wal,
     /// Whether this node is handing over to be restarted.
@@ -87,6 +89,7 @@ pub(super) async fn open(
         ring: Arc::clone(&membership.ring),
         shards: Arc::clone(&storage.shards),
         tails: Arc::clone(&read.tails),
+        reader: Arc::clone(&read.reader),
         reads: Arc::clone(&storage.stored.reads),
         wal: storage.wal.clone(),
         is_restarting: AtomicBool::new(false),

@@ -4,6 +4,7 @@ mod answers;
 mod compare;
 pub(crate) mod live_tails;
 pub(crate) mod reader;
+mod rule_host;
 mod scan_peers;
 mod tags;
 mod trace_assembly;

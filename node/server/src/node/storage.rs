@@ -16,10 +16,11 @@ use model::{BlockId, Clock};
 use object_store::ObjectStore;
 use shard::catalog_client::CatalogClient;
 use shard::housekeeping::HousekeepingMetrics;
+use shard::retention::Safeguards;
 use tokio::sync::Semaphore;
 use wal::Wal;
 
-use self::housekeeping::{Caches, Housekeeping};
+use self::housekeeping::{Caches, Housekeeping, Rewrites};
 use self::scrub::DamagedLog;
 use self::shards::{ReplicaContext, Shards};
 use self::stored_blocks::StoredBlocks;
@@ -38,6 +39,7 @@ pub(crate) struct Storage {
     /// Bytes that live spans may take.
     pub(crate) heads_max: usize,
     pub(crate) spool_dir: PathBuf,
+    pub(crate) safeguards: Arc<Safeguards>,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
 }
 
@@ -82,6 +84,10 @@ impl Storage {
             shards,
             heads_max,
             spool_dir,
+            safeguards: Arc::new(Safeguards::new(
+                Arc::clone(&common.clock),
+                settings.retention.clock_jump_max.duration(),
+            )),
             new_block_id,
         })
     }
@@ -92,6 +98,7 @@ impl Storage {
         common: &NodeContext,
         platform: &Platform,
         membership: &Membership,
+        rewrites: Arc<dyn Rewrites>,
         background: &Background,
     ) -> anyhow::Result<()> {
         // A simulated node has no threads of its own.
@@ -124,6 +131,8 @@ impl Storage {
             blocks: Arc::clone(&stored.blocks),
             new_block_id: Arc::clone(&self.new_block_id),
             metrics,
+            rewrites,
+            safeguards: Arc::clone(&self.safeguards),
             is_ours: Arc::new(move || leads.is_leader()),
             caches: Caches {
                 columns: Arc::clone(&stored.columns),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block::{Block, BlockSummary, MergeOptions};
-use catalog::{BlockRecord, ByteRange, CatalogView, Command, ObjectId, ObjectRecord, TenantBlocks};
-use model::{BlockId, Clock, TenantId};
+use catalog::{BlockRecord, ByteRange, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, TenantBlocks};
+use model::{BlockId, Clock, TenantId, TraceId};
 use parking_lot::Mutex;
 use settings::CompactionSettings;
 use tokio::sync::watch;
@@ -99,6 +99,25 @@ impl Drop for Claim {
     }
 }
 
+/// Which traces of one block stay when it is written again.
+pub struct Rewrite<'a> {
+    pub keeps: TracePredicate,
+    /// Whether the result counts as thinned.
+    pub thins: bool,
+    /// Asked right before the catalog changes: rules and safeguards may have changed since the work began.
+    pub is_allowed: &'a (dyn Fn() -> bool + Sync),
+}
+
+type TracePredicate = Arc<dyn Fn(&TraceId) -> bool + Send + Sync>;
+
+impl std::fmt::Debug for Rewrite<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rewrite")
+            .field("thins", &self.thins)
+            .finish_non_exhaustive()
+    }
+}
+
 /// How a merge ended that did not fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
@@ -173,6 +192,55 @@ impl Compactor {
         None
     }
 
+    /// Claims one block for [`Compactor::rewrite`]. `None`: it is gone, or being merged.
+    pub fn claim(&self, block: BlockId) -> Option<Claim> {
+        let record = Arc::clone(self.options.catalog.view().block(block)?);
+        let mut state = self.state.lock();
+        if !state.busy.insert(block) {
+            return None;
+        }
+        state.claims += 1;
+        let job = Job {
+            tenant: record.tenant.clone(),
+            inputs: vec![record],
+        };
+        Some(Claim {
+            job,
+            state: Arc::clone(&self.state),
+        })
+    }
+
+    /// Writes the claimed block again with the traces that stay, or deletes it if none does. The result keeps the block's
+    /// summary and times. Returns how many traces went; `None`: nothing changed.
+    ///
+    /// Errors, cancel: the block stays as it is. Whatever was uploaded is collected.
+    pub async fn rewrite(&self, claim: Claim, rewrite: Rewrite<'_>) -> Result<Option<u64>> {
+        let (job, input) = (&claim.job, &claim.job.inputs[0]);
+        let Some(inputs) = self.open(job).await? else {
+            return Ok(None);
+        };
+        let object = ObjectId((self.options.new_block_id)());
+        let merged = self.merge(object, &inputs, Some(rewrite.keeps)).await?;
+        let mut removed = input.traces;
+        let is_done = match self.record(job, object, &inputs, &merged.summary).await? {
+            None => {
+                let delete = Command::Delete {
+                    ids: vec![input.id],
+                    reason: DeleteReason::Operator,
+                };
+                (rewrite.is_allowed)() && self.options.catalog.change(delete).await?.removed > 0
+            }
+            Some(mut record) => {
+                removed = removed.saturating_sub(record.traces);
+                record.extent.is_thinned |= rewrite.thins;
+                let object = self.upload(&record, &merged).await?;
+                (rewrite.is_allowed)() && self.replace(job, object, record).await? != Outcome::Lost
+            }
+        };
+        count(&self.options.metrics.blocks_rewritten, is_done.into());
+        Ok(is_done.then_some(removed))
+    }
+
     fn rules_of(&self, tenant: &TenantId, blocks: &TenantBlocks) -> Rules {
         self.rules
             .for_tenant(blocks.iter(), (self.options.retention_of)(tenant))
@@ -218,28 +286,12 @@ impl Compactor {
             return Ok(Outcome::Lost);
         };
         let object = ObjectId((self.options.new_block_id)());
-        let merged = self.merge(object, &inputs).await?;
-        self.options.catalog.change(Command::Announce { object }).await?;
-        let key = Store::merged_key(&job.tenant, object);
-        let bytes = merged.summary.bytes;
-        let etag = self.options.store.upload_file(&key, merged.file.path(), bytes).await?;
-        let record = self.record(job, object, &inputs, &merged.summary).await?;
-        let Some(record) = record else {
+        let merged = self.merge(object, &inputs, None).await?;
+        let Some(record) = self.record(job, object, &inputs, &merged.summary).await? else {
             return Err(Error::Ring("a merge of blocks with spans has none".to_owned()));
         };
         let (id, written) = (record.id, record.bytes);
-        let object = ObjectRecord {
-            id: object,
-            path: Arc::from(key),
-            bytes,
-            // The footer follows the index section to the end of the object.
-            footer: ByteRange {
-                offset: record.index.offset + record.index.length,
-                length: bytes - record.index.offset - record.index.length,
-            },
-            checksum: merged.checksum,
-            etag,
-        };
+        let object = self.upload(&record, &merged).await?;
         let outcome = self.replace(job, object, record).await?;
         if outcome == Outcome::Merged(id) {
             let metrics = &self.options.metrics;
@@ -252,6 +304,26 @@ impl Compactor {
             count(&metrics.merged_bytes_out, written);
         }
         Ok(outcome)
+    }
+
+    async fn upload(&self, record: &BlockRecord, merged: &Merged) -> Result<ObjectRecord> {
+        let id = record.object;
+        self.options.catalog.change(Command::Announce { object: id }).await?;
+        let (key, bytes) = (Store::merged_key(&record.tenant, id), merged.summary.bytes);
+        let etag = self.options.store.upload_file(&key, merged.file.path(), bytes).await?;
+        // The footer follows the index section to the end of the object.
+        let offset = record.index.offset + record.index.length;
+        Ok(ObjectRecord {
+            id,
+            path: Arc::from(key),
+            bytes,
+            footer: ByteRange {
+                offset,
+                length: bytes - offset,
+            },
+            checksum: merged.checksum,
+            etag,
+        })
     }
 
     /// The inputs, opened; `None` when one is gone.
@@ -268,7 +340,12 @@ impl Compactor {
     }
 
     /// Merges into a scratch file, on a thread that may be busy for long.
-    async fn merge(&self, object: ObjectId, inputs: &[Arc<OpenBlock>]) -> Result<Merged> {
+    async fn merge(
+        &self,
+        object: ObjectId,
+        inputs: &[Arc<OpenBlock>],
+        keeps: Option<TracePredicate>,
+    ) -> Result<Merged> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
         let (dir, options) = (self.options.scratch_dir.clone(), self.merge);
         // Whoever drops this future drops `here`, and the thread notices.
@@ -276,11 +353,17 @@ impl Compactor {
         let runtime = tokio::runtime::Handle::current();
         let thread = tokio::task::spawn_blocking(move || {
             let (file, sink) = ScratchFile::create(&dir, object.0)?;
+            let writing = async {
+                match keeps {
+                    Some(keeps) => block::rewrite(&inputs[0], &*keeps, sink).await,
+                    None => block::merge(&inputs, sink, options).await,
+                }
+            };
             let merged = runtime.block_on(async {
                 tokio::select! {
                     biased;
                     _ = gone.changed() => None,
-                    merged = block::merge(&inputs, sink, options) => Some(merged),
+                    merged = writing => Some(merged),
                 }
             });
             let Some(merged) = merged else { return Ok(None) };
@@ -313,6 +396,17 @@ impl Compactor {
         let record = record_of_section(section, (self.options.new_block_id)(), object, listed);
         Ok(record.map(|record| BlockRecord {
             level: level.saturating_add(1),
+            // The summary counts removed spans too, and ranges and retention have to find it by their times.
+            min_unix_nanos: job
+                .inputs
+                .iter()
+                .map(|input| input.min_unix_nanos)
+                .fold(record.min_unix_nanos, u64::min),
+            max_unix_nanos: job
+                .inputs
+                .iter()
+                .map(|input| input.max_unix_nanos)
+                .fold(record.max_unix_nanos, u64::max),
             ..record
         }))
     }

@@ -12,10 +12,12 @@
 //!   large block again. So a closed window ends with its full blocks and a few others, each over four times the size of the
 //!   next smaller one.
 //!
+//! Thinned blocks are merged with each other alone, by the day, once no block of that day is left to be thinned.
+//!
 //! Closed windows come first, the oldest before the others. They get no new blocks but stragglers, so this ends, and an
 //! open window waits no longer than until it is closed itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +46,7 @@ const WINDOWS_KEPT_MIN: u32 = 7;
 const WINDOW_NANOS_MAX: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// A window is closed this long after its end: flushes of its last spans are in the catalog by then.
 const CLOSING_NANOS: u64 = 5 * 60 * 1_000_000_000;
+const DAY_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 /// Bytes of one decoded row, about.
 pub(super) const ROW_BYTES: u64 = 400;
 /// Rows that a merge decodes of each input at the least.
@@ -69,7 +72,7 @@ pub struct Rules {
 pub struct Job {
     /// Whose.
     pub tenant: TenantId,
-    /// At least two, oldest id first.
+    /// Oldest id first; at least two, except for a rewrite.
     pub inputs: Vec<Arc<BlockRecord>>,
 }
 
@@ -78,6 +81,8 @@ pub struct Job {
 pub enum Window {
     /// The nth since the epoch.
     At(u64),
+    /// The thinned blocks of the nth day.
+    Thinned(u64),
     /// All that end in an impossible future. Apart, so that they do not keep well-dated blocks from ageing.
     Ahead,
 }
@@ -109,7 +114,10 @@ impl Rules {
     /// by halving the longest one, so that blocks of short windows fit into long ones.
     pub fn for_tenant<'a>(&self, blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, kept: Duration) -> Self {
         let (mut spans, mut first, mut last) = (0u64, u64::MAX, 0);
-        for record in blocks.into_iter().filter(|record| !record.is_ahead()) {
+        for record in blocks
+            .into_iter()
+            .filter(|record| !record.is_ahead() && !record.extent.is_thinned)
+        {
             spans = spans.saturating_add(record.spans);
             let window = record.max_unix_nanos / self.window_nanos;
             (first, last) = (first.min(window), last.max(window));
@@ -128,6 +136,9 @@ impl Rules {
 
     /// In which window a block is.
     pub fn window_of(&self, record: &BlockRecord) -> Window {
+        if record.extent.is_thinned {
+            return Window::Thinned(record.max_unix_nanos / DAY_NANOS);
+        }
         if record.is_ahead() {
             return Window::Ahead;
         }
@@ -140,7 +151,7 @@ impl Rules {
                 let end = n.saturating_add(1).saturating_mul(self.window_nanos);
                 end.saturating_add(CLOSING_NANOS) <= now_unix_nanos
             }
-            Window::Ahead => true,
+            Window::Ahead | Window::Thinned(_) => true,
         }
     }
 
@@ -216,13 +227,18 @@ fn windows<'a>(
     rules: &Rules,
 ) -> BTreeMap<Window, Vec<Sized<'a>>> {
     let mut windows = BTreeMap::<_, Vec<_>>::new();
+    let mut whole_days = BTreeSet::new();
     for record in blocks {
+        if !record.extent.is_thinned {
+            whole_days.insert(record.max_unix_nanos / DAY_NANOS);
+        }
         let size = rules.size(record);
         if !rules.is_full(size) {
             let window = rules.window_of(record);
             windows.entry(window).or_default().push(Sized { size, record });
         }
     }
+    windows.retain(|window, _| !matches!(window, Window::Thinned(day) if whole_days.contains(day)));
     windows
 }
 

@@ -28,16 +28,7 @@ impl Run {
         let night_millis = i64::try_from(orphan_age_millis)?;
         // One more: what was uploaded last is old too.
         for step in 1..=night_millis / STEP_MILLIS + 2 {
-            for machine in &self.machines {
-                machine.clock.set_wrong_by(step * STEP_MILLIS);
-            }
-            let reached = self.world.unix_nanos() + u64::try_from(step * STEP_MILLIS)? * NANOS_PER_MILLI;
-            self.until("the ring's time goes on", HEARD_MILLIS, |run| {
-                let views = run.machines.iter().filter_map(Machine::observer);
-                views
-                    .map(|observer| observer.ring())
-                    .all(|view| view.state.clock.unix_nanos >= reached)
-            })?;
+            self.step_clocks(step)?;
         }
         // A node whose clock has moved against the time that has passed deletes nothing until it is started again.
         self.restart_all()?;
@@ -48,6 +39,20 @@ impl Run {
         })?;
         self.check_objects()?;
         self.ask_all(false)
+    }
+
+    /// Sets all clocks so many steps ahead, and waits until the ring has heard of it.
+    pub(super) fn step_clocks(&mut self, step: i64) -> anyhow::Result<()> {
+        for machine in &self.machines {
+            machine.clock.set_wrong_by(step * STEP_MILLIS);
+        }
+        let reached = self.world.unix_nanos() + u64::try_from(step * STEP_MILLIS)? * NANOS_PER_MILLI;
+        self.until("the ring's time goes on", HEARD_MILLIS, |run| {
+            let views = run.machines.iter().filter_map(Machine::observer);
+            views
+                .map(|observer| observer.ring())
+                .all(|view| view.state.clock.unix_nanos >= reached)
+        })
     }
 
     /// Everybody dies when an upload has arrived and the catalog has not heard of its block yet.
@@ -69,7 +74,7 @@ impl Run {
         })
     }
 
-    fn restart_all(&mut self) -> anyhow::Result<()> {
+    pub(super) fn restart_all(&mut self) -> anyhow::Result<()> {
         for machine in &mut self.machines {
             machine.crash(Crash::KeepAll);
             machine.start()?;

@@ -102,6 +102,7 @@ impl Admin {
         settings.limits = limits;
         settings
             .validate()
+            .and_then(|()| crate::reload::check_rules(&settings))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
         self.common.tenancy.configure(&settings.limits);
         self.common.limits.store(Arc::new(settings.limits));

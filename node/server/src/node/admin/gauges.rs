@@ -180,6 +180,11 @@ impl Collector for Gauges {
                 load(&house.merges_lost),
             ),
             (
+                "compaction_blocks_rewritten",
+                "Blocks that were written again for thinning or erasure",
+                load(&house.blocks_rewritten),
+            ),
+            (
                 "compaction_merges_failed",
                 "Merges that failed and are tried again",
                 load(&house.merges_failed),

@@ -69,6 +69,8 @@ impl Admin {
             "signals": self.signals(),
             "spanMetrics": self.common.span_counters.is_used().then(|| self.remote_write.status()),
             "limits": self.limits_hash(),
+            // After the hash, so that it is never about older limits than those.
+            "erasure": self.reader.erasure(),
             "access": self.common.access.hash(),
             "trust": hashes.as_ref().map(|hashes| &hashes.authorities),
             "certificate": hashes.as_ref().map(|hashes| &hashes.certificate),

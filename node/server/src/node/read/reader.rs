@@ -12,6 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::CatalogView;
 use futures::future::BoxFuture;
+use lifecycle::trial::Trial;
+use lifecycle::{ErasureStatus, Erasures};
 use model::{TenantId, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
@@ -23,6 +25,7 @@ use search::snapshot::Snapshot;
 use search::summary::DaySums;
 use seeded_bugs::SeededBug;
 use settings::NodeSettings;
+use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 
 use super::answers::{MetricsWatcher, finish};
@@ -71,6 +74,7 @@ pub(crate) struct Reader {
     resting: PeerBackoff,
     pub(super) verdicts: VerdictCache,
     day_sums: DaySums,
+    pub(crate) erasures: Arc<Erasures>,
 }
 
 /// Stops the threads of a query that nobody waits for any more.
@@ -120,6 +124,7 @@ impl Reader {
             peers,
             resting: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
+            erasures: Arc::default(),
             day_sums: DaySums::new(common.budgets.summaries.bytes()),
             common,
         }
@@ -147,6 +152,18 @@ impl Reader {
         consistency: Consistency,
         trace: Option<&TraceId>,
     ) -> Result<Arc<Snapshot>, ApiError> {
+        let mut snapshot = self.whole_snapshot(tenant, consistency, trace).await?;
+        self.erasures.hide(&mut snapshot, &self.common.limits.load());
+        Ok(Arc::new(snapshot))
+    }
+
+    /// The same with the traces that are being erased; never for an answer.
+    pub(super) async fn whole_snapshot(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        trace: Option<&TraceId>,
+    ) -> Result<Snapshot, ApiError> {
         let hash = trace.map(|trace| tenant.placement_hash(trace));
         let mut tries = 0;
         loop {
@@ -168,7 +185,7 @@ impl Reader {
                         snapshot.view = view;
                     }
                     snapshot.missing = readable.missing;
-                    return Ok(Arc::new(snapshot));
+                    return Ok(snapshot);
                 }
                 Err(stale) if tries == STALE_MAX => return Err(shard::Error::from(stale).into()),
                 Ok(_) if tries == STALE_MAX => {
@@ -373,6 +390,20 @@ impl Querier for Reader {
         watching: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
         Box::pin(self.read_values(query, watching))
+    }
+
+    fn try_rules(&self, tenant: TenantId, rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
+        Box::pin(self.run_trial(tenant, rules))
+    }
+
+    fn erasure_status(&self) -> ErasureStatus {
+        self.erasure()
+    }
+
+    fn thinned_until(&self, tenant: &TenantId) -> Option<u64> {
+        Snapshot::take_now(&*self.ring, &[], tenant)
+            .ok()?
+            .thinned_until(query::source::TimeRange::ALWAYS)
     }
 
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId> {

@@ -2,7 +2,7 @@
 //!
 //! | task | interval | ends |
 //! |---|---|---|
-//! | merges | `compaction.interval`, and at once after a merge that found work | stop token; a merge under way is dropped |
+//! | merges, in turns with rewrites | `compaction.interval`, and at once after a merge that found work | stop token; a merge under way is dropped |
 //! | trace-id indexes | at the start, then `compaction.interval` | stop token |
 //! | retention | `retention.interval` | stop token |
 //! | caches: what they hold of deleted objects, on every node | `retention.interval` | stop token |
@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use catalog::CatalogView;
+use futures::future::BoxFuture;
 use model::BlockId;
 use settings::Period;
 use shard::blocks::Blocks;
@@ -75,6 +76,14 @@ pub(crate) struct Housekeeping {
     /// Whether it is this node's turn.
     pub(crate) is_ours: IsOurs,
     pub(crate) caches: Caches,
+    pub(crate) safeguards: Arc<Safeguards>,
+    pub(crate) rewrites: Arc<dyn Rewrites>,
+}
+
+/// Thinning and erasure, which need queries and so live above storage. They take turns with merges.
+pub(crate) trait Rewrites: Send + Sync {
+    /// Writes the next blocks again; false if none waits.
+    fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool>;
 }
 
 /// Bytes of blocks that this node keeps beside the store.
@@ -113,10 +122,7 @@ impl Housekeeping {
     /// Starts all of them.
     pub(crate) fn start(self, data_dir: &Path, background: &Background) -> anyhow::Result<()> {
         let settings = &self.common.settings;
-        let safeguards = Arc::new(Safeguards::new(
-            Arc::clone(&self.common.clock),
-            settings.retention.clock_jump_max.duration(),
-        ));
+        let safeguards = self.safeguards;
         let clock_watch = ClockWatch {
             common: self.common.clone(),
             catalog: Arc::clone(&self.catalog),
@@ -127,7 +133,11 @@ impl Housekeeping {
         background.spawn(|stop| clock_watch.keep(stop));
         let limits = Arc::clone(&self.common.limits);
         let compactor = Arc::new(Compactor::new(CompactorOptions {
-            retention_of: Arc::new(move |tenant| limits.load().of(tenant.as_str()).retention.duration()),
+            // A block is thinned by its latest span, as it expires by it.
+            retention_of: Arc::new(move |tenant| {
+                let limits = limits.load().of(tenant.as_str());
+                limits.thins_after().unwrap_or(limits.retention).duration()
+            }),
             settings: self.common.budgets.compaction(settings),
             scratch_dir: data_dir.join("merge"),
             store: self.store.clone(),
@@ -144,7 +154,15 @@ impl Housekeeping {
             Arc::new(move || is_ours() && has_copy.load(Ordering::Relaxed))
         };
         for _ in 0..self.common.budgets.jobs_max {
-            background.spawn(|stop| merge(Arc::clone(&compactor), beat, Arc::clone(&may_merge), stop));
+            background.spawn(|stop| {
+                merge(
+                    Arc::clone(&compactor),
+                    Arc::clone(&self.rewrites),
+                    beat,
+                    Arc::clone(&may_merge),
+                    stop,
+                )
+            });
         }
         let indexer = Indexer {
             store: self.store.clone(),
@@ -196,12 +214,23 @@ impl Housekeeping {
 }
 
 /// Takes one merge after the other; rests when there is none.
-async fn merge(compactor: Arc<Compactor>, beat: Duration, may_merge: IsOurs, stop: CancellationToken) {
+async fn merge(
+    compactor: Arc<Compactor>,
+    rewrites: Arc<dyn Rewrites>,
+    beat: Duration,
+    may_merge: IsOurs,
+    stop: CancellationToken,
+) {
     // The compactor listens to a watch; the token is translated.
     let (told, tell) = watch::channel(false);
     let mut merges = 0_u32;
     loop {
+        let rewriting = async { may_merge() && rewrites.step(&compactor).await };
+        let Some(has_rewritten) = stop.run_until_cancelled(rewriting).await else {
+            return;
+        };
         let pause = match Some(()).filter(|()| may_merge()).and_then(|()| compactor.next()) {
+            None if has_rewritten => Duration::ZERO,
             None => beat,
             Some(claim) => {
                 let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
@@ -416,7 +445,7 @@ impl Deleters {
 }
 
 /// Says at `/status` what is wrong, and in the log when it begins.
-pub(super) fn say(notices: &Notices, subject: &'static str, notice: Option<String>) {
+pub(crate) fn say(notices: &Notices, subject: &'static str, notice: Option<String>) {
     if let Some(notice) = &notice
         && notices.of(subject, 0).is_none()
     {

@@ -1,0 +1,331 @@
+//! Removes found traces from the bucket, on the ring's leader, and says when their last byte has gone.
+//!
+//! ```text
+//! count ─► rewrite the blocks that hold them ─► none is left: note the objects that may still have their bytes
+//!       ─► move other blocks out of these ─► wait until retention and the collector have deleted them
+//! ```
+//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not say whose the
+//! replaced sections of an object were, so every object with such a section counts as one that may have the bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::{BlockRecord, CatalogView, ObjectId};
+use model::{BlockId, TenantId, TraceId};
+use parking_lot::Mutex;
+use search::trace::chain;
+use seeded_bugs::SeededBug;
+use shard::compaction::{Compactor, Rewrite};
+
+use crate::erasures::{Erasures, Findings};
+use crate::{HOUR_NANOS, Host, is_held, percent};
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct Eraser {
+    erasures: Arc<Erasures>,
+    tenants: Mutex<BTreeMap<TenantId, Progress>>,
+    queue: Mutex<Queue>,
+    /// Of the latest rewrite of each tenant that failed since the last round.
+    failures: Mutex<BTreeMap<TenantId, String>>,
+}
+
+/// Blocks to be written again, by the end of their latest span, with the traces that go. `None`: the block only moves.
+type Queue = BTreeMap<(u64, BlockId), Option<Arc<Findings>>>;
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// As of the last round. `None`: this round is the first, which only counts.
+    before: Option<Arc<Findings>>,
+    /// Blocks that hold none of its traces.
+    cleared: BTreeSet<BlockId>,
+    large_since: Option<Duration>,
+    clean: Option<Clean>,
+}
+
+/// Since when no block holds a found trace.
+#[derive(Debug)]
+struct Clean {
+    epoch: u64,
+    since_unix_nanos: u64,
+    /// Objects that had bytes outside of any block then.
+    tainted: Arc<BTreeSet<ObjectId>>,
+    /// Whether they were gone a round ago, so that every node has dropped what it cached of them.
+    were_gone: bool,
+}
+
+/// The state of one call of [`Eraser::plan`].
+struct Round<'a> {
+    host: &'a dyn Host,
+    view: Arc<CatalogView>,
+    queue: Queue,
+    tainted: Option<Arc<BTreeSet<ObjectId>>>,
+    /// Objects whose blocks have to move out.
+    vacated: BTreeSet<ObjectId>,
+}
+
+impl Eraser {
+    pub fn new(erasures: Arc<Erasures>) -> Self {
+        Self {
+            erasures,
+            tenants: Mutex::default(),
+            queue: Mutex::default(),
+            failures: Mutex::default(),
+        }
+    }
+
+    /// Another node leads from now on.
+    pub fn stand_down(&self) {
+        self.tenants.lock().clear();
+        self.queue.lock().clear();
+        self.erasures.0.lock().bucket.clear();
+    }
+
+    /// One round, each `retention.interval`: lists the blocks to be written again and judges the bucket.
+    pub async fn plan(&self, host: &dyn Host) {
+        let findings = self.erasures.0.lock().findings.clone();
+        let mut known = std::mem::take(&mut *self.tenants.lock());
+        let mut failures = std::mem::take(&mut *self.failures.lock());
+        known.retain(|tenant, progress| {
+            let both = progress.before.as_ref().zip(findings.get(tenant));
+            both.is_some_and(|(before, now)| before.queries == now.queries)
+        });
+        let view = host.catalog().view();
+        let mut round = Round {
+            host,
+            view,
+            queue: Queue::new(),
+            tainted: None,
+            vacated: BTreeSet::new(),
+        };
+        let mut bucket = BTreeMap::new();
+        for (tenant, findings) in findings.into_iter().filter(|(_, findings)| findings.is_searched) {
+            let progress = known.entry(tenant.clone()).or_default();
+            let why = match round.list_holders(&tenant, &findings, progress).await {
+                Some(why) => Some(why),
+                None => round.wait_for_objects(findings.epoch, &mut progress.clean),
+            };
+            let why = why.map(|why| failures.remove(&tenant).unwrap_or(why));
+            bucket.insert(tenant, (findings.epoch, why));
+            progress.before = Some(findings);
+        }
+        if !round.vacated.is_empty() {
+            let records = round.view.tenants().flat_map(|(_, blocks)| blocks.iter());
+            for record in records.filter(|record| round.vacated.contains(&record.object)) {
+                round.queue.entry((record.max_unix_nanos, record.id)).or_default();
+            }
+        }
+        *self.tenants.lock() = known;
+        *self.queue.lock() = round.queue;
+        self.erasures.0.lock().bucket = bucket;
+    }
+
+    /// Writes the newest listed block again; false if there is none.
+    ///
+    /// Cancel: the block stays as it is, and the next round lists it again.
+    pub async fn step(&self, host: &dyn Host, compactor: &Compactor) -> bool {
+        let Some(((_, block), findings)) = self.queue.lock().pop_last() else {
+            return false;
+        };
+        let Some(claim) = compactor.claim(block) else {
+            return true;
+        };
+        let (tenant, findings) = (claim.job().tenant.clone(), findings.unwrap_or_default());
+        let is_allowed = &|| {
+            let limits = host.limits();
+            findings
+                .queries
+                .iter()
+                .all(|query| limits.erase_of(tenant.as_str()).contains(query))
+        };
+        if !is_allowed() {
+            return true;
+        }
+        let erased = Arc::clone(&findings.traces);
+        let keeps = Arc::new(move |trace: &TraceId| erased.binary_search(trace).is_err());
+        match compactor
+            .rewrite(
+                claim,
+                Rewrite {
+                    keeps,
+                    thins: false,
+                    is_allowed,
+                },
+            )
+            .await
+        {
+            Ok(None) => {}
+            Ok(Some(traces)) => {
+                let queries: Vec<_> = findings.queries.iter().map(|query| without_texts(query)).collect();
+                tracing::info!(%tenant, %block, traces, ?queries, "wrote a block again for erasure");
+            }
+            Err(error) => {
+                let failure = format!("block {block} cannot be written again: {}", chain(&error));
+                tracing::warn!(%tenant, "erasure: {failure}");
+                self.failures.lock().insert(tenant, failure);
+            }
+        }
+        true
+    }
+}
+
+/// A query for the log, cut before its first quoted text, which may be the secret.
+fn without_texts(query: &str) -> String {
+    query
+        .split_once(['"', '`'])
+        .map_or_else(|| query.to_owned(), |(head, _)| format!("{head}…"))
+}
+
+impl Round<'_> {
+    /// Lists the blocks that hold found traces. Returns why the tenant's blocks are not clean, if they are not.
+    async fn list_holders(
+        &mut self,
+        tenant: &TenantId,
+        findings: &Arc<Findings>,
+        progress: &mut Progress,
+    ) -> Option<String> {
+        let is_stable = progress
+            .before
+            .as_ref()
+            .is_some_and(|before| before.traces == findings.traces);
+        progress
+            .cleared
+            .retain(|block| is_stable && self.view.block(*block).is_some());
+        let (mut holders, mut traces, mut why) = (Vec::new(), 0, None);
+        for record in self.view.blocks_of(tenant) {
+            if findings.traces.is_empty() || progress.cleared.contains(&record.id) {
+                continue;
+            }
+            // While matches keep coming, each round would read the filters of the whole history again.
+            if !is_stable && !record.is_joined_with(&findings.times) {
+                why.get_or_insert_with(|| "distant blocks are asked for other parts of the traces next".to_owned());
+                continue;
+            }
+            match held_traces(self.host, &self.view, record, &findings.traces).await {
+                Ok(0) => _ = progress.cleared.insert(record.id),
+                Ok(held) => {
+                    traces += held;
+                    holders.push((record.max_unix_nanos, record.id));
+                }
+                Err(error) => why = Some(format!("block {} cannot be read: {error:#}", record.id)),
+            }
+        }
+        let waits = is_held(self.host, &mut progress.large_since, traces, findings.searched);
+        if holders.is_empty() {
+            return why;
+        }
+        progress.clean = None;
+        let (blocks, share) = (holders.len(), percent(traces, findings.searched));
+        let state = if waits {
+            format!(
+                "so many stay for {} (retention.large_drop_wait)",
+                self.host.settings().large_drop_wait
+            )
+        } else if progress.before.is_none() {
+            "they go from the next run of retention on".to_owned()
+        } else {
+            self.queue
+                .extend(holders.into_iter().map(|key| (key, Some(Arc::clone(findings)))));
+            "their blocks are being written again".to_owned()
+        };
+        Some(format!(
+            "{traces} traces in {blocks} blocks are hidden, {share:.0} % of the tenant's: {state}"
+        ))
+    }
+
+    /// Returns why the bucket may still have bytes that no block holds.
+    fn wait_for_objects(&mut self, epoch: u64, clean: &mut Option<Clean>) -> Option<String> {
+        let (view, now) = (&self.view, self.host.catalog().now());
+        let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
+            let tainted = Arc::clone(self.tainted.get_or_insert_with(|| Arc::new(tainted_objects(view))));
+            *clean = Some(Clean {
+                epoch,
+                since_unix_nanos: now.unix_nanos,
+                tainted,
+                were_gone: false,
+            });
+            return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
+        };
+        self.vacated
+            .extend(clean.tainted.iter().filter(|object| view.object(**object).is_some()));
+        let left = clean
+            .tainted
+            .iter()
+            .filter(|object| view.knows_object(**object))
+            .count();
+        // A merge names its result before it reads, so one that began earlier has an earlier name, whenever it is announced.
+        let named_by = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
+        let orphans = view
+            .announced()
+            .filter(|object| object.0.unix_millis() <= named_by)
+            .count();
+        let were_gone = std::mem::replace(&mut clean.were_gone, left == 0);
+        if left > 0 {
+            Some(format!(
+                "{left} replaced objects are deleted after retention.delete_grace"
+            ))
+        } else if !were_gone || now.unix_nanos < clean.since_unix_nanos + HOUR_NANOS {
+            Some("waiting an hour after the last match, for merges that began before it".to_owned())
+        } else {
+            (orphans > 0).then(|| format!("{orphans} failed uploads are deleted after retention.orphan_age"))
+        }
+    }
+}
+
+/// How many of `traces` a block holds, by its filter; 0 only if trace ids confirm that.
+async fn held_traces(
+    host: &dyn Host,
+    view: &CatalogView,
+    record: &BlockRecord,
+    traces: &Arc<[TraceId]>,
+) -> anyhow::Result<u64> {
+    let blocks = host.background_context().blocks;
+    let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
+    let filtering = move || {
+        traces
+            .iter()
+            .copied()
+            .filter(|trace| filter.may_contain(trace.into()))
+            .collect()
+    };
+    let suspects: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
+    if !suspects.is_empty() {
+        let open = blocks.open(view, record).await?;
+        let groups: BTreeSet<usize> = suspects
+            .iter()
+            .flat_map(|trace| open.index().groups_of_trace(trace))
+            .collect();
+        for group in groups {
+            if open
+                .block()
+                .trace_ids(group)
+                .await?
+                .iter()
+                .any(|trace| suspects.binary_search(trace).is_ok())
+            {
+                return Ok(suspects.len() as u64);
+            }
+        }
+    }
+    Ok(0)
+}
+
+/// Objects that wait for their deletion, and those of which a section was replaced or has expired.
+fn tainted_objects(view: &CatalogView) -> BTreeSet<ObjectId> {
+    // Per object: row groups in its blocks, and the ends of the last row group and index among them.
+    let mut named: BTreeMap<ObjectId, (usize, u32, Option<u64>)> = BTreeMap::new();
+    for record in view.tenants().flat_map(|(_, blocks)| blocks.iter()) {
+        let (groups, last, end) = named.entry(record.object).or_default();
+        *groups += record.row_groups.len();
+        (*last, *end) = (record.row_groups.end.max(*last), record.index.end().max(*end));
+    }
+    named.retain(|object, (groups, last, end)| {
+        let is_whole = *groups == *last as usize && *end == view.object(*object).map(|object| object.footer.offset);
+        !is_whole && !seeded_bugs::is(SeededBug::EraseLeavesSharedObject)
+    });
+    named
+        .into_keys()
+        .chain(view.pending().map(|pending| pending.object.id))
+        .collect()
+}

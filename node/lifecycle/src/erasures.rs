@@ -1,0 +1,161 @@
+//! One node's knowledge of erasure: the traces that it hides, and how far their bytes are from being gone.
+//!
+//! The scanner writes the findings, the eraser the state of the bucket, the server that of the log. Queries and `/status` read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{TenantId, TimeCoverage, TraceId};
+use parking_lot::Mutex;
+use search::snapshot::Snapshot;
+use serde::Serialize;
+use settings::LimitSettings;
+
+/// The log is wiped this often while there is an `erase`, since a node may hold a match that it never saw.
+const WIPE_EVERY: Duration = Duration::from_secs(15 * 60);
+/// A wipe counts for this long from its start. The leader waits an hour after the last match, so every wipe that counts then
+/// began after it.
+const WIPE_VALID: Duration = Duration::from_secs(45 * 60);
+
+const NOT_SEARCHED: &str = "not all spans have been searched yet";
+
+/// The result of one tenant's `erase` so far.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Findings {
+    pub(crate) queries: Vec<String>,
+    /// Ascending.
+    pub(crate) traces: Arc<[TraceId]>,
+    /// Covers the matching spans.
+    pub(crate) times: TimeCoverage,
+    /// Traces of the blocks that were searched.
+    pub(crate) searched: u64,
+    /// Whether the first pass over all blocks is over, or has found as many traces as fit.
+    pub(crate) is_searched: bool,
+    /// Why matches may be missing after that pass.
+    pub(crate) problem: Option<String>,
+    /// Changes with the queries and with every match, also of a known trace.
+    pub(crate) epoch: u64,
+    /// When it last did, by the monotonic clock.
+    pub(crate) changed_at: Duration,
+}
+
+/// See the module's documentation.
+#[derive(Debug, Default)]
+pub struct Erasures(pub(crate) Mutex<State>);
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    pub(crate) findings: BTreeMap<TenantId, Arc<Findings>>,
+    /// On the leader: the epoch that was judged, and why the bucket is not clean.
+    pub(crate) bucket: BTreeMap<TenantId, (u64, Option<String>)>,
+    /// When the last finished wipe of the log began.
+    wiped_from: Option<Duration>,
+    wipe_problem: Option<String>,
+}
+
+/// A node's part of the condition `Erased`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ErasureStatus {
+    /// Whether it covers the bucket, as the ring's leader's does.
+    pub checks_bucket: bool,
+    /// Tenants whose `erase` is not done, with the reason.
+    pub pending: BTreeMap<String, String>,
+}
+
+/// Why the findings may lack traces that `queries` find.
+fn incomplete<'f>(findings: Option<&'f Arc<Findings>>, queries: &[String]) -> Option<&'f str> {
+    match findings.filter(|findings| findings.queries == queries) {
+        Some(findings) => findings
+            .problem
+            .as_deref()
+            .or((!findings.is_searched).then_some(NOT_SEARCHED)),
+        None => Some(NOT_SEARCHED),
+    }
+}
+
+impl Erasures {
+    /// Hides the traces that the tenant's `erase` has found. The snapshot is partial until everything was searched.
+    pub fn hide(&self, snapshot: &mut Snapshot, limits: &LimitSettings) {
+        let queries = limits.erase_of(snapshot.tenant.as_str());
+        if queries.is_empty() || snapshot.is_empty() {
+            return;
+        }
+        // The entry tells the scanner of a tenant whose spans are all live on other nodes.
+        let findings = Arc::clone(self.0.lock().findings.entry(snapshot.tenant.clone()).or_default());
+        snapshot.hidden = Arc::clone(&findings.traces);
+        if let Some(why) = incomplete(Some(&findings), queries) {
+            snapshot
+                .missing
+                .push(format!("traces that are to be erased may be shown: {why}"));
+        }
+    }
+
+    /// The tenants that have an `erase`: of those `stored`, those named in the limits, and those known from before.
+    pub fn tenants(&self, limits: &LimitSettings, stored: impl FnOnce() -> Vec<TenantId>) -> BTreeSet<TenantId> {
+        let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();
+        let named = limits.tenants.keys().filter(|tenant| erases(tenant));
+        let mut tenants: BTreeSet<_> = named.filter_map(|tenant| TenantId::new(tenant).ok()).collect();
+        if !limits.defaults.erase.is_empty() {
+            // Always one: the bucket may hold objects of tenants that have no block any more.
+            tenants.extend(stored().into_iter().chain([TenantId::single()]));
+            tenants.extend(self.0.lock().findings.keys().cloned());
+            tenants.retain(|tenant| erases(tenant.as_str()));
+        }
+        tenants
+    }
+
+    /// Whether the log should be wiped now: regularly, and once matches have stopped for `quiet`.
+    pub fn is_wipe_due(&self, now: Duration, quiet: Duration) -> bool {
+        let state = self.0.lock();
+        state.findings.values().any(|findings| {
+            let is_new = state.wiped_from.is_none_or(|from| from <= findings.changed_at);
+            let is_old = state.wiped_from.is_some_and(|from| from + WIPE_EVERY <= now);
+            is_old || (is_new && findings.changed_at + quiet <= now)
+        })
+    }
+
+    /// Records when a finished wipe began, or why one is not finished.
+    pub fn note_wipe(&self, outcome: Result<Duration, String>) {
+        let mut state = self.0.lock();
+        state.wiped_from = outcome.as_ref().ok().copied().or(state.wiped_from);
+        state.wipe_problem = outcome.err();
+    }
+
+    /// How far the erasure of `tenants` is, by the `limits` in effect.
+    pub fn status(
+        &self,
+        tenants: &BTreeSet<TenantId>,
+        limits: &LimitSettings,
+        is_leader: bool,
+        now: Duration,
+    ) -> ErasureStatus {
+        let state = self.0.lock();
+        let reason = |tenant: &TenantId| {
+            let findings = state.findings.get(tenant);
+            let (epoch, changed_at) = findings.map_or((0, now), |findings| (findings.epoch, findings.changed_at));
+            let bucket = match state.bucket.get(tenant) {
+                _ if !is_leader => None,
+                Some((judged, why)) if *judged == epoch || why.is_some() => why.as_deref(),
+                _ => Some("the bucket is checked in the next run of retention"),
+            };
+            let is_wiped = state
+                .wiped_from
+                .is_some_and(|from| changed_at < from && now < from + WIPE_VALID);
+            let log = (!is_wiped).then(|| {
+                state
+                    .wipe_problem
+                    .as_deref()
+                    .unwrap_or("this node's log is not wiped yet")
+            });
+            let reasons = [incomplete(findings, limits.erase_of(tenant.as_str())), bucket, log];
+            let reasons: Vec<&str> = reasons.into_iter().flatten().collect();
+            (!reasons.is_empty()).then(|| (tenant.to_string(), reasons.join("; ")))
+        };
+        ErasureStatus {
+            checks_bucket: is_leader,
+            pending: tenants.iter().filter_map(reason).collect(),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Retention by rule: thinning keeps the traces that matter (tail sampling at rest), erasure removes those that must go.
+//!
+//! ```text
+//! every node      erase ─► Scanner ─► findings ─► hidden from every snapshot
+//! ring's leader                       findings ─► Eraser  ─┬► Compactor::rewrite ─► Replace
+//!                 thin_after, keep ─────────────► Thinner ─┘
+//! ```
+//! The settings say what is to happen and the blocks what has happened. Nothing else is stored, so any node may die at any
+//! point, and the next leader goes on.
+//!
+//! Invariants:
+//! - Until `thin_after` is over, everything is there. By age nothing goes while a safeguard is on.
+//! - A trace whose spans lie within an hour, and came before its first block was due, stays whole or goes whole.
+//! - No block is thinned by a selection that could not read everything.
+//! - A rewrite changes no answer that summaries give.
+//! - Erasure is reported as done only when no object and no log holds a span that was found.
+//!
+//! Out of scope: whole blocks past their retention (`shard::retention`), timers and the log's files (`server`).
+
+mod eraser;
+mod erasures;
+mod scanner;
+mod thinner;
+pub mod trial;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use model::{Clock, TenantId};
+use query::TraceSelector;
+use search::executor::QueryContext;
+use search::select::{Rules, Selection, Target};
+use search::snapshot::Snapshot;
+use settings::{LimitSettings, RetentionSettings};
+use shard::catalog_client::CatalogClient;
+
+pub use self::eraser::Eraser;
+pub use self::erasures::{ErasureStatus, Erasures};
+pub use self::scanner::Scanner;
+pub use self::thinner::Thinner;
+
+/// A deletion of more than one part in so many waits for `retention.large_drop_wait`.
+const LARGE_PART: u64 = 5;
+const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
+
+/// The node on which the rules are carried out.
+pub trait Host: Send + Sync {
+    /// The limits in effect now.
+    fn limits(&self) -> Arc<LimitSettings>;
+    fn settings(&self) -> &RetentionSettings;
+    fn catalog(&self) -> &dyn CatalogClient;
+    fn clock(&self) -> &dyn Clock;
+    /// All of a tenant's spans, hidden ones too.
+    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
+    /// A fresh budget that bounds memory alone.
+    fn background_context(&self) -> QueryContext;
+}
+
+fn rules(queries: &[String], sample_percent: Option<f64>) -> query::Result<Arc<Rules>> {
+    let selectors = queries.iter().map(|query| TraceSelector::parse(query));
+    Ok(Arc::new(Rules {
+        selectors: selectors.collect::<query::Result<_>>()?,
+        sample: sample_percent.map(|percent| percent / 100.0),
+    }))
+}
+
+/// A selection with a budget of its own. A failure is named in [`Selection::missing`].
+async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, rules: &Arc<Rules>) -> Selection {
+    let selected = search::select::select(snapshot, target, rules, &host.background_context()).await;
+    selected.unwrap_or_else(|error| {
+        let mut nothing = Selection::default();
+        nothing.missing.push(error.to_string());
+        nothing
+    })
+}
+
+/// Whether a deletion has to wait: it is large, and has been so in every round for less than `large_drop_wait`.
+fn is_held(host: &dyn Host, large_since: &mut Option<Duration>, part: u64, whole: u64) -> bool {
+    let now = host.clock().monotonic();
+    *large_since = (part * LARGE_PART > whole).then(|| large_since.unwrap_or(now));
+    large_since.is_some_and(|since| now.saturating_sub(since) < host.settings().large_drop_wait.duration())
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn percent(part: u64, whole: u64) -> f64 {
+    (100.0 * part as f64 / whole.max(1) as f64).min(100.0)
+}

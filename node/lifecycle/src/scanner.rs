@@ -1,0 +1,181 @@
+//! Searches for the traces that `erase` finds, on every node: the live spans in each pass, and each block once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{BlockId, TenantId};
+use search::select::{Selection, Target};
+use search::snapshot::Snapshot;
+
+use crate::erasures::{Erasures, Findings};
+use crate::{Host, rules, select};
+
+/// Blocks of one tenant in one pass, so that a long history holds up neither live spans nor other tenants.
+const BLOCKS_AT_ONCE: usize = 64;
+/// The rest of a block that could not be read.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// A full set of findings is made anew after this time, in which the leader has erased some of it.
+const FULL_FOR: Duration = Duration::from_secs(3_600);
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct Scanner {
+    erasures: Arc<Erasures>,
+    /// Traces of one tenant that are hidden at once.
+    traces_max: usize,
+    tenants: BTreeMap<TenantId, Progress>,
+    epochs: u64,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    findings: Findings,
+    seen: BTreeSet<BlockId>,
+    /// When and why each failed. They are tried again one at a time.
+    unreadable: BTreeMap<BlockId, (Duration, String)>,
+    has_changed: bool,
+}
+
+impl Scanner {
+    pub fn new(erasures: Arc<Erasures>, traces_max: usize) -> Self {
+        Self {
+            erasures,
+            traces_max,
+            tenants: BTreeMap::new(),
+            epochs: 0,
+        }
+    }
+
+    /// Searches the live spans and the newest unseen blocks of each of [`Erasures::tenants`]. True if blocks are left.
+    pub async fn pass(&mut self, host: &dyn Host, tenants: &BTreeSet<TenantId>) -> bool {
+        self.tenants.retain(|tenant, _| tenants.contains(tenant));
+        self.erasures
+            .0
+            .lock()
+            .findings
+            .retain(|tenant, _| tenants.contains(tenant));
+        let mut is_left = false;
+        for tenant in tenants {
+            let progress = self.tenants.entry(tenant.clone()).or_default();
+            progress.follow(
+                host.limits().erase_of(tenant.as_str()),
+                self.traces_max,
+                host.clock().monotonic(),
+            );
+            if progress.findings.traces.len() < self.traces_max {
+                match progress.search(host, tenant, self.traces_max).await {
+                    Ok(has_more) => is_left |= has_more,
+                    Err(error) => progress.findings.problem = Some(format!("{error:#}")),
+                }
+            }
+            let findings = &mut progress.findings;
+            if findings.traces.len() >= self.traces_max {
+                findings.is_searched = true;
+                findings.problem = Some(format!(
+                    "{} traces or more match, the others follow later",
+                    self.traces_max
+                ));
+            }
+            if std::mem::take(&mut progress.has_changed) {
+                self.epochs += 1;
+                (findings.epoch, findings.changed_at) = (self.epochs, host.clock().monotonic());
+            }
+            self.erasures
+                .0
+                .lock()
+                .findings
+                .insert(tenant.clone(), Arc::new(findings.clone()));
+        }
+        is_left
+    }
+}
+
+impl Progress {
+    /// Starts over if the queries have changed. Traces stay hidden meanwhile, unless a query was taken out.
+    fn follow(&mut self, queries: &[String], traces_max: usize, now: Duration) {
+        let is_full = self.findings.traces.len() >= traces_max;
+        if self.findings.queries == queries && !(is_full && self.findings.changed_at + FULL_FOR <= now) {
+            return;
+        }
+        let before = std::mem::take(self).findings;
+        if !is_full && before.queries.iter().all(|query| queries.contains(query)) {
+            (self.findings.traces, self.findings.times) = (before.traces, before.times);
+        }
+        (self.findings.queries, self.has_changed) = (queries.to_vec(), true);
+    }
+
+    async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {
+        let rules = rules(&self.findings.queries, None)?;
+        let mut snapshot = host.unfiltered_snapshot(tenant).await?;
+        // A shard that is away must not make every block count as unreadable.
+        let away = std::mem::take(&mut snapshot.missing).pop();
+        let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());
+        self.seen.retain(|block| snapshot.view.block(*block).is_some());
+        self.unreadable.retain(|block, _| snapshot.view.block(*block).is_some());
+
+        let live = self.add(select(host, &snapshot, Target::Live, &rules).await);
+        let batch = self.next_batch(&snapshot, traces_max, now);
+        if !batch.is_empty() {
+            match self.add(select(host, &snapshot, Target::Blocks(&batch), &rules).await) {
+                Some(why) => self
+                    .unreadable
+                    .extend(batch.iter().map(|block| (*block, (now, why.clone())))),
+                None => {
+                    self.unreadable.retain(|block, _| !batch.contains(block));
+                    self.seen.extend(batch);
+                }
+            }
+        }
+        let has_more = !self.next_batch(&snapshot, traces_max, now).is_empty();
+        let seen = snapshot.blocks().filter(|record| self.seen.contains(&record.id));
+        self.findings.searched = seen.map(|record| record.traces).sum();
+        self.findings.is_searched |= !has_more;
+        self.findings.problem = away
+            .or(live)
+            .or_else(|| Some(self.unreadable.values().next()?.1.clone()));
+        Ok(has_more)
+    }
+
+    /// The newest blocks that were not tried, else one that has rested.
+    fn next_batch(&self, snapshot: &Snapshot, traces_max: usize, now: Duration) -> Vec<BlockId> {
+        let is_new = |block: &BlockId| !self.seen.contains(block) && !self.unreadable.contains_key(block);
+        let mut unseen: Vec<_> = snapshot.blocks().filter(|record| is_new(&record.id)).collect();
+        if unseen.is_empty() {
+            let rested = self
+                .unreadable
+                .iter()
+                .filter(|(_, (failed, _))| *failed + RETRY_AFTER <= now);
+            return rested
+                .min_by_key(|(_, (failed, _))| *failed)
+                .map(|(block, _)| *block)
+                .into_iter()
+                .collect();
+        }
+        unseen.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
+        // Every trace may match.
+        let mut traces = 0;
+        let fit = unseen.into_iter().take(BLOCKS_AT_ONCE).take_while(|record| {
+            let has_room = traces <= traces_max as u64 / 2;
+            traces += record.traces;
+            has_room
+        });
+        fit.map(|record| record.id).collect()
+    }
+
+    /// Returns why the selection is incomplete, if it is.
+    fn add(&mut self, mut selection: Selection) -> Option<String> {
+        let known = &self.findings.traces;
+        let found = selection.found.iter().map(|(trace, _)| *trace);
+        let mut traces: Vec<_> = found.filter(|trace| known.binary_search(trace).is_err()).collect();
+        if !traces.is_empty() {
+            // Two ascending runs: sorting them is one merge.
+            traces.extend_from_slice(known);
+            traces.sort();
+            self.findings.traces = traces.into();
+        }
+        self.has_changed |= !selection.found.is_empty();
+        self.findings.times.add_all(&selection.times);
+        selection.missing.pop()
+    }
+}

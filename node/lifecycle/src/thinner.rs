@@ -1,0 +1,180 @@
+//! Thinning: a block that is `thin_after` old is written again, once, with the traces that `keep` finds and a sample of the
+//! others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use catalog::BlockRecord;
+use model::{TenantId, TraceId};
+use parking_lot::Mutex;
+use search::select::Target;
+use seeded_bugs::SeededBug;
+use settings::Limits;
+use shard::compaction::{Compactor, Rewrite};
+use shard::retention::Safeguards;
+
+use crate::{HOUR_NANOS, Host, is_held, nanos, percent, rules, select};
+
+/// Finds blocks that are due, and thins them. Used on the ring's leader.
+#[derive(Debug)]
+pub struct Thinner {
+    safeguards: Arc<Safeguards>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The oldest last.
+    due: Vec<Arc<BlockRecord>>,
+    large_since: BTreeMap<TenantId, Option<Duration>>,
+    /// Of the latest rewrite that failed since the last round.
+    failure: Option<String>,
+}
+
+/// The ring's time from which a block is thinned. One hour is for the neighbours that hold other parts of its traces; the other
+/// for late spans, which are merged with each other first.
+fn due_at(record: &BlockRecord, limits: &Limits) -> Option<u64> {
+    let after = limits.thins_after().filter(|_| !record.extent.is_thinned)?;
+    let after = if seeded_bugs::is(SeededBug::ThinYoung) {
+        0
+    } else {
+        nanos(after.duration())
+    };
+    let aged = record.ages_from_unix_nanos().saturating_add(after);
+    Some(aged.max(record.created_unix_nanos).saturating_add(HOUR_NANOS))
+}
+
+impl Thinner {
+    pub fn new(safeguards: Arc<Safeguards>) -> Self {
+        Self {
+            safeguards,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Another node leads from now on.
+    pub fn stand_down(&self) {
+        *self.state.lock() = State::default();
+    }
+
+    /// Lists the blocks that are due. Returns a notice for operators, if something waits or has failed.
+    pub async fn plan(&self, host: &dyn Host) -> Option<String> {
+        let (view, now, settings) = (host.catalog().view(), host.catalog().now(), host.limits());
+        let before = std::mem::take(&mut *self.state.lock());
+        self.safeguards.check(now).ok()?;
+        // Blocks that have been due for longer than this were not made so by time alone.
+        let overdue = now
+            .unix_nanos
+            .saturating_sub(HOUR_NANOS + nanos(host.settings().interval.duration()));
+        let (mut state, mut held) = (State::default(), Vec::new());
+        for (tenant, blocks) in view.tenants() {
+            let limits = settings.of(tenant.as_str());
+            let whole: Vec<_> = blocks
+                .iter()
+                .filter_map(|record| Some((due_at(record, &limits)?, record)))
+                .collect();
+            let due = whole
+                .iter()
+                .filter(|(at, _)| *at <= now.unix_nanos)
+                .map(|(_, record)| Arc::clone(record));
+            let late = whole.iter().filter(|(at, _)| *at < overdue).count();
+            let mut since = before.large_since.get(tenant).copied().flatten();
+            match is_held(host, &mut since, late as u64, whole.len() as u64) {
+                true => held.extend(
+                    due.max_by_key(|record| record.max_unix_nanos)
+                        .map(|newest| (late, newest)),
+                ),
+                false => state.due.extend(due),
+            }
+            state.large_since.insert(tenant.clone(), since);
+        }
+        state.due.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
+        *self.state.lock() = state;
+        let Some((late, newest)) = held.iter().max_by_key(|(late, _)| *late) else {
+            return before.failure;
+        };
+        let staying = match kept_traces(host, newest, &settings.of(newest.tenant.as_str())).await {
+            Ok(kept) => format!(
+                "{:.1} % of the traces would stay",
+                percent(kept.len() as u64, newest.traces)
+            ),
+            Err(error) => format!("nothing can be said: {error:#}"),
+        };
+        Some(format!(
+            "{late} blocks of tenant {} are due at once, so they wait for {} (retention.large_drop_wait), as do those of {} other \
+             tenants. Of the newest one {staying}",
+            newest.tenant,
+            host.settings().large_drop_wait,
+            held.len() - 1
+        ))
+    }
+
+    /// Thins the next block that is due; false if there is none.
+    ///
+    /// Cancel: the block stays as it is, and the next round lists it again.
+    pub async fn step(&self, host: &dyn Host, compactor: &Compactor) -> bool {
+        let Some(record) = self.state.lock().due.pop() else {
+            return false;
+        };
+        if let Err(error) = self.thin(host, compactor, &record).await {
+            let failure = format!(
+                "block {} of tenant {} stays as it is: {error:#}",
+                record.id, record.tenant
+            );
+            tracing::warn!("thinning: {failure}");
+            self.state.lock().failure = Some(failure);
+        }
+        true
+    }
+
+    async fn thin(&self, host: &dyn Host, compactor: &Compactor, record: &BlockRecord) -> anyhow::Result<()> {
+        let limits = host.limits().of(record.tenant.as_str());
+        let is_allowed = &|| {
+            let now = host.catalog().now();
+            host.limits().of(record.tenant.as_str()) == limits
+                && self.safeguards.check(now).is_ok()
+                && due_at(record, &limits).is_some_and(|at| at <= now.unix_nanos)
+        };
+        let Some(claim) = compactor.claim(record.id).filter(|_| is_allowed()) else {
+            return Ok(());
+        };
+        let kept = kept_traces(host, record, &limits).await?;
+        let keeps = Arc::new(move |trace: &TraceId| kept.binary_search(trace).is_ok());
+        if let Some(removed) = compactor
+            .rewrite(
+                claim,
+                Rewrite {
+                    keeps,
+                    thins: true,
+                    is_allowed,
+                },
+            )
+            .await?
+        {
+            tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
+        }
+        Ok(())
+    }
+}
+
+/// The traces of a block that stay, ascending. Never none: the summary needs a block to carry it.
+async fn kept_traces(host: &dyn Host, record: &BlockRecord, limits: &Limits) -> anyhow::Result<Vec<TraceId>> {
+    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant).await?);
+    let rules = rules(&limits.keep, Some(limits.keep_percent))?;
+    let selection = select(host, &snapshot, Target::Blocks(&[record.id]), &rules).await;
+    if let Some(missing) = selection.missing.first() {
+        bail!("{missing}");
+    }
+    if selection.traces < record.traces {
+        bail!("only {} of its {} traces were judged", selection.traces, record.traces);
+    }
+    let stand_in = selection.first_of_sample().filter(|_| selection.found.is_empty());
+    Ok(selection
+        .found
+        .into_iter()
+        .map(|(trace, _)| trace)
+        .chain(stand_in)
+        .collect())
+}

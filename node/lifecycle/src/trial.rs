@@ -1,0 +1,191 @@
+//! A dry run: the share of the newest blocks that each rule would keep or erase. Nothing is changed.
+//!
+//! Shares of traces are exact for these blocks. Shares of bytes are estimated from the size of the traces in a few row groups,
+//! which are a fair sample because trace ids are random.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use block::{Columns, RowGroup};
+use catalog::BlockRecord;
+use model::TraceId;
+use search::executor::QueryContext;
+use search::select::{SAMPLED, Selection, Target, select};
+use search::snapshot::Snapshot;
+use settings::retention_rules::RetentionRules;
+
+use crate::{percent, rules};
+
+/// The newest blocks are tried up to so many, or until they hold so many spans.
+const BLOCKS_MAX: usize = 256;
+const SPANS_MAX: u64 = 10_000_000;
+/// Row groups are weighed until they hold so many spans.
+const WEIGHED_SPANS: usize = 200_000;
+
+/// The outcome of [`run`]; prints as a table.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Trial {
+    pub blocks: usize,
+    pub traces: u64,
+    pub rows: Vec<Share>,
+    /// Parts that could not be read.
+    pub missing: Vec<String>,
+}
+
+/// The traces of one rule, or of several together.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Share {
+    pub rule: String,
+    pub traces: u64,
+    pub bytes_percent: f64,
+}
+
+/// Tries `wanted`, which are within the limits of the settings, on the newest blocks that are not thinned.
+///
+/// Errors: a query does not parse, the budget is exhausted, a block cannot be weighed.
+pub async fn run(snapshot: &Arc<Snapshot>, wanted: &RetentionRules, context: &QueryContext) -> search::Result<Trial> {
+    let mut records: Vec<_> = snapshot
+        .blocks()
+        .filter(|record| !record.extent.is_thinned)
+        .cloned()
+        .collect();
+    records.sort_by_key(|record| std::cmp::Reverse(record.ages_from_unix_nanos()));
+    records.truncate(BLOCKS_MAX);
+    let mut spans = 0;
+    records.retain(|record| {
+        spans += record.spans;
+        spans - record.spans < SPANS_MAX
+    });
+    let ids: Vec<_> = records.iter().map(|record| record.id).collect();
+    let sizes = weigh(snapshot, &records, context).await?;
+    let mut trial = Trial {
+        blocks: ids.len(),
+        ..Trial::default()
+    };
+    for (verb, queries, sample) in [
+        ("keep", &wanted.keep, wanted.keep_percent),
+        ("erase", &wanted.erase, 0.0),
+    ] {
+        if queries.is_empty() && sample == 0.0 {
+            continue;
+        }
+        let selection = select(snapshot, Target::Blocks(&ids), &rules(queries, Some(sample))?, context).await?;
+        for (number, query) in queries.iter().enumerate() {
+            trial
+                .rows
+                .push(share(format!("{verb} {query}"), &selection, &sizes, |bits| {
+                    bits & 1 << number != 0
+                }));
+        }
+        if sample > 0.0 {
+            trial.rows.push(share(
+                format!("{verb} {sample} % of the others"),
+                &selection,
+                &sizes,
+                |bits| bits == SAMPLED,
+            ));
+        }
+        trial
+            .rows
+            .push(share(format!("{verb}, all together"), &selection, &sizes, |_| true));
+        trial.traces = selection.traces;
+        trial.missing.extend(selection.missing);
+    }
+    Ok(trial)
+}
+
+/// OTLP bytes of the traces in the first row group of some blocks.
+async fn weigh(
+    snapshot: &Snapshot,
+    records: &[Arc<BlockRecord>],
+    context: &QueryContext,
+) -> search::Result<BTreeMap<TraceId, u64>> {
+    let (mut sizes, mut weighed) = (BTreeMap::new(), 0);
+    for record in records {
+        if weighed >= WEIGHED_SPANS {
+            break;
+        }
+        let open = context.blocks.open(&snapshot.view, record).await?;
+        let rows = open
+            .block()
+            .row_group(0, Columns::All)
+            .await
+            .map_err(shard::Error::from)?;
+        weighed += rows.len();
+        // Decoded, a row group is some eight times as large.
+        let held = 8 * rows.bytes();
+        context.budget.hold(held)?;
+        let slot = context.scheduler.of(&snapshot.tenant);
+        let thread = context.scheduler.spawn(move || {
+            slot.take();
+            add_sizes(&rows, &mut sizes).map(|()| sizes)
+        });
+        sizes = thread
+            .await
+            .map_err(|_| query::Error::Cancelled)?
+            .map_err(shard::Error::from)?;
+        context.budget.release(held);
+    }
+    Ok(sizes)
+}
+
+fn add_sizes(rows: &RowGroup, sizes: &mut BTreeMap<TraceId, u64>) -> block::Result<()> {
+    let spans = rows.all_spans()?;
+    let (view, mut span) = (spans.view(), Vec::new());
+    for row in 0..spans.len() as u32 {
+        span.clear();
+        view.write_span(row, &mut span);
+        *sizes.entry(spans.trace_id(row)).or_default() += span.len() as u64;
+    }
+    Ok(())
+}
+
+fn share(rule: String, selection: &Selection, sizes: &BTreeMap<TraceId, u64>, counts: impl Fn(u64) -> bool) -> Share {
+    let found = selection.found.iter().filter(|(_, bits)| counts(*bits));
+    let traces = found.clone().count() as u64;
+    let own: Vec<u64> = found.filter_map(|(trace, _)| sizes.get(trace).copied()).collect();
+    let weight = match own.len() {
+        0 => 1.0,
+        count => {
+            own.iter().sum::<u64>() as f64 / count as f64 / (sizes.values().sum::<u64>() as f64 / sizes.len() as f64)
+        }
+    };
+    Share {
+        rule,
+        traces,
+        bytes_percent: (weight * percent(traces, selection.traces)).min(100.0),
+    }
+}
+
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.blocks == 0 {
+            return writeln!(
+                f,
+                "There is no block to try the rules on yet: spans are flushed after flush.tail_age."
+            );
+        }
+        writeln!(
+            f,
+            "Tried on the newest {} blocks, {} traces. Nothing was changed.\n",
+            self.blocks, self.traces
+        )?;
+        writeln!(f, "{:>10} {:>8} {:>8}  RULE", "TRACES", "SHARE", "BYTES")?;
+        for Share {
+            rule,
+            traces,
+            bytes_percent,
+        } in &self.rows
+        {
+            writeln!(
+                f,
+                "{traces:>10} {:>6.2} % {bytes_percent:>6.2} %  {rule}",
+                percent(*traces, self.traces)
+            )?;
+        }
+        self.missing
+            .iter()
+            .try_for_each(|reason| writeln!(f, "incomplete: {reason}"))
+    }
+}

@@ -1,0 +1,234 @@
+//! Thinning: which traces stay, when the others go, and that rates and percentiles do not change.
+
+use std::collections::BTreeMap;
+
+use catalog::RingTime;
+use lifecycle::Host as _;
+use object_store::ObjectStoreExt as _;
+use proptest::prelude::*;
+use search::select::is_sampled;
+use settings::retention_rules::RetentionRules;
+
+use crate::fixture::{NOW, SECOND, metrics_plan, text};
+use crate::node::{DAY, HOUR, MINUTE, Node, first_hours, id, span_of};
+
+const RULES: &str =
+    "retention: 400d, thin_after: 48h, keep: ['{ status = error }', '{ traceDuration > 2s }'], keep_percent: 1";
+const ERRORS: &str = "retention: 400d, thin_after: 48h, keep: ['{ status = error }']";
+
+/// 10,000 traces in one hour, their roots in one block and their children in another; 0 to 99 have errors, 90 to 139 are slow.
+async fn shop(limits: &str) -> Node {
+    let mut node = Node::new(limits);
+    let second = |trace: u32| u64::from(trace) * 3_500 / 10_000;
+    node.flush(
+        &(0..10_000)
+            .map(|trace| span_of(trace, 0, second(trace), 1))
+            .collect::<Vec<_>>(),
+    )
+    .await;
+    let child = |trace: u32| {
+        let delay = if (90..140).contains(&trace) { 3 } else { 0 };
+        let mut child = span_of(
+            trace,
+            1,
+            second(trace) + delay,
+            if trace < 100 { 4 } else { 2 + 4 * (trace % 50) as u8 },
+        );
+        child
+            .attributes
+            .extend((trace < 100).then(|| text("stack", "at".repeat(500))));
+        child
+    };
+    node.flush(&(0..10_000).map(child).collect::<Vec<_>>()).await;
+    node
+}
+
+fn sampled_others() -> impl Iterator<Item = u32> {
+    (140..10_000).filter(|trace| is_sampled(&id(*trace), 0.01))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
+    let mut node = shop(RULES).await;
+    let p99 = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
+    let before = node.summarised(p99).await;
+    node.run_until(47 * HOUR).await;
+    assert_eq!((node.stored().await.len(), node.counted().await), (10_000, 20_000));
+    assert!((70..130).contains(&sampled_others().count()) && !is_sampled(&id(7_000), 0.01));
+    node.configure(&RULES.replace('[', &format!("['{{ trace:id = \"{}\" }}', ", id(7_000))));
+    let expected: BTreeMap<_, _> = (0..140)
+        .chain([7_000])
+        .chain(sampled_others())
+        .map(|trace| (id(trace), 2))
+        .collect();
+    node.run_until(3 * DAY).await;
+    for day in [3, 399] {
+        node.jump_to(day * DAY);
+        node.round().await;
+        assert_eq!((node.stored().await, node.counted().await), (expected.clone(), 20_000));
+        assert_eq!(node.summarised(p99).await, before);
+        let world = &node.host.world;
+        let (_, scanned) = world
+            .measure("{ span.flavour != nil } | rate()", first_hours(MINUTE))
+            .await;
+        assert_eq!(
+            scanned.stats.missing,
+            ["before 2023-11-14T23:11:40Z only kept traces are counted"]
+        );
+        let (widened, _) = world.summarised(&metrics_plan(p99, first_hours(MINUTE))).await.unwrap();
+        assert_eq!(
+            widened, before,
+            "summaries answer at any size, in steps of five minutes"
+        );
+        assert_eq!(world.merge().await, day == 3, "a block a day");
+    }
+    node.run_until(402 * DAY).await;
+    assert!(node.stored().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_that_keep_nothing_leave_one_trace_to_carry_the_summary() {
+    let mut node = shop("retention: 400d, thin_after: 48h, keep: [], keep_percent: 0").await;
+    node.jump_to(2 * DAY - HOUR);
+    assert!(node.host.world.merge().await);
+    node.run_until(3 * DAY).await;
+    assert_eq!((node.stored().await.len(), node.counted().await), (1, 20_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_error_keeps_the_spans_that_are_still_there() {
+    for (late, spans) in [(5 * HOUR, 3), (60 * HOUR, 1)] {
+        let mut node = Node::new(ERRORS);
+        // A minute before a full hour, and a minute after it.
+        node.flush(&[span_of(0, 0, 2_740, 1), span_of(1, 0, 2_740, 4)]).await;
+        node.flush(&[span_of(0, 1, 2_860, 1), span_of(2, 0, 2_860, 4)]).await;
+        node.run_until(late).await;
+        node.flush(&[span_of(0, 2, 2_861, 4)]).await;
+        node.run_until(4 * DAY).await;
+        assert_eq!((node.stored().await[&id(0)], node.counted().await), (spans, 5));
+    }
+}
+
+/// One of four traces has an error.
+async fn small(limits: &str) -> Node {
+    let mut node = Node::new(limits);
+    node.flush(&[1, 2, 3, 4].map(|flavour| span_of(flavour.into(), 0, 0, flavour)))
+        .await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thinning_that_begins_on_old_blocks_waits_a_day_and_says_what_would_stay() {
+    let mut node = small("retention: 400d").await;
+    node.run_until(5 * DAY).await;
+    node.configure(ERRORS);
+    let notice = node.round().await.unwrap();
+    assert!(
+        notice.contains("large_drop_wait") && notice.contains("25.0 % of the traces would stay"),
+        "{notice}"
+    );
+    node.run_until(6 * DAY - SECOND).await;
+    assert_eq!(node.stored().await.len(), 4);
+    node.run_until(6 * DAY).await;
+    assert_eq!((node.stored().await.len(), node.round().await), (1, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_clock_or_a_rule_that_was_taken_out_thins_nothing() {
+    let mut node = small(ERRORS).await;
+    let due = 49 * HOUR + SECOND;
+    node.host.world.catalog.set_now(RingTime {
+        unix_nanos: NOW + due,
+        is_trusted: true,
+    });
+    node.round().await;
+    node.jump_to(due);
+    node.thinner.plan(&node.host).await;
+    node.configure("retention: 400d");
+    assert!(node.thinner.step(&node.host, &node.host.world.compactor()).await);
+    assert_eq!(node.stored().await.len(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_block_is_thinned_while_a_part_of_its_traces_cannot_be_read() {
+    let mut node = small(ERRORS).await;
+    node.flush(&[span_of(1, 1, 1, 4)]).await;
+    let (snapshot, store) = (node.host.world.snapshot().await, &node.host.world.flusher.store);
+    let object = snapshot.view.object(snapshot.blocks().last().unwrap().object).unwrap();
+    store.inner().delete(&store.path(&object.path)).await.unwrap();
+    node.run_until(49 * HOUR + MINUTE).await;
+    assert!(node.round().await.unwrap().contains("stays as it is"));
+    assert_eq!(node.stored().await.len(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trial_gives_the_share_of_each_rule_and_changes_nothing() {
+    let node = shop("").await;
+    let rules = RetentionRules {
+        keep: ["{ status = error }", "{ traceDuration > 2s }"]
+            .map(String::from)
+            .into(),
+        keep_percent: 1.0,
+        erase: vec!["{ span.nowhere != nil }".to_owned()],
+    };
+    let snapshot = node.host.world.snapshot().await;
+    let trial = lifecycle::trial::run(&snapshot, &rules, &node.host.background_context())
+        .await
+        .unwrap();
+    let others = sampled_others().count() as u64;
+    let traces: Vec<u64> = trial.rows.iter().map(|row| row.traces).collect();
+    assert_eq!(
+        (trial.traces, traces),
+        (10_000, vec![100, 50, others, 140 + others, 0, 0])
+    );
+    assert!(
+        (6.0..9.0).contains(&trial.rows[0].bytes_percent),
+        "errors are some seven times as large: {trial}"
+    );
+    assert_eq!(node.host.catalog().view(), snapshot.view);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn a_trace_stays_whole_or_goes_whole_whatever_is_cut_merged_and_killed(
+        batches in prop::collection::vec(prop::collection::vec((0..12_u32, 0..3_000_u64, 1..9_u8), 1..8), 1..7),
+        rule in prop::sample::select(vec!["{ status = error }", "{ } | count() > 2", "{ traceDuration > 20m }", "{ kind = server } && { kind = client }"]),
+        percent in prop::sample::select(vec![0.0, 30.0]),
+        merges in prop::collection::vec(any::<bool>(), 16),
+    ) {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let mut node = Node::new(&format!("retention: 400d, thin_after: 48h, keep: ['{rule}'], keep_percent: {percent}"));
+            let mut sent = 0;
+            for (own, batch) in (100..).zip(batches) {
+                // Each block has a trace of its own, to stand in if rules keep nothing.
+                let spans = (sent..).zip(batch.into_iter().chain([(own, 0, 1)]));
+                let spans: Vec<_> = spans.map(|(number, (trace, start, flavour))| span_of(trace, number, start, flavour)).collect();
+                sent += spans.len() as u8;
+                node.flush(&spans).await;
+            }
+            let (before, mut found) = (node.stored().await, Vec::new());
+            for trace in (0..12).map(id) {
+                let matches = node.host.world.find(&format!("{{ trace:id = \"{trace}\" }} && ({rule})")).await;
+                found.extend((!matches.is_empty() || is_sampled(&trace, percent / 100.0)).then_some(trace));
+            }
+            for (step, merges) in (0..).zip(merges) {
+                node.jump_to(49 * HOUR + step * 10 * MINUTE);
+                node.thinner.plan(&node.host).await;
+                node.thinner.step(&node.host, &node.host.world.compactor()).await;
+                if merges {
+                    node.host.world.merge().await;
+                }
+                node = Node::on(node.host);
+            }
+            node.run_until(4 * DAY).await;
+            let after = node.stored().await;
+            assert!(after.iter().all(|(trace, spans)| before[trace] == *spans));
+            assert!(found.iter().all(|trace| after.get(trace) == before.get(trace)));
+            let blocks = node.host.world.snapshot().await;
+            assert!(blocks.blocks().all(|record| record.extent.is_thinned));
+            assert_eq!(node.counted().await, usize::from(sent));
+        });
+    }
+}

@@ -1,0 +1,250 @@
+//! One node that leads the ring, driven round by round.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::RingTime;
+use futures::future::BoxFuture;
+use lifecycle::{Eraser, Erasures, Host, Scanner, Thinner};
+use model::{Clock, ManualClock, TenantId, TraceId};
+use opentelemetry_proto::tonic::trace::v1::Span;
+use query::budget::Budget;
+use query::metrics::{Intervals, SeriesSet};
+use query::source::{Chunk, TimeRange};
+use search::executor::QueryContext;
+use search::snapshot::Snapshot;
+use settings::{LimitSettings, NodeSettings, RetentionSettings};
+use shard::catalog_client::CatalogClient;
+use shard::retention::{Retention, Safeguards};
+
+use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
+
+pub(crate) const MINUTE: u64 = 60 * SECOND;
+pub(crate) const HOUR: u64 = 60 * MINUTE;
+pub(crate) const DAY: u64 = 24 * HOUR;
+
+pub(crate) fn id(trace: u32) -> TraceId {
+    TraceId(
+        (u128::from(trace) + 1)
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
+            .to_be_bytes(),
+    )
+}
+
+/// Span 0 is the root. A flavour that 4 divides is an error.
+pub(crate) fn span_of(trace: u32, number: u8, start_seconds: u64, flavour: u8) -> Span {
+    Span {
+        trace_id: id(trace).0.to_vec(),
+        ..span(0, number, 0, start_seconds, flavour)
+    }
+}
+
+pub(crate) fn first_hours(step: u64) -> Intervals {
+    Intervals::range(NOW - HOUR, NOW + 2 * HOUR, step).unwrap()
+}
+
+pub(crate) struct TestHost {
+    pub(crate) world: Fixture,
+    pub(crate) clock: Arc<ManualClock>,
+    settings: NodeSettings,
+}
+
+impl Host for TestHost {
+    fn limits(&self) -> Arc<LimitSettings> {
+        Arc::new(self.settings.limits.clone())
+    }
+
+    fn settings(&self) -> &RetentionSettings {
+        &self.settings.retention
+    }
+
+    fn catalog(&self) -> &dyn CatalogClient {
+        &*self.world.catalog
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.clock
+    }
+
+    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        let snapshot = Snapshot::take_now(self.catalog(), &[Arc::clone(&self.world.shard)], tenant);
+        // A rebuilt catalog does not know the shard.
+        let snapshot = snapshot.or_else(|_| Snapshot::take_now(self.catalog(), &[], tenant));
+        Box::pin(async { Ok(snapshot?) })
+    }
+
+    fn background_context(&self) -> QueryContext {
+        self.world.context(Budget::default())
+    }
+}
+
+pub(crate) struct Node {
+    pub(crate) host: TestHost,
+    pub(crate) erasures: Arc<Erasures>,
+    pub(crate) scanner: Scanner,
+    pub(crate) eraser: Eraser,
+    pub(crate) thinner: Thinner,
+    safeguards: Arc<Safeguards>,
+}
+
+impl Node {
+    pub(crate) fn new(limits: &str) -> Self {
+        let clock = Arc::new(ManualClock::at(NOW));
+        let mut node = Self::on(TestHost {
+            world: Fixture::new(),
+            clock,
+            settings: NodeSettings::default(),
+        });
+        node.configure(limits);
+        node
+    }
+
+    /// A process that knows nothing but the settings and what is stored.
+    pub(crate) fn on(host: TestHost) -> Self {
+        let safeguards = Arc::new(Safeguards::new(Arc::clone(&host.clock) as _, Duration::from_secs(600)));
+        safeguards.surveyed(0);
+        let erasures = Arc::<Erasures>::default();
+        Self {
+            scanner: Scanner::new(Arc::clone(&erasures), 1_000),
+            eraser: Eraser::new(Arc::clone(&erasures)),
+            thinner: Thinner::new(Arc::clone(&safeguards)),
+            host,
+            erasures,
+            safeguards,
+        }
+    }
+
+    /// Sets the limits of the fixture's tenant.
+    pub(crate) fn configure(&mut self, limits: &str) {
+        let text = format!(
+            "retention: {{delete_grace: 1h}}\nlimits: {{tenants: {{{}: {{{limits}}}}}}}",
+            TenantId::single()
+        );
+        self.host.settings = settings::parse(&text).unwrap();
+    }
+
+    pub(crate) async fn flush(&mut self, spans: &[Span]) {
+        self.host.world.send(spans);
+        self.host.world.flush().await;
+    }
+
+    /// Moves all clocks to so long after [`NOW`].
+    pub(crate) fn jump_to(&self, nanos: u64) {
+        let unix_nanos = NOW + nanos;
+        self.host
+            .clock
+            .advance(Duration::from_nanos(unix_nanos - self.host.clock.unix_nanos()));
+        self.host.world.catalog.set_now(RingTime {
+            unix_nanos,
+            is_trusted: true,
+        });
+    }
+
+    /// Searches for traces to be erased, and hides them from the fixture's queries.
+    pub(crate) async fn scan(&mut self) {
+        let limits = self.host.limits();
+        while self
+            .scanner
+            .pass(&self.host, &self.erasures.tenants(&limits, Vec::new))
+            .await
+        {}
+        let mut snapshot = self.host.unfiltered_snapshot(&TenantId::single()).await.unwrap();
+        self.erasures.hide(&mut snapshot, &limits);
+        self.host.world.hidden = snapshot.hidden;
+    }
+
+    /// Everything that a node does in one `retention.interval`, but for merges. Returns the notice about thinning.
+    pub(crate) async fn round(&mut self) -> Option<String> {
+        self.scan().await;
+        let (host, compactor) = (&self.host, self.host.world.compactor());
+        self.eraser.plan(host).await;
+        let notice = self.thinner.plan(host).await;
+        while self.eraser.step(host, &compactor).await || self.thinner.step(host, &compactor).await {}
+        let retention = Retention {
+            settings: host.settings().clone(),
+            store: host.world.flusher.store.clone(),
+            catalog: Arc::clone(&host.world.catalog) as _,
+            safeguards: Arc::clone(&self.safeguards),
+            is_dropped: Arc::new(|_| true),
+            metrics: Arc::default(),
+        };
+        retention
+            .run(&|tenant| host.limits().of(tenant.as_str()).retention.duration())
+            .await
+            .unwrap();
+        if self
+            .erasures
+            .is_wipe_due(host.clock.monotonic(), Duration::from_secs(1))
+        {
+            self.erasures.note_wipe(Ok(host.clock.monotonic()));
+        }
+        notice
+    }
+
+    pub(crate) fn elapsed(&self) -> u64 {
+        self.host.clock.unix_nanos() - NOW
+    }
+
+    /// A round every half hour.
+    pub(crate) async fn run_until(&mut self, nanos: u64) {
+        while self.elapsed() < nanos {
+            self.jump_to(nanos.min(self.elapsed() + 30 * MINUTE));
+            self.round().await;
+        }
+    }
+
+    /// Why the condition `Erased` is false.
+    pub(crate) fn pending(&self) -> Option<String> {
+        let limits = self.host.limits();
+        let tenants = self.erasures.tenants(&limits, Vec::new);
+        self.erasures
+            .status(&tenants, &limits, true, self.host.clock.monotonic())
+            .pending
+            .into_values()
+            .next()
+    }
+
+    /// Spans by trace, as they are stored.
+    pub(crate) async fn stored(&self) -> BTreeMap<TraceId, usize> {
+        let snapshot = Arc::new(self.host.unfiltered_snapshot(&self.host.world.tenant).await.unwrap());
+        let list = |chunk: &dyn Chunk, all: &mut Vec<TraceId>, _: &Budget| {
+            let traces = chunk.traces()?;
+            all.extend(traces.ordinals.iter().map(|ordinal| traces.ids[*ordinal as usize]));
+            Ok(())
+        };
+        let scanned = search::scan::scan(
+            &snapshot,
+            TimeRange::ALWAYS,
+            &self.host.background_context(),
+            None,
+            list,
+        )
+        .await;
+        let mut spans = BTreeMap::new();
+        scanned
+            .unwrap()
+            .parts
+            .into_iter()
+            .flatten()
+            .for_each(|trace| *spans.entry(trace).or_default() += 1);
+        spans
+    }
+
+    pub(crate) async fn summarised(&self, query: &str) -> SeriesSet {
+        let plan = metrics_plan(query, first_hours(5 * MINUTE)).into_long_range();
+        let (set, stats) = self.host.world.summarised(&plan).await.unwrap();
+        assert_eq!(stats.missing, Vec::<String>::new());
+        set
+    }
+
+    /// Spans that summaries count.
+    pub(crate) async fn counted(&self) -> usize {
+        let set = self.summarised("{ } | count_over_time()").await;
+        set.series
+            .iter()
+            .flat_map(|series| &series.samples)
+            .map(|(_, count)| *count as usize)
+            .sum()
+    }
+}

@@ -1,0 +1,51 @@
+//! A chunk without the traces that are being erased. Every scan sees its chunks through [`without`].
+
+use model::TraceId;
+use query::budget::Budget;
+use query::source::Chunk;
+use shard::blocks::OpenBlock;
+
+use super::joined::{JoinedChunk, Place, Run, Source};
+
+/// The part of `hidden`, which ascends, that may be in a row group: empty if its index and filter exclude all of it.
+pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {
+    let Some(fence) = block.index().fences().get(group) else {
+        return hidden;
+    };
+    let hidden = &hidden[hidden.partition_point(|trace| *trace < fence.first_trace)..];
+    let hidden = &hidden[..hidden.partition_point(|trace| *trace <= fence.last_trace)];
+    // Beyond that number, a look at the row group's own ids is cheaper.
+    let may_be =
+        hidden.len() > fence.rows as usize || hidden.iter().any(|trace| block.filters().may_contain_trace(trace));
+    if may_be { hidden } else { &[] }
+}
+
+/// Shows `look` the rows of all other traces; the chunk itself if it has none of `hidden`.
+pub(crate) fn without<T>(
+    hidden: &[TraceId],
+    place: Place<'_>,
+    budget: &Budget,
+    look: impl FnOnce(&dyn Chunk) -> query::Result<T>,
+) -> query::Result<T> {
+    if hidden.is_empty() {
+        return look(place.chunk());
+    }
+    let traces = place.chunk().traces()?;
+    let mut ids = Vec::new();
+    let number = |id: &TraceId| {
+        hidden.binary_search(id).err()?;
+        ids.push(*id);
+        Some(ids.len() as u32 - 1)
+    };
+    let numbers: Vec<Option<u32>> = traces.ids.iter().map(number).collect();
+    if ids.len() == numbers.len() {
+        return look(place.chunk());
+    }
+    let (mut runs, mut end) = (Vec::new(), 0);
+    for run in traces.ordinals.chunk_by(|a, b| a == b) {
+        let rows = end..end + run.len() as u32;
+        end = rows.end;
+        runs.extend(numbers[run[0] as usize].map(|trace| Run { trace, rows }));
+    }
+    look(&JoinedChunk::new(vec![Source { place, runs }], ids, budget))
+}

@@ -1,0 +1,180 @@
+//! Names every trace of some blocks, or of the live spans, that rules find: the engine of searches without a limit.
+//!
+//! A trace that also lies elsewhere is judged whole, even if its part here matches nothing. So all blocks that hold parts of it
+//! within an hour of each other get the same verdict.
+
+use std::sync::Arc;
+
+use model::{BlockId, TimeCoverage, TraceId};
+use parking_lot::Mutex;
+use query::budget::Budget;
+use query::source::{Chunk, TimeRange};
+use query::{Inspected, TraceSelector};
+
+use crate::error::Result;
+use crate::executor::{self, ChunkOutcome, QueryContext, ScanOperator, ScanStats};
+use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::snapshot::Snapshot;
+use crate::stage::Stage;
+
+/// The bit in [`Selection::found`] of traces in the sample.
+pub const SAMPLED: u64 = 1 << 63;
+
+/// Where traces are looked for.
+#[derive(Debug, Clone, Copy)]
+pub enum Target<'a> {
+    Blocks(&'a [BlockId]),
+    /// Live and spooled spans.
+    Live,
+}
+
+/// The rules of one selection.
+#[derive(Debug)]
+pub struct Rules {
+    /// Fewer than 64.
+    pub selectors: Vec<TraceSelector>,
+    /// `Some`: every trace gets a verdict, and this share of them (0 to 1) is selected by the hash of its id. `None`: a match
+    /// need only be found in the block that holds the matching spans, so indexes and filters spare most reads.
+    pub sample: Option<f64>,
+}
+
+/// The result of [`select`].
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// Ascending, with a bit for each selector that found the trace.
+    pub found: Vec<(TraceId, u64)>,
+    /// Covers the chunks in which they were found.
+    pub times: TimeCoverage,
+    /// Traces that got a verdict, if there is a sample.
+    pub traces: u64,
+    /// Of those, by whether it lies in several places and then by its hash, the first.
+    first: Option<(bool, u64, TraceId)>,
+    /// Parts that could not be read; the selection may lack traces unless this is empty.
+    pub missing: Vec<String>,
+}
+
+impl Selection {
+    /// The trace that the smallest sample would have, preferably one that lies in a single place.
+    pub fn first_of_sample(&self) -> Option<TraceId> {
+        self.first.map(|(_, _, trace)| trace)
+    }
+}
+
+/// Whether a trace is in a sample of this share. Every release has to decide alike, or parts of one trace fare differently.
+pub fn is_sampled(trace: &TraceId, share: f64) -> bool {
+    (sample_hash(trace) as f64) < share * (1_u64 << 53) as f64
+}
+
+/// Of 53 bits, which a double holds exactly.
+fn sample_hash(trace: &TraceId) -> u64 {
+    block::bloom::hash(u64::from_le_bytes(*b"sampling"), &trace.0) >> 11
+}
+
+/// Errors: those of the budget.
+pub async fn select(
+    snapshot: &Arc<Snapshot>,
+    target: Target<'_>,
+    rules: &Arc<Rules>,
+    context: &QueryContext,
+) -> Result<Selection> {
+    let joins = rules.sample.is_some() || rules.selectors.iter().any(TraceSelector::needs_whole_trace);
+    let joining = if joins {
+        SplitTraceHandling::Whole
+    } else {
+        SplitTraceHandling::Apart
+    };
+    let (mut stats, selection) = (ScanStats::default(), Arc::<Mutex<Selection>>::default());
+    let mut planner = ScanPlanner::new(snapshot, &context.blocks, TimeRange::ALWAYS, joining, &mut stats);
+    planner.only(match target {
+        Target::Blocks(blocks) => blocks,
+        Target::Live => &[],
+    });
+    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
+        jobs.retain(|job| job.home().is_some() == matches!(target, Target::Blocks(_)));
+        let work = Arc::new(Selecting {
+            rules: Arc::clone(rules),
+            stage,
+            split: Mutex::default(),
+            selection: Arc::clone(&selection),
+        });
+        executor::run(snapshot, context, &work, jobs, &mut stats).await?;
+        let mut traces = std::mem::take(&mut *work.split.lock());
+        traces.sort_unstable();
+        traces.dedup();
+        if !traces.is_empty() {
+            let (latest_start, places) = (u64::MAX, Arc::clone(&work.stage.places));
+            let whole = vec![Job::Whole {
+                traces,
+                latest_start,
+                places,
+            }];
+            executor::run(snapshot, context, &work, whole, &mut stats).await?;
+        }
+    }
+    let mut selection = std::mem::take(&mut *selection.lock());
+    combine(&mut selection.found);
+    selection.missing = stats.missing;
+    Ok(selection)
+}
+
+/// Sorts, and leaves one entry for each trace.
+fn combine(found: &mut Vec<(TraceId, u64)>) {
+    found.sort_unstable();
+    found.dedup_by(|next, kept| {
+        let is_same = next.0 == kept.0;
+        kept.1 |= if is_same { next.1 } else { 0 };
+        is_same
+    });
+}
+
+struct Selecting {
+    rules: Arc<Rules>,
+    stage: Stage,
+    /// Traces to be joined.
+    split: Mutex<Vec<TraceId>>,
+    selection: Arc<Mutex<Selection>>,
+}
+
+impl ScanOperator for Selecting {
+    type Part = ();
+
+    fn look(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
+        let is_split = |trace: &TraceId| self.stage.may_have_more(trace, job);
+        let mut found = Vec::new();
+        for (number, selector) in self.rules.selectors.iter().enumerate() {
+            found.extend(
+                selector
+                    .select(chunk, &is_split, budget)?
+                    .into_iter()
+                    .map(|trace| (trace, 1 << number)),
+            );
+        }
+        let needs_ids = self.rules.sample.is_some() || !self.stage.split.is_empty();
+        let ids = if needs_ids { chunk.traces()?.ids } else { &[] };
+        let (split, whole): (Vec<TraceId>, Vec<TraceId>) = ids.iter().partition(|trace| is_split(trace));
+        let share = self.rules.sample.unwrap_or_default();
+        found.extend(
+            whole
+                .iter()
+                .filter(|trace| is_sampled(trace, share))
+                .map(|trace| (*trace, SAMPLED)),
+        );
+        combine(&mut found);
+        budget.hold(size_of_val(found.as_slice()) + size_of_val(split.as_slice()))?;
+        self.split.lock().extend(split);
+        let ranked = whole.iter().map(|trace| (job.is_whole(), sample_hash(trace), *trace));
+        let mut selection = self.selection.lock();
+        selection.first = ranked.chain(selection.first).min();
+        selection.traces += whole.len() as u64;
+        if !found.is_empty() {
+            let range = chunk.time_range();
+            selection.times.add(range.start_unix_nanos, range.end_unix_nanos);
+            selection.found.extend(found);
+        }
+        Ok(ChunkOutcome::Inspected(Inspected::default()))
+    }
+
+    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
+        Ok(())
+    }
+}

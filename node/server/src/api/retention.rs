@@ -1,0 +1,38 @@
+//! `POST /api/retention/try`: rules of `keep` and `erase` in, a table of their effect on the newest blocks out.
+
+use ::http::HeaderMap;
+use settings::NodeSettings;
+use settings::retention_rules::RetentionRules;
+
+use super::answer::EncodedAnswer;
+use super::params::refuse;
+use super::{Api, status};
+use crate::api_error::ApiError;
+use crate::reload::check_rules;
+
+impl Api {
+    pub(super) async fn try_rules(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let [tenant] = &caller.tenants[..] else {
+            return Err(refuse("rules are tried for one tenant at a time"));
+        };
+        let rules: RetentionRules =
+            serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
+        // Checked as settings, so that rules which pass here are taken there.
+        let mut settings = NodeSettings::default();
+        let limits = &mut settings.limits.defaults;
+        (limits.keep, limits.keep_percent, limits.erase) =
+            (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
+        let checked = settings.validate().and_then(|()| check_rules(&settings));
+        checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
+        let time = self.time(
+            "query.metrics_timeout",
+            self.settings.query.metrics_timeout,
+            &caller.limits,
+        );
+        let trial = self
+            .in_turn(&caller, time, self.querier.try_rules(tenant.clone(), rules))
+            .await?;
+        Ok(status::text(&trial.to_string()))
+    }
+}

@@ -1,0 +1,89 @@
+//! The reader as the rules of `keep` and `erase` use it: snapshots with hidden traces, budgets without limits, dry runs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use lifecycle::trial::Trial;
+use lifecycle::{ErasureStatus, Host};
+use model::{Clock, TenantId};
+use query::budget::{Budget, Limits};
+use search::executor::QueryContext;
+use search::snapshot::Snapshot;
+use settings::retention_rules::RetentionRules;
+use settings::{LimitSettings, RetentionSettings};
+use shard::catalog_client::CatalogClient;
+
+use super::reader::Reader;
+use crate::api_error::ApiError;
+use crate::querier::{Consistency, Querier as _, budget_limits};
+
+/// Few, so that queries keep most of their memory.
+const BACKGROUND_THREADS: usize = 2;
+
+impl Reader {
+    pub(crate) fn erasing_tenants(&self, limits: &LimitSettings) -> BTreeSet<TenantId> {
+        self.erasures.tenants(limits, || self.stored_tenants("", usize::MAX))
+    }
+
+    pub(crate) fn erasure(&self) -> ErasureStatus {
+        let (limits, now) = (self.common.limits.load(), self.common.clock.monotonic());
+        self.erasures.status(
+            &self.erasing_tenants(&limits),
+            &limits,
+            self.ring.group().is_leader(),
+            now,
+        )
+    }
+
+    /// Without hidden traces: counts by rule would give their values away.
+    pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
+        let snapshot = self.snapshot(&tenant, Consistency::Strict).await?;
+        let limits = budget_limits(&self.common.limits.load().of(tenant.as_str()));
+        let (context, _cancel) = self.context(&[tenant], limits);
+        Ok(lifecycle::trial::run(&snapshot, &rules, &context).await?)
+    }
+}
+
+impl Host for Reader {
+    fn limits(&self) -> Arc<LimitSettings> {
+        self.common.limits.load_full()
+    }
+
+    fn settings(&self) -> &RetentionSettings {
+        &self.common.settings.retention
+    }
+
+    fn catalog(&self) -> &dyn CatalogClient {
+        &*self.ring
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.common.clock
+    }
+
+    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        Box::pin(async {
+            self.whole_snapshot(tenant, Consistency::Strict, None)
+                .await
+                .map_err(anyhow::Error::msg)
+        })
+    }
+
+    fn background_context(&self) -> QueryContext {
+        let limits = Limits {
+            spans_max: u64::MAX,
+            bytes_max: u64::MAX,
+            join_steps_max: u64::MAX,
+            memory_max: self.common.budgets.queries.bytes(),
+            ..Limits::default()
+        };
+        QueryContext {
+            blocks: Arc::clone(&self.blocks),
+            scheduler: Arc::clone(&self.scheduler),
+            threads: BACKGROUND_THREADS,
+            budget: Budget::sharing(limits, vec![Arc::clone(&self.memory)]),
+            scanners: None,
+        }
+    }
+}

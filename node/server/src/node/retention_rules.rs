@@ -1,0 +1,178 @@
+//! The tasks that carry out `keep` and `erase` ([`lifecycle`]). Without such rules they only look at the settings.
+//!
+//! | task | where | when |
+//! |---|---|---|
+//! | search for traces to be erased | every node | every [`SEARCH_EVERY`], and when the limits change |
+//! | wipe of the log | every node | see [`lifecycle::Erasures::is_wipe_due`] |
+//! | rounds that list blocks to be written again | the ring's leader | `retention.interval` |
+//! | the rewrites themselves | the ring's leader | in turns with merges, erasure first |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::ring::Body;
+use futures::future::BoxFuture;
+use lifecycle::{Eraser, Scanner, Thinner};
+use shard::catalog_client::CatalogClient as _;
+use shard::compaction::Compactor;
+use wal::Wal;
+
+use super::Background;
+use super::read::ReadPath;
+use super::read::reader::Reader;
+use super::storage::Storage;
+use super::storage::housekeeping::{Rewrites, say};
+use super::storage::shards::Shards;
+
+const SEARCH_EVERY: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_secs(1);
+/// The longest pause between two steps of a wipe that does not get on.
+const WIPE_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Traces of a tenant that are hidden at once: 64 MB, and no more than a quarter of `memory.queries`.
+const HIDDEN_MAX: usize = 4_000_000;
+/// From this feature level on every node keeps `is_thinned` and summaries when it merges.
+const THINNING_LEVEL: u32 = 1;
+
+const THINNING_NOTICE: &str = "thinning";
+const ERASURE_NOTICE: &str = "erasure";
+
+pub(crate) struct RuleTasks {
+    reader: Arc<Reader>,
+    shards: Arc<Shards>,
+    wal: Wal,
+    thinner: Thinner,
+    eraser: Eraser,
+}
+
+impl RuleTasks {
+    pub(crate) fn start(storage: &Storage, read: &ReadPath, background: &Background) -> Arc<Self> {
+        let tasks = Arc::new(Self {
+            reader: Arc::clone(&read.reader),
+            shards: Arc::clone(&storage.shards),
+            wal: storage.wal.clone(),
+            thinner: Thinner::new(Arc::clone(&storage.safeguards)),
+            eraser: Eraser::new(Arc::clone(&read.reader.erasures)),
+        });
+        background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).search()));
+        background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).wipe()));
+        background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).plan()));
+        tasks
+    }
+
+    async fn search(self: Arc<Self>) {
+        let (reader, common) = (&*self.reader, &self.reader.common);
+        let traces_max = HIDDEN_MAX.min(common.budgets.queries.as_usize() / 4 / size_of::<model::TraceId>());
+        let mut scanner = Scanner::new(Arc::clone(&reader.erasures), traces_max);
+        loop {
+            let (limits, next) = (common.limits.load_full(), tokio::time::Instant::now() + SEARCH_EVERY);
+            let has_more = scanner.pass(reader, &reader.erasing_tenants(&limits)).await;
+            let pending = reader.erasure().pending;
+            let notice = pending.first_key_value().map(|(tenant, why)| match pending.len() - 1 {
+                0 => format!("tenant {tenant}: {why}"),
+                others => format!("tenant {tenant}: {why}. {others} other tenants are at /status/erasure"),
+            });
+            common.notices.set(ERASURE_NOTICE, notice);
+            while !has_more && tokio::time::Instant::now() < next && Arc::ptr_eq(&limits, &common.limits.load()) {
+                tokio::time::sleep(POLL).await;
+            }
+        }
+    }
+
+    async fn wipe(self: Arc<Self>) {
+        let (erasures, common) = (&self.reader.erasures, &self.reader.common);
+        loop {
+            tokio::time::sleep(SEARCH_EVERY).await;
+            let begun = common.clock.monotonic();
+            if erasures.is_wipe_due(
+                begun,
+                common.settings.retention.interval.duration().max(SEARCH_EVERY + POLL),
+            ) {
+                let wiped = self.wipe_once().await;
+                erasures.note_wipe(
+                    wiped
+                        .map(|()| begun)
+                        .map_err(|error| format!("the log cannot be wiped: {error:#}")),
+                );
+            }
+        }
+    }
+
+    /// Removes from this node's disk every entry that blocks cover now.
+    async fn wipe_once(&self) -> anyhow::Result<()> {
+        let (view, erasures) = (self.reader.ring.view(), &self.reader.erasures);
+        for key in self
+            .shards
+            .all()
+            .into_iter()
+            .map(|replica| replica.key)
+            .collect::<Vec<_>>()
+        {
+            // A generation that the catalog has retired is waited for until its replica is deleted.
+            let is_behind = |purged| {
+                view.watermark(key)
+                    .or_else(|| self.reader.ring.view().watermark(key))
+                    .is_none_or(|covered| purged < covered)
+            };
+            while self
+                .shards
+                .get(key)
+                .is_some_and(|replica| is_behind(replica.group.status().purged))
+            {
+                erasures.note_wipe(Err(format!("this node's log of shard {key} is not purged yet")));
+                tokio::time::sleep(POLL).await;
+            }
+        }
+        self.wal.begin_wipe()?;
+        let mut pause = POLL;
+        loop {
+            let wal = self.wal.clone();
+            let left = tokio::task::spawn_blocking(move || wal.wipe()).await??;
+            let Some(file) = left.first() else { return Ok(()) };
+            erasures.note_wipe(Err(format!("the log file {} is not removed yet", file.display())));
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(WIPE_PAUSE_MAX);
+        }
+    }
+
+    async fn plan(self: Arc<Self>) {
+        let (reader, common) = (&*self.reader, &self.reader.common);
+        loop {
+            tokio::time::sleep(common.settings.retention.interval.duration()).await;
+            let mut notice = None;
+            if reader.ring.group().is_leader() {
+                self.eraser.plan(reader).await;
+                notice = match self.may_thin().await {
+                    Ok(true) => self.thinner.plan(reader).await,
+                    Ok(false) => None,
+                    Err(error) => Some(format!("nothing is thinned until all nodes are upgraded: {error:#}")),
+                };
+            } else {
+                self.eraser.stand_down();
+                self.thinner.stand_down();
+            }
+            say(&common.notices, THINNING_NOTICE, notice);
+        }
+    }
+
+    /// Switches the feature level on with the first `thin_after`: nodes of earlier releases refuse that setting anyway.
+    async fn may_thin(&self) -> anyhow::Result<bool> {
+        let (ring, limits) = (&self.reader.ring, self.reader.common.limits.load_full());
+        if ring.ring_view().state.feature_level >= THINNING_LEVEL {
+            return Ok(true);
+        }
+        let is_wanted =
+            limits.defaults.thin_after.is_some() || limits.tenants.values().any(|own| own.thin_after.is_some());
+        if is_wanted {
+            ring.propose(Body::RaiseFeatureLevel(THINNING_LEVEL)).await?;
+        }
+        Ok(is_wanted)
+    }
+}
+
+impl Rewrites for RuleTasks {
+    fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool> {
+        Box::pin(async {
+            self.eraser.step(&*self.reader, compactor).await || self.thinner.step(&*self.reader, compactor).await
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! Proof that some bytes are nowhere in the object store, which trusts neither catalog, indexes nor queries.
+//!
+//! Everything that a node compresses is a zstd frame, and texts stand in one piece. So the search needs to know no format: it
+//! looks at the bytes as they are, and decompresses from wherever a frame seems to begin.
+
+use futures::TryStreamExt as _;
+use memchr::memmem;
+use object_store::ObjectStoreExt as _;
+use zstd::stream::raw::{Decoder, Operation as _};
+
+use crate::error::{Error, Result};
+use crate::store::Store;
+
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
+/// Reads every object below the prefix. Returns how many there are, and the keys of those that hold one of `secrets`.
+pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, Vec<String>)> {
+    let (mut listed, mut objects, mut holding) = (store.list(""), 0, Vec::new());
+    while let Some((key, meta)) = listed.try_next().await? {
+        let read = async {
+            let mut search = SecretSearch::new(secrets);
+            let mut parts = store.inner().get(&meta.location).await?.into_stream();
+            while let Some(part) = parts.try_next().await? {
+                if search.finds_in_next(&part) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        };
+        match read.await {
+            Ok(true) => holding.push(key),
+            Ok(false) | Err(object_store::Error::NotFound { .. }) => {}
+            Err(source) => {
+                return Err(Error::Store {
+                    operation: "read",
+                    path: key,
+                    source,
+                });
+            }
+        }
+        objects += 1;
+    }
+    Ok((objects, holding))
+}
+
+/// Searches one stream of bytes, piece by piece.
+pub struct SecretSearch<'a> {
+    secrets: &'a [&'a [u8]],
+    /// The end of the stream so far.
+    window: Vec<u8>,
+    /// Frames that go on in the next piece, each with the end of its output so far.
+    frames: Vec<(Decoder<'static>, Vec<u8>)>,
+}
+
+impl std::fmt::Debug for SecretSearch<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SecretSearch").finish_non_exhaustive()
+    }
+}
+
+impl<'a> SecretSearch<'a> {
+    pub fn new(secrets: &'a [&'a [u8]]) -> Self {
+        Self {
+            secrets,
+            window: Vec::new(),
+            frames: Vec::new(),
+        }
+    }
+
+    /// Whether a secret ends in the next piece of the stream, plain or compressed.
+    pub fn finds_in_next(&mut self, piece: &[u8]) -> bool {
+        if slide(&mut self.window, piece, self.secrets) {
+            return true;
+        }
+        let fresh = &self.window[(self.window.len() - piece.len()).saturating_sub(ZSTD_MAGIC.len() - 1)..];
+        let decoder = || Decoder::new().expect("a decoder without a dictionary needs only memory");
+        let begun = memmem::find_iter(fresh, &ZSTD_MAGIC).map(|at| ((decoder(), Vec::new()), &fresh[at..]));
+        let going_on = std::mem::take(&mut self.frames).into_iter().map(|frame| (frame, piece));
+        let mut plain = vec![0; 128 << 10];
+        for ((mut decoder, mut window), mut input) in going_on.chain(begun) {
+            // An error means that these four bytes began no frame.
+            while let Ok(status) = decoder.run_on_buffers(input, &mut plain) {
+                if slide(&mut window, &plain[..status.bytes_written], self.secrets) {
+                    return true;
+                }
+                input = &input[status.bytes_read..];
+                if status.remaining == 0 {
+                    break;
+                }
+                if input.is_empty() && status.bytes_written < plain.len() {
+                    self.frames.push((decoder, window));
+                    break;
+                }
+            }
+        }
+        false
+    }
+}
+
+/// Moves `window` on to `piece`, keeping enough for a secret that lies across the border; says whether it holds one.
+fn slide(window: &mut Vec<u8>, piece: &[u8], secrets: &[&[u8]]) -> bool {
+    let overlap = secrets
+        .iter()
+        .map(|secret| secret.len())
+        .fold(ZSTD_MAGIC.len(), usize::max);
+    window.drain(..window.len().saturating_sub(overlap));
+    window.extend_from_slice(piece);
+    secrets.iter().any(|secret| memmem::find(window, secret).is_some())
+}

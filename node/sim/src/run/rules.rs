@@ -1,0 +1,160 @@
+//! After the scenario a trace is erased, and then all blocks are thinned, while twenty leaders of the ring are killed.
+//!
+//! I15: once every node says that erasure is done, no object and no log holds the trace. Before `thin_after` everything else is
+//! there; afterwards the kept traces are whole, and summaries still count every span.
+
+use anyhow::Context as _;
+use futures::{FutureExt as _, TryStreamExt as _};
+use object_store::{ObjectStore as _, ObjectStoreExt as _};
+use settings::Period;
+use shard::fsck::absence::SecretSearch;
+use wal::sim_vfs::Crash;
+
+use super::{FLUSH_MILLIS, RECOVER_MILLIS, Run, SETTLE_MILLIS};
+use crate::machine::Machine;
+use crate::spans::{Spans, Trace};
+
+const KILLS_PER_PHASE: u64 = 10;
+/// Steps of the clocks until the upload of a killed leader is collected, and some to spare.
+const STEPS_MAX: i64 = 24;
+/// Traces with a span of one of the first so many batches are kept.
+const KEPT_BATCHES: u64 = 13;
+
+impl Run {
+    pub(super) fn erase_and_thin(&mut self) -> anyhow::Result<()> {
+        // Without merges the newest blocks stay in objects of both tenants.
+        self.restart_with("{}")?;
+        self.clients.rate_per_mille = 50;
+        self.wait(2_000)?;
+        self.clients.rate_per_mille = 0;
+        self.until("the leak is in blocks", RECOVER_MILLIS + FLUSH_MILLIS, |run| {
+            run.clients.all_stored()
+                && run
+                    .stored_in_blocks()
+                    .is_some_and(|spans| spans >= run.clients.stored_spans())
+        })?;
+        let batch = self.clients.tally.sent - 20;
+        let (leak, spans) = (Trace::Own(batch), self.clients.spans);
+        let secret = spans.span(batch, 1).span_id;
+        anyhow::ensure!(
+            self.is_over() || self.holds(&secret)?,
+            "the secret cannot be seen where it is"
+        );
+
+        self.world.note("story", "a trace is erased");
+        let (tenant, trace) = (spans.tenant_of(batch), spans.trace_id(leak));
+        let keep = format!("keep: ['{{ span.sim.batch < {KEPT_BATCHES} }}']");
+        self.restart_with(&format!(
+            "{{tenants: {{{tenant}: {{thin_after: 10d, {keep}, erase: ['{{ trace:id = \"{trace}\" }}']}}}}}}"
+        ))?;
+        self.clients.erased.insert(leak);
+        self.clients.may_be_gone.insert(leak);
+        self.kill_leaders()?;
+        let mut steps = 0;
+        while !self.is_erased() && !self.is_over() {
+            self.wait(10_000)?;
+            steps += 1;
+            self.step_clocks(steps)?;
+            if steps == STEPS_MAX {
+                self.world.broken("I7 erasure does not end".to_owned());
+            }
+        }
+        if self.holds(&secret)? {
+            self.world
+                .broken("I15 erasure is reported as done, and the span is still stored".to_owned());
+        }
+        self.ask_all(false)?;
+
+        self.world.note("story", "blocks are thinned");
+        for more in 1..=2 {
+            self.step_clocks(steps + more)?;
+        }
+        self.restart_with(&format!("{{defaults: {{thin_after: 1h, {keep}}}}}"))?;
+        let others = self
+            .clients
+            .traces()
+            .into_iter()
+            .filter(|trace| Spans::batches_of(*trace).start >= KEPT_BATCHES);
+        self.clients.may_be_gone.extend(others);
+        self.kill_leaders()?;
+        self.until("all blocks are thinned", SETTLE_MILLIS, |run| {
+            run.machines.iter().filter_map(Machine::observer).all(|observer| {
+                let ring = observer.ring();
+                let mut blocks = ring
+                    .state
+                    .catalog
+                    .view()
+                    .tenants()
+                    .flat_map(|(_, blocks)| blocks.iter());
+                blocks.all(|record| record.extent.is_thinned)
+            })
+        })?;
+        self.check_objects()?;
+        self.ask_all(false)
+    }
+
+    fn restart_with(&mut self, limits: &str) -> anyhow::Result<()> {
+        let limits = settings::parse(&format!("limits: {limits}"))?.limits;
+        for settings in self.machines.iter_mut().map(|machine| &mut machine.around.settings) {
+            settings.limits = limits.clone();
+            (settings.compaction.enabled, settings.compaction.interval) = (false, Period::secs(1));
+            let retention = &mut settings.retention;
+            (retention.interval, retention.large_drop_wait) = (Period::secs(1), Period::secs(0));
+            // The clocks are moved on purpose.
+            (retention.delete_grace, retention.clock_jump_max) = (Period::hours(1), Period::days(2));
+        }
+        self.restart_all()?;
+        self.until("the cluster goes on with other rules", SETTLE_MILLIS, Self::is_settled)
+    }
+
+    /// Each leader lives a little longer than the one before, so that they die in different steps of their work.
+    fn kill_leaders(&mut self) -> anyhow::Result<()> {
+        let leads = |machine: &Machine| {
+            machine
+                .observer()
+                .is_some_and(|observer| observer.ring_group().leadership.is_leader)
+        };
+        for kill in 0..KILLS_PER_PHASE {
+            self.until("the ring has a leader", SETTLE_MILLIS, |run| {
+                run.machines.iter().any(leads)
+            })?;
+            self.wait(600 + 330 * kill)?;
+            for leader in self.machines.iter_mut().filter(|machine| leads(machine)) {
+                leader.crash(Crash::Torn);
+            }
+        }
+        self.until("the cluster goes on", SETTLE_MILLIS, |run| {
+            run.is_settled() && run.machines.iter().any(leads)
+        })?;
+        self.wait(15_000)
+    }
+
+    fn wait(&mut self, millis: u64) -> anyhow::Result<()> {
+        let end = self.world.now_millis() + millis;
+        self.until("time passes", millis + 1, |run| run.world.now_millis() >= end)
+    }
+
+    /// As the operator judges it.
+    fn is_erased(&self) -> bool {
+        let said: Option<Vec<_>> = self.machines.iter().map(Machine::erased).collect();
+        said.is_some_and(|said| {
+            said.iter().all(|(is_done, _)| *is_done) && said.iter().any(|(_, of_bucket)| *of_bucket)
+        })
+    }
+
+    /// Whether an object of the bucket or a file of a log holds these bytes.
+    fn holds(&self, secret: &[u8]) -> anyhow::Result<bool> {
+        let objects = self.bucket.objects();
+        let objects = &objects;
+        let read = objects
+            .list(None)
+            .and_then(|meta| async move { Ok(objects.get(&meta.location).await?.bytes().await?.to_vec()) });
+        let mut files: Vec<Vec<u8>> = read.try_collect().now_or_never().context("memory does not wait")??;
+        for machine in &self.machines {
+            files.extend(machine.log_files()?);
+        }
+        Ok(files
+            .iter()
+            .any(|bytes| SecretSearch::new(&[secret]).finds_in_next(bytes)))
+    }
+}
