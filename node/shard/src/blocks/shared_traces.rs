@@ -71,11 +71,12 @@ pub struct FoundShared {
 impl FoundShared {
     /// Adds traces that may go on anywhere at these times.
     pub fn add(&mut self, traces: impl IntoIterator<Item = TraceId>, times: &TimeCoverage) {
-        let before = self.traces.len();
-        self.traces.extend(traces);
-        if self.traces.len() > before {
+        let mut traces = traces.into_iter().peekable();
+        // Also for traces that are listed already: they may lie in several other blocks.
+        if traces.peek().is_some() {
             self.times.add_all(times);
         }
+        self.traces.extend(traces);
     }
 
     /// As the record of the new block says it.
@@ -342,5 +343,16 @@ mod tests {
             SplitTraces::Listed([trace(1), trace(3)].into()),
             "the others are in memory by now"
         );
+    }
+
+    #[test]
+    fn a_trace_in_two_other_blocks_is_listed_with_the_times_of_both() {
+        let [first, second, unshared] = [1, 2, 3].map(|number: u64| number << 50);
+        let mut found = FoundShared::default();
+        found.add([TraceId([1; 16])], &TimeCoverage::of(first, first + 1));
+        found.add([TraceId([1; 16])], &TimeCoverage::of(second, second + 1));
+        found.add([], &TimeCoverage::of(unshared, unshared + 1));
+        let covered = [first, second, unshared].map(|time| found.times.overlaps(time, time + 1));
+        assert_eq!(covered, [true, true, false]);
     }
 }
