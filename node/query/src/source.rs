@@ -163,6 +163,11 @@ pub trait Chunk: Send + Sync {
         self.columns(column)
     }
 
+    /// The same for a caller that leaves a note ([`Chunk::remember`]) in their place: storage does not cache the columns too.
+    fn columns_uncached(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
+        self.columns(column)
+    }
+
     /// Like [`Chunk::columns`], but only the values at `rows` (ascending, no repeats) will be looked at: what is answered
     /// for other rows does not matter. Storage that decodes page by page overrides this.
     fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {

@@ -583,7 +583,12 @@ pub fn collect_tag_values(
     for (column, meaning) in &columns {
         match chunk.listed_values(column).filter(|_| *meaning == Meaning::Plain) {
             Some(values) => values.iter().for_each(|value| own.add_static(value)),
-            None => collect_columns(&ctx, &ctx.columns(column)?, *meaning, None, &mut own)?,
+            None => {
+                budget.check()?;
+                // Cached columns would push the notes of other chunks out, which then need their columns again.
+                let columns = ctx.checked(chunk.columns_uncached(column)?)?;
+                collect_columns(&ctx, &columns, *meaning, None, &mut own)?;
+            }
         }
     }
     own.settle();

@@ -134,7 +134,7 @@ impl<'c> Context<'c> {
         self.checked(columns)
     }
 
-    fn checked(&self, columns: Vec<model::column::ColumnCow<'c>>) -> Result<Physical<'c>> {
+    pub(crate) fn checked(&self, columns: Vec<model::column::ColumnCow<'c>>) -> Result<Physical<'c>> {
         for column in &columns {
             let view = column.view();
             let fits = match view.rows {

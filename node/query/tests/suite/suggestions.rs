@@ -50,6 +50,7 @@ struct Remembering {
     chunk: MemoryChunk,
     notes: Mutex<HashMap<String, Note>>,
     reads: AtomicUsize,
+    uncached_reads: AtomicUsize,
 }
 
 impl Chunk for Remembering {
@@ -68,6 +69,11 @@ impl Chunk for Remembering {
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.chunk.columns(column)
+    }
+
+    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        self.uncached_reads.fetch_add(1, Ordering::Relaxed);
+        self.columns(column)
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
@@ -94,6 +100,7 @@ fn values_of_all_spans_are_read_once() {
         chunk: MemoryChunk::preorder(vec![span(1, 5), span(2, 3), span(3, 5)]),
         notes: Mutex::default(),
         reads: AtomicUsize::new(0),
+        uncached_reads: AtomicUsize::new(0),
     };
     let ask = |query: &str, field: &str, limit: usize| {
         let mut values = TagValues::new(limit);
@@ -110,6 +117,11 @@ fn values_of_all_spans_are_read_once() {
     assert_eq!(ask("{}", "span.x", 0), ("3 5".to_owned(), false, true));
     assert_eq!(ask("{}", "span.x", 0), ("3 5".to_owned(), false, false));
     assert_eq!(ask("{}", "span.x", 1), ("3".to_owned(), true, false));
+    assert_eq!(
+        chunk.uncached_reads.load(Ordering::Relaxed),
+        1,
+        "the note is cached, its column is not"
+    );
     // Of some spans, and of another field, nothing is known.
     assert_eq!(ask("{ span.x > 4 }", "span.x", 0), ("5".to_owned(), false, true));
     assert_eq!(ask("{}", ".x", 0), ("3 5".to_owned(), false, true));

@@ -622,6 +622,15 @@ impl Chunk for RowGroupChunk {
         Ok(owned(&read))
     }
 
+    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        if let Some(columns) = self.whole_if_kept(column)? {
+            return Ok(owned(&columns));
+        }
+        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
+        self.take_in(column, &read)?;
+        Ok(owned(&read))
+    }
+
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         let (index, filters) = (self.block.index(), self.block.filters());
         match (column, value) {
