@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::access::JwtProof;
 use crate::cluster::grafana::Correlations;
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
+use crate::cluster::policy::at_least_an_hour;
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::SpanMetricsStatus;
 use crate::quantity::{Period, Size};
-use crate::rule::{FORBIDDEN, INVALID, immutable, rule, rules, seconds};
+use crate::rule::{FORBIDDEN, immutable, rule, rules};
 use crate::section::section;
 
 /// What happens to a tenant's spans when the resource is deleted.
@@ -110,15 +111,23 @@ pub struct TracingTenantSpec {
 
 section! {
     /// How long spans are kept.
-    #[schemars(extend("x-kubernetes-validations" = rules([rule(
-        INVALID,
-        ".default",
-        "must be at least 1h: a slip of the unit would delete everything",
-        format!("!has(self.default) || ({}) >= 3600", seconds("self.default")),
-    )])))]
+    #[schemars(extend("x-kubernetes-validations" = rules(["default", "thinAfter"].map(at_least_an_hour))))]
     pub struct TenantRetention {
         /// How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live.
         default: Option<Period> = None,
+        /// From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is
+        /// not below the retention switches it off. Default: the cluster's. Change: live.
+        thin_after: Option<Period> = None,
+        /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: the cluster's. Change: live.
+        #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        keep: Option<Vec<String>> = None,
+        /// Percent of all other traces that stay after thinAfter. Default: the cluster's. Change: live.
+        #[schemars(range(min = 0, max = 100))]
+        keep_percent: Option<f64> = None,
+        /// TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased
+        /// reports. Name the attribute, not the secret. Default: the cluster's. Change: live.
+        #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        erase: Option<Vec<String>> = None,
     }
 }
 

@@ -67,6 +67,9 @@ pub struct NodeStatus {
     /// Hash of the limits in effect, see [`limits_hash`].
     #[serde(default)]
     pub limits: Option<String>,
+    /// Its part of the condition `Erased`; absent in versions that cannot erase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<ErasureView>,
     /// Its access control.
     #[serde(default, skip_serializing_if = "AccessView::is_unknown")]
     pub access: AccessView,
@@ -79,6 +82,16 @@ pub struct NodeStatus {
     /// Tenants that have spans, of a single node; others say it in their view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
+}
+
+/// A node's progress with the `erase` of its limits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ErasureView {
+    /// Whether it covers the bucket, as the leader's does.
+    pub checks_bucket: bool,
+    /// Tenants that are not done, with the reason.
+    pub pending: BTreeMap<String, String>,
 }
 
 impl NodeStatus {
@@ -470,6 +483,7 @@ pub(crate) fn standalone_like(signals: Signals) -> NodeStatus {
         signals: Some(signals),
         span_metrics: None,
         limits: None,
+        erasure: None,
         access: AccessView::Unknown,
         trust: None,
         certificate: None,

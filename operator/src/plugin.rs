@@ -5,6 +5,7 @@ pub mod copy;
 pub mod logs;
 pub mod open;
 pub mod report;
+pub mod trial;
 
 use std::collections::BTreeSet;
 

@@ -12,6 +12,7 @@ pub mod status_writer;
 pub mod tenant_status;
 
 mod conditions;
+mod erasure;
 mod hibernation;
 mod numbers;
 mod span_metrics;
@@ -58,7 +59,8 @@ fn stuck(resource: &TracingCluster, phase: &str, reason: &str, text: &str, now: 
     conditions.set("Ready", false, reason, text);
     conditions.set("Stalled", true, reason, text);
     // What runs goes on running as it was.
-    conditions.keep_others(&["Reconciling"]);
+    // A former `Erased` may be about other queries than the resource's.
+    conditions.keep_others(&["Reconciling", erasure::ERASED]);
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
     status.observed_generation = generation;

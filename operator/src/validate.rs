@@ -9,6 +9,7 @@
 pub mod adoption;
 pub mod prefix_conflict;
 pub(crate) mod protocols;
+pub mod retention_rules;
 pub mod span_metrics;
 pub mod tenants;
 

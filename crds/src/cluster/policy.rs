@@ -2,9 +2,21 @@
 //!
 //! All of it is pushed to running nodes; nothing here restarts a pod.
 
+use kube::core::Rule;
+
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
 use crate::section::section;
+
+/// The lower bound of a period after which spans are deleted.
+pub(crate) fn at_least_an_hour(field: &str) -> Rule {
+    rule(
+        INVALID,
+        &format!(".{field}"),
+        "must be at least 1h: a slip of the unit would delete everything",
+        format!("!has(self.{field}) || ({}) >= 3600", seconds(&format!("self.{field}"))),
+    )
+}
 
 section! {
     /// How long spans are kept.
@@ -19,12 +31,8 @@ section! {
                 seconds("(has(self.default) ? self.default : '14d')")
             ),
         ),
-        rule(
-            INVALID,
-            ".default",
-            "must be at least 1h: a slip of the unit would delete everything",
-            format!("!has(self.default) || ({}) >= 3600", seconds("self.default")),
-        ),
+        at_least_an_hour("default"),
+        at_least_an_hour("thinAfter"),
     ])))]
     pub struct Retention {
         /// For tenants that say nothing. Change: live.
@@ -34,6 +42,19 @@ section! {
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
         delete_grace: Period = Period::new("6h"),
+        /// From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is
+        /// not below the retention switches it off. Default: all traces stay. Change: live.
+        thin_after: Option<Period> = None,
+        /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: none. Change: live.
+        #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        keep: Option<Vec<String>> = None,
+        /// Percent of all other traces that stay after thinAfter. Default: 0. Change: live.
+        #[schemars(range(min = 0, max = 100))]
+        keep_percent: Option<f64> = None,
+        /// TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased
+        /// reports. Name the attribute, not the secret. Default: none. Change: live.
+        #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        erase: Option<Vec<String>> = None,
     }
 }
 

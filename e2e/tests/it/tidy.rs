@@ -90,7 +90,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("vivace-ui", &[]),
     ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
-    ("vivace-operator", &["crds", "settings"]),
+    ("vivace-operator", &["crds", "query", "settings"]),
     // The end-to-end tests run binaries only.
     ("vivace-e2e", &[]),
 ];

@@ -72,10 +72,14 @@ impl StandaloneAdmin {
     /// Whether the retention of the first tenants, and of one that is none, is as wanted: limits come as a whole.
     async fn has_limits(&self, node: &NodeAddress) -> Result<bool, AdminError> {
         let tenants = self.limits.tenants.keys().take(LOOKED_AT_MAX).map(String::as_str);
-        for tenant in tenants.chain(["any-other-tenant"]) {
+        // A new query of `erase` must not be reported as done by a node that has not read it.
+        let erasing = self.limits.tenants.iter().skip(LOOKED_AT_MAX);
+        let erasing = erasing.filter_map(|(tenant, patch)| patch.erase.as_ref().map(|_| tenant.as_str()));
+        let tenants: Vec<&str> = tenants.chain(erasing).chain(["any-other-tenant"]).collect();
+        for tenant in tenants {
             let (_, said) = self.get(node, &format!("/status/overrides/{tenant}")).await?;
             let wanted = format!("retention: {}", self.limits.of(tenant).retention);
-            if !said.lines().any(|line| line == wanted) {
+            if !said.lines().any(|line| line == wanted) || erase_in(&said) != self.limits.erase_of(tenant) {
                 return Ok(false);
             }
         }
@@ -122,6 +126,15 @@ pub(crate) fn query_endpoint(
     }
     let http = builder.build().map_err(|error| unreachable(node, error))?;
     Ok((http, format!("https://{host}:{port}")))
+}
+
+/// The queries of `erase` in a tenant's limits.
+fn erase_in(limits: &str) -> Vec<String> {
+    #[derive(serde::Deserialize)]
+    struct Rules {
+        erase: Vec<String>,
+    }
+    serde_saphyr::from_str(limits).map_or_else(|_| Vec::new(), |rules: Rules| rules.erase)
 }
 
 fn bracketed(ip: &str) -> String {
@@ -211,6 +224,7 @@ impl NodeAdmin for StandaloneAdmin {
             signals: None,
             span_metrics: Some(span_metrics_in(&overview)),
             limits,
+            erasure: serde_json::from_str(&self.get(node, "/status/erasure").await?.1).ok(),
             access: access_in(access, &page),
             trust: None,
             certificate: None,

@@ -1,5 +1,7 @@
 //! `kubectl tracing`: what a person asks of a tracing store, through the same resources as everybody else.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use crds::cluster::access::AccessMode;
@@ -13,9 +15,11 @@ use kube::{Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
 use vivace_operator::names;
-use vivace_operator::objects::client_tls::Hosts;
+use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
 use vivace_operator::plugin;
 use vivace_operator::plugin::connect::Encryption;
+use vivace_operator::plugin::trial::QueryAccess;
+use vivace_operator::validate::tenants::tenant_id;
 
 /// Lines of each node that are shown where nothing is written.
 const TAIL: i64 = 100;
@@ -63,7 +67,15 @@ enum Command {
     /// Tenants and what holds for them
     Tenants { cluster: String },
     /// Show how long spans are kept, or set it: `retention main 30d`
-    Retention { cluster: String, period: Option<String> },
+    Retention {
+        /// With --try a TracingTenant, or a TracingCluster with a single tenant [default: the resource in FILE]
+        #[arg(required_unless_present = "rules")]
+        cluster: Option<String>,
+        period: Option<String>,
+        /// Show which share of the newest blocks each rule in this manifest would keep or erase; changes nothing
+        #[arg(long = "try", value_name = "FILE", conflicts_with = "period")]
+        rules: Option<PathBuf>,
+    },
     /// Let this pod be the one that goes with the next step down
     Drain { cluster: String, pod: String },
     /// Restart every node, one by one
@@ -153,7 +165,16 @@ impl Session {
                 plugin::open::open(&self.namespace, &cluster.name_any(), scheme)?;
                 String::new()
             }
-            Command::Connect { tenant, client } => plugin::connect::text(&self.target(&tenant).await?, client),
+            Command::Connect { tenant, client } => {
+                let (target, access) = self.target(&tenant).await?;
+                if access.is_open {
+                    let cluster = target.cluster;
+                    bail!(
+                        "{cluster} asks for no tokens: `kubectl tracing status {cluster}` shows where spans and queries go"
+                    );
+                }
+                plugin::connect::text(&target, client)
+            }
             Command::Ring { cluster } => {
                 let cluster = self.get(&cluster).await?;
                 let status = cluster.status.clone().unwrap_or_default();
@@ -164,21 +185,16 @@ impl Session {
                 let found = self.tenants(&cluster).await?;
                 self.shown(&found, || plugin::tenants(&found))?
             }
-            Command::Retention { cluster, period: None } => {
-                let effective = self.get(&cluster).await?.status.and_then(|status| status.effective);
-                let retention = effective
-                    .and_then(|effective| effective.retention)
-                    .unwrap_or_else(|| "unknown".to_owned());
-                self.shown(&json!({"retention": retention}), || format!("{retention}\n"))?
-            }
             Command::Retention {
                 cluster,
-                period: Some(period),
+                rules: Some(file),
+                ..
             } => {
-                self.patch(&cluster, json!({"spec": {"retention": {"default": period}}}))
-                    .await?;
-                format!("spans of {cluster} are kept for {period}; nodes take it up within a minute\n")
+                let name = cluster.map_or_else(|| plugin::trial::resource_name(&file), Ok)?;
+                let (target, access) = self.target(&name).await?;
+                plugin::trial::run(self.client.clone(), &target, &access, &file).await?
             }
+            Command::Retention { cluster, period, .. } => self.retention(&cluster.unwrap_or_default(), period).await?,
             Command::Drain { cluster, pod } => {
                 let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
                 let found = pods.get(&pod).await?;
@@ -292,7 +308,7 @@ impl Session {
     }
 
     /// Whom a client is for: a tenant by the name of its resource, or a cluster that has only one.
-    async fn target(&self, name: &str) -> anyhow::Result<plugin::connect::Target> {
+    async fn target(&self, name: &str) -> anyhow::Result<(plugin::connect::Target, QueryAccess)> {
         let tenants = Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace);
         let tenant = tenants.get_opt(name).await?;
         let reference = tenant.as_ref().map(|tenant| &tenant.spec.cluster_ref);
@@ -308,13 +324,11 @@ impl Session {
             })?),
         };
         let auth = spec.as_ref().map(|spec| &spec.auth);
-        if auth.is_some_and(|auth| {
+        let is_open = auth.is_some_and(|auth| {
             auth.access
                 .as_ref()
                 .is_none_or(|access| access.mode == AccessMode::Open)
-        }) {
-            bail!("{cluster} asks for no tokens: `kubectl tracing status {cluster}` shows where spans and queries go");
-        }
+        });
         let has_tenants = auth.is_none_or(|auth| auth.mode == AuthMode::Header);
         if has_tenants && tenant.is_none() {
             bail!(
@@ -330,12 +344,17 @@ impl Session {
             .get_opt(&authority)
             .await?;
         let mode = spec.as_ref().map(|spec| spec.client_tls.mode);
-        let encryption = match (authority, mode) {
+        let encryption = match (&authority, mode) {
             (Some(_), _) => Encryption::Own,
             (None, Some(ClientTlsMode::Secret | ClientTlsMode::CertManager)) => Encryption::Known,
             _ => Encryption::None,
         };
-        Ok(plugin::connect::Target {
+        let access = QueryAccess {
+            tenant_id: of_tenant.map(tenant_id),
+            authority: authority.and_then(|authority| authority.data?.remove(CA_KEY)),
+            is_open,
+        };
+        let target = plugin::connect::Target {
             hosts: Hosts::of(cluster, &namespace, mode.unwrap_or_default()),
             encryption,
             cluster: cluster.to_owned(),
@@ -344,7 +363,24 @@ impl Session {
             tenant: tenant
                 .filter(|_| has_tenants)
                 .map(|_| (self.namespace.clone(), name.to_owned())),
-        })
+        };
+        Ok((target, access))
+    }
+
+    /// Sets a cluster's retention, or shows it.
+    async fn retention(&self, cluster: &str, period: Option<String>) -> anyhow::Result<String> {
+        if let Some(period) = period {
+            self.patch(cluster, json!({"spec": {"retention": {"default": period}}}))
+                .await?;
+            return Ok(format!(
+                "spans of {cluster} are kept for {period}; nodes take it up within a minute\n"
+            ));
+        }
+        let effective = self.get(cluster).await?.status.and_then(|status| status.effective);
+        let retention = effective
+            .and_then(|effective| effective.retention)
+            .unwrap_or_else(|| "unknown".to_owned());
+        self.shown(&json!({"retention": retention}), || format!("{retention}\n"))
     }
 
     async fn patch(&self, name: &str, patch: Value) -> anyhow::Result<()> {

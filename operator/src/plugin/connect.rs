@@ -47,14 +47,14 @@ pub struct Target {
 
 impl Target {
     /// Namespace and name of the Secret for a purpose.
-    fn secret(&self, grant: &str) -> (&str, String) {
+    pub(super) fn secret(&self, grant: &str) -> (&str, String) {
         match &self.tenant {
             Some((namespace, tenant)) => (namespace, names::tenant_token(tenant, grant)),
             None => (&self.namespace, names::cluster_token(&self.cluster, grant)),
         }
     }
 
-    fn scheme(&self) -> &'static str {
+    pub(super) fn scheme(&self) -> &'static str {
         match self.encryption {
             Encryption::None => "http",
             Encryption::Known | Encryption::Own => "https",

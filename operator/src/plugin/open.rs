@@ -32,7 +32,7 @@ pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> 
 }
 
 /// The usual port if it is free, else any.
-fn arguments(namespace: &str, cluster: &str, is_free: bool) -> [String; 5] {
+pub(super) fn arguments(namespace: &str, cluster: &str, is_free: bool) -> [String; 5] {
     let port = names::QUERY;
     let here = if is_free { port.to_string() } else { String::new() };
     [
@@ -45,7 +45,7 @@ fn arguments(namespace: &str, cluster: &str, is_free: bool) -> [String; 5] {
 }
 
 /// The port in `Forwarding from 127.0.0.1:41234 -> 3200`.
-fn port_of(line: &str) -> Option<u16> {
+pub(super) fn port_of(line: &str) -> Option<u16> {
     let (address, _) = line.strip_prefix("Forwarding from ")?.split_once(" -> ")?;
     address.rsplit_once(':')?.1.parse().ok()
 }

@@ -9,7 +9,7 @@ use crds::cluster::status::OperationKind;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use super::{datasources, hibernation, span_metrics, synced};
+use super::{datasources, erasure, hibernation, span_metrics, synced};
 use crate::admin::{Member, MemberState, RingView};
 use crate::apply::{Applied, ownership};
 use crate::objects::{DiscoveredKinds, Objects, tls_secret};
@@ -273,6 +273,7 @@ pub(super) fn conditions_of(
     grafana_condition(conditions, applied);
     refused_condition(conditions, applied);
     tenants_condition(conditions, cluster, observed);
+    erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
     client_tls_condition(conditions, cluster, observed);
     span_metrics::condition(conditions, cluster, observed);

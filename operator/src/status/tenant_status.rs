@@ -15,10 +15,10 @@ use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
 use crate::plan::jwt;
 use crate::plan::tokens::{READ, WRITE};
-use crate::status::{Conditions, rollouts, span_metrics, synced};
-use crate::validate::Cluster;
+use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
 use crate::validate::adoption::accepted_at;
 use crate::validate::tenants::{Rejection, Verdict};
+use crate::validate::{Cluster, retention_rules};
 
 /// Whether the tenant's Secrets show tokens that nodes take, and whoever else it names gets in; nothing where none are asked for.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
@@ -158,7 +158,12 @@ pub fn of_tenant(
             if let Some((are_ready, reason, said)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, said.clone());
             }
-            match tokens {
+            let wrong_rule = retention_rules::problem(&tenant.spec.retention);
+            match &wrong_rule {
+                Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
+                None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
+            }
+            match wrong_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
                 // Who waits for Ready mounts the Secrets next.
                 Some((false, reason, said)) if is_synced => conditions.set("Ready", false, reason, said),
                 _ if is_synced => conditions.set("Ready", true, "Synced", "nothing is left to do for it"),

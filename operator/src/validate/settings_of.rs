@@ -122,7 +122,18 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     let settings = overlaid(settings, &spec.config, &mut problems);
     protocols::check(&settings, cluster, &mut problems);
     // The node would take the same shares; nodes of an earlier version do not know how.
-    let settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
+    let summaries = settings.memory.summaries;
+    let mut settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
+    // Released nodes refuse this key, and every node that knows it computes its share.
+    settings.memory.summaries = summaries;
+    let rules = settings.limits.query_problems(query::TraceSelector::parse);
+    problems.extend(rules.into_iter().map(|problem| Problem {
+        field: match problem.field.strip_prefix("limits.defaults.") {
+            Some(rule) => format!("spec.retention.{rule}"),
+            None => said_in(&problem.field),
+        },
+        message: problem.message,
+    }));
     if let Err(error) = settings.validate() {
         // That there are no certificates is said above, in the resource's words.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");

@@ -17,8 +17,8 @@ use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use settings::{ByteSize, Limits, LimitsPatch};
 
-use crate::validate::Problem;
 use crate::validate::adoption::{self, StoredTenants};
+use crate::validate::{Problem, retention_rules};
 
 /// The tenant of everything while there is only one.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
@@ -117,6 +117,16 @@ pub(crate) fn resolve(
             message,
         }),
     }
+    match spec.retention.thin_after.as_ref().map(read).transpose() {
+        Ok(after) => defaults.thin_after = after,
+        Err(message) => problems.push(Problem {
+            field: "spec.retention.thinAfter".to_owned(),
+            message,
+        }),
+    }
+    defaults.keep = spec.retention.keep.clone().unwrap_or_default();
+    defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
+    defaults.erase = spec.retention.erase.clone().unwrap_or_default();
 
     let mut oldest_first: Vec<&Candidate> = candidates
         .iter()
@@ -273,6 +283,7 @@ fn wanted(
     if is_leaving {
         patch.retention = Some(SHORTEST);
     }
+    retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);
     Ok((patch, note))
 }
 

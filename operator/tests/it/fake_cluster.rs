@@ -449,6 +449,7 @@ impl FakeCluster {
             signals: None,
             span_metrics: None,
             limits: None,
+            erasure: None,
             access: AccessView::Absent,
             trust: Some(self.pods[pod].certificates.trust()),
             certificate: Some(self.pods[pod].certificates.signed_by.to_string()),

@@ -11,7 +11,7 @@ use crds::{TracingCluster, TracingClusterStatus, TracingTenant, TracingTenantSta
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Value, json};
-use vivace_operator::admin::{ReceiverView, SpanMetricsView, StorageProblem, StorageView};
+use vivace_operator::admin::{ErasureView, ReceiverView, SpanMetricsView, StorageProblem, StorageView, limits_hash};
 use vivace_operator::apply::apply;
 use vivace_operator::names;
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
@@ -530,6 +530,38 @@ async fn a_store_that_refuses_a_running_cluster_is_said_in_its_own_words() {
         assert_eq!((condition.status.as_str(), &condition.message), ("False", &message));
     }
     assert_eq!(operator.condition("Available").status, "True");
+}
+
+#[tokio::test]
+async fn erased_needs_every_node_with_the_present_queries_and_the_leaders_word_on_the_bucket() {
+    let mut operator = Operator::new().await;
+    operator.cluster.settings.limits.defaults.erase = vec!["{ .a = 1 }".to_owned()];
+    for (at, node) in operator.observed.nodes.values_mut().enumerate() {
+        node.limits = Some(limits_hash(&operator.cluster.settings.limits));
+        node.erasure = Some(ErasureView {
+            checks_bucket: at == 0,
+            pending: BTreeMap::new(),
+        });
+    }
+    let done = operator.observed.nodes.clone();
+    for (case, reason) in ["NodesUnseen", "NodesUnseen", "NoLeader", "Erasing", "Erased"]
+        .into_iter()
+        .enumerate()
+    {
+        operator.observed.nodes = done.clone();
+        let mut leader = operator.observed.nodes.first_entry().unwrap();
+        let report = leader.get_mut().erasure.as_mut().unwrap();
+        match case {
+            0 => drop(leader.remove()),
+            1 => leader.get_mut().limits = Some("older".to_owned()),
+            2 => report.checks_bucket = false,
+            3 => report.pending.extend([("shop".to_owned(), "2 blocks".to_owned())]),
+            _ => {}
+        }
+        operator.look().await;
+        let erased = operator.condition("Erased");
+        assert_eq!((erased.status == "True", &*erased.reason), (case == 4, reason));
+    }
 }
 
 #[tokio::test]

@@ -164,3 +164,30 @@ fn limits_are_spelled_as_the_node_spells_them() {
     assert_eq!((limits.live_traces_max, limits.queries_concurrent_max), (9, 7));
     assert_eq!(limits.search_range_max, settings::Period::days(30));
 }
+
+#[test]
+fn a_tenants_wrong_rule_deletes_nothing_and_leaves_its_other_settings() {
+    let wrong = candidate(
+        "tracing/wrong 01 retention: {default: 400d, keep: ['{ status = }'], erase: ['{', '{ .a = 1 }']}",
+        &[],
+    );
+    let problem = retention_rules::problem(&wrong.tenant.spec.retention).unwrap();
+    assert!(
+        problem.starts_with("spec.retention.keep[0]: parse error at line 1"),
+        "{problem}"
+    );
+    let tenants = resolved(
+        "auth: {mode: Header}, retention: {thinAfter: 2d, keep: ['{ status = error }'], keepPercent: 1}",
+        &[wrong, candidate("tracing/own 01 retention: {keep: []}", &[])],
+    );
+    let [wrong, own] = ["wrong", "own"].map(|tenant| tenants.defaults.patched(&tenants.patches[tenant]));
+    assert_eq!(
+        (wrong.thins_after(), wrong.retention),
+        (None, settings::Period::days(400))
+    );
+    assert_eq!(wrong.erase, ["{ .a = 1 }"]);
+    assert_eq!(
+        (own.thins_after(), own.keep.len(), own.keep_percent),
+        (Some(settings::Period::days(2)), 0, 1.0)
+    );
+}

@@ -1,0 +1,86 @@
+//! `kubectl tracing retention --try`: asks a node, through `kubectl port-forward`, for the effect of a file's rules.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, ensure};
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, Client};
+use settings::listen::SINGLE_TENANT;
+use settings::retention_rules::RetentionRules;
+
+use super::connect::Target;
+use super::open;
+use crate::objects::token;
+use crate::plan::tokens::READ;
+
+/// The parts of a request that a [`Target`] does not name.
+#[derive(Debug)]
+pub struct QueryAccess {
+    /// Absent where the cluster has a single tenant.
+    pub tenant_id: Option<String>,
+    /// The cluster's own certificate authority, as PEM.
+    pub authority: Option<String>,
+    /// Whether the cluster is known to ask for no token.
+    pub is_open: bool,
+}
+
+/// The name of the resource in a manifest.
+pub fn resource_name(file: &Path) -> anyhow::Result<String> {
+    let manifest: serde_json::Value = serde_saphyr::from_str(&settings::read_text(file)?)?;
+    let name = manifest["metadata"]["name"].as_str().map(str::to_owned);
+    name.context("the file has no metadata.name: name the TracingTenant or TracingCluster before --try")
+}
+
+/// Stops kubectl when it is dropped.
+struct PortForward(Child);
+
+impl Drop for PortForward {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+/// The node's table for the rules in `file`.
+pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &Path) -> anyhow::Result<String> {
+    let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
+    let rules = RetentionRules::read(file, tenant)?;
+    let mut kubectl = Command::new("kubectl")
+        .args(open::arguments(&target.namespace, &target.cluster, false))
+        .stdout(Stdio::piped())
+        .spawn()
+        .map(PortForward)
+        .context("cannot start kubectl, which forwards the port")?;
+    let output = BufReader::new(kubectl.0.stdout.as_mut().context("kubectl has no output")?);
+    let port = output
+        .lines()
+        .map_while(Result::ok)
+        .find_map(|line| open::port_of(&line));
+    let port = port.context("kubectl port-forward has ended")?;
+
+    // The certificate is for the Service's name.
+    let host = &target.hosts.query;
+    let mut http = reqwest::Client::builder()
+        .no_proxy()
+        .resolve(host, (Ipv4Addr::LOCALHOST, port).into());
+    if let Some(pem) = &access.authority {
+        http = http.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?);
+    }
+    let url = format!("{}://{host}:{port}/api/retention/try", target.scheme());
+    let mut request = http.build()?.post(url).header("X-Scope-OrgID", tenant).json(&rules);
+    if !access.is_open {
+        let (namespace, name) = target.secret(READ);
+        let secret = Api::<Secret>::namespaced(client, namespace).get_opt(&name).await?;
+        if let Some(token) = secret.and_then(|secret| secret.data?.remove(token::KEY)) {
+            request = request.bearer_auth(String::from_utf8_lossy(&token.0).trim());
+        }
+    }
+    let answer = request.send().await?;
+    let status = answer.status();
+    let text = answer.text().await?;
+    ensure!(status.is_success(), "{status}: {}", text.trim());
+    Ok(text)
+}

@@ -1,0 +1,58 @@
+//! The condition `Erased` of a cluster and of a tenant. Pure.
+//!
+//! It is absent without an `erase`. It is true only if every node has the present limits and reports nothing pending, and one of
+//! them has checked the bucket. Nothing is taken from an earlier look.
+
+use super::conditions::UNSEEN;
+use super::{Conditions, synced};
+use crate::observe::state::Observed;
+use crate::validate::Cluster;
+
+pub(super) const ERASED: &str = "Erased";
+
+/// Sets the condition of one tenant, or of all.
+pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: Option<&str>) {
+    let limits = &cluster.settings.limits;
+    let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();
+    let any_erases = || !limits.defaults.erase.is_empty() || limits.tenants.keys().any(|tenant| erases(tenant));
+    if !tenant.map_or_else(any_erases, erases) {
+        return;
+    }
+    match pending(cluster, observed, tenant) {
+        Some((reason, message)) => conditions.set(ERASED, false, reason, message),
+        None => conditions.set(
+            ERASED,
+            true,
+            "Erased",
+            "no object and no log holds a trace that erase finds",
+        ),
+    }
+}
+
+fn pending(cluster: &Cluster, observed: &Observed, tenant: Option<&str>) -> Option<(&'static str, String)> {
+    let (have, of) = synced(cluster, observed);
+    let of = of.max(observed.nodes.len());
+    let reports = observed.nodes.iter();
+    let mut reports: Vec<_> = reports
+        .filter_map(|(pod, node)| Some((pod, node.erasure.as_ref()?)))
+        .collect();
+    let have = have.min(reports.len());
+    if have < of {
+        return Some((
+            UNSEEN,
+            format!("{have} of {of} nodes answer and have the queries of erase"),
+        ));
+    }
+    // The leader's reason says most.
+    reports.sort_by_key(|(_, report)| !report.checks_bucket);
+    if !reports.first().is_some_and(|(_, report)| report.checks_bucket) {
+        return Some(("NoLeader", "no leader has checked the bucket".to_owned()));
+    }
+    reports.iter().find_map(|(pod, report)| {
+        let (tenant, why) = match tenant {
+            Some(tenant) => report.pending.get_key_value(tenant),
+            None => report.pending.first_key_value(),
+        }?;
+        Some(("Erasing", format!("{pod}: tenant {tenant}: {why}")))
+    })
+}
