@@ -199,7 +199,7 @@ impl Machine {
     /// The bytes of each file of its log.
     pub(crate) fn log_files(&self) -> std::io::Result<Vec<Vec<u8>>> {
         use wal::Vfs as _;
-        let read = |path: std::path::PathBuf| {
+        let read = |path: PathBuf| {
             let file = self.disk.open(&path)?;
             let mut bytes = vec![0; file.len()? as usize];
             file.read_at(&mut bytes, 0).map(|_| bytes)
