@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::access::JwtProof;
 use crate::cluster::grafana::Correlations;
-use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::policy::at_least_an_hour;
+use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::SpanMetricsStatus;
 use crate::quantity::{Period, Size};

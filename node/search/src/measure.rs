@@ -136,22 +136,13 @@ pub async fn measure(
             .shared_traces()
             .know_doubles(&compared, |trace| seen.doubles.contains(trace));
     }
-    if let Some(until) = snapshot.thinned_until(window) {
-        stats
-            .missing
-            .push(format!("before {} only kept traces are counted", rfc3339(until)));
-    }
+    stats.missing.extend(snapshot.thinned_note(window));
     let partial = std::mem::take(&mut measuring.sums.lock().partial);
     Ok(MetricsAnswer {
         partial,
         stats,
         unfinished_to: None,
     })
-}
-
-/// A time for messages, rounded up to the second.
-pub(crate) fn rfc3339(unix_nanos: u64) -> jiff::Timestamp {
-    jiff::Timestamp::from_second(unix_nanos.div_ceil(1_000_000_000).cast_signed()).unwrap_or(jiff::Timestamp::MAX)
 }
 
 /// Measures row groups for another node, which brings together what is `split`.

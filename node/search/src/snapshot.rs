@@ -100,6 +100,12 @@ impl Snapshot {
         thinned.map(|record| record.ages_from_unix_nanos()).max()
     }
 
+    /// Marks an answer that counts spans as partial: kept traces are no fair sample.
+    pub(crate) fn thinned_note(&self, window: TimeRange) -> Option<String> {
+        let until = self.thinned_until(window)?;
+        Some(format!("before {} only kept traces are counted", rfc3339(until)))
+    }
+
     /// Live tables, newest last within a shard.
     pub fn chunks(&self) -> impl Iterator<Item = (&Arc<Shard>, &Arc<HeadChunk>)> {
         self.tails
@@ -111,4 +117,9 @@ impl Snapshot {
     pub fn spooled(&self) -> impl Iterator<Item = &Arc<SpooledBlock>> {
         self.tails.iter().flat_map(|(_, tail)| tail.spooled.iter())
     }
+}
+
+/// A time for messages, rounded up to the second.
+pub(crate) fn rfc3339(unix_nanos: u64) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(unix_nanos.div_ceil(1_000_000_000).cast_signed()).unwrap_or(jiff::Timestamp::MAX)
 }

@@ -27,9 +27,9 @@ pub use self::day_sum::DaySums;
 use self::day_sum::{Binning, DayKey, DaySum};
 use crate::error::Result;
 use crate::executor::{QueryContext, ScanStats};
-use crate::measure::{MetricsAnswer, measure, rfc3339};
+use crate::measure::{MetricsAnswer, measure};
 use crate::scan_plan::unreadable;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Snapshot, rfc3339};
 
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// Up to so many spans a short range is scanned: that takes a quarter of a second, and gives exemplars.

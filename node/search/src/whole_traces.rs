@@ -42,6 +42,7 @@ pub async fn scan(
     visitor: Visitor,
 ) -> Result<ScanStats> {
     let mut stats = ScanStats::default();
+    stats.missing.extend(snapshot.thinned_note(window));
     let scan = Arc::new(WholeTraces {
         visitor,
         window,

@@ -6,6 +6,7 @@ use catalog::RingTime;
 use lifecycle::Host as _;
 use object_store::ObjectStoreExt as _;
 use proptest::prelude::*;
+use query::source::TimeRange;
 use search::select::is_sampled;
 use settings::retention_rules::RetentionRules;
 
@@ -75,6 +76,14 @@ async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
             scanned.stats.missing,
             ["before 2023-11-14T23:11:40Z only kept traces are counted"]
         );
+        let (snapshot, context) = (world.snapshot().await, node.host.background_context());
+        let compared = search::whole_traces::scan(
+            &snapshot,
+            TimeRange::ALWAYS,
+            &context,
+            Box::new(|_, _, _| Ok(Vec::new())),
+        );
+        assert_eq!(compared.await.unwrap().missing, scanned.stats.missing);
         let (widened, _) = world.summarised(&metrics_plan(p99, first_hours(MINUTE))).await.unwrap();
         assert_eq!(
             widened, before,

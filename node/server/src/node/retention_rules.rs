@@ -10,7 +10,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::ring::Body;
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, Scanner, Thinner};
 use shard::catalog_client::CatalogClient as _;
@@ -163,7 +162,7 @@ impl RuleTasks {
         let is_wanted =
             limits.defaults.thin_after.is_some() || limits.tenants.values().any(|own| own.thin_after.is_some());
         if is_wanted {
-            ring.propose(Body::RaiseFeatureLevel(THINNING_LEVEL)).await?;
+            ring.require_feature_level(THINNING_LEVEL).await?;
         }
         Ok(is_wanted)
     }
