@@ -28,15 +28,20 @@ impl Placed {
         let values: usize = columns.clone().map(|(_, rows, _)| rows.len()).sum();
         if values * SPARSE_DIVISOR >= layout.rows() {
             let mut dense = vec![NONE; layout.rows()];
-            for (base, rows, payloads) in columns {
+            let mut has_marker = false;
+            for (base, rows, payloads) in columns.clone() {
                 let position = &layout.position[base as usize..];
                 for (row, payload) in rows.iter().zip(payloads) {
                     if let Some(slot) = dense.get_mut(position[*row as usize] as usize) {
                         *slot = payload;
+                        has_marker |= payload == NONE;
                     }
                 }
             }
-            return Self::Dense(dense);
+            // A sender's count may be any number, also the one that marks an empty slot.
+            if !has_marker {
+                return Self::Dense(dense);
+            }
         }
         let mut sorted = Vec::with_capacity(values);
         for (base, rows, payloads) in columns {

@@ -89,7 +89,7 @@ prop_compose! {
         kind in 0i32..9,
         times in (time(), time()),
         attributes in attributes(),
-        dropped in (0u32..3, 0u32..3, prop_oneof![Just(0), any::<u32>()]),
+        dropped in (prop_oneof![0u32..3, Just(u32::MAX)], 0u32..3, prop_oneof![Just(0), any::<u32>()]),
         flags in prop_oneof![0u32..3, any::<u32>()],
         status in proptest::option::of(("[a-z]{0,2}", 0i32..5)),
         events in proptest::collection::vec((any::<u64>(), "[a-z]{0,3}", attributes()), 0..3),
