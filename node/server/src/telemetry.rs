@@ -60,6 +60,7 @@ fn own_rooms(level: &str) -> String {
         "access",
         "server",
         "shard",
+        "lifecycle",
         "consensus",
         "block",
         "query",
