@@ -203,12 +203,45 @@ spec:
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
+                  erase:
+                    description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. Default: the cluster's. Change: live."
+                    items:
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keep:
+                    description: "TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: the cluster's. Change: live."
+                    items:
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keepPercent:
+                    description: "Percent of all other traces that stay after thinAfter. Default: the cluster's. Change: live."
+                    format: double
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: number
+                  thinAfter:
+                    description: "From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
+                    maxLength: 7
+                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
                   message: "must be at least 1h: a slip of the unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
+                - fieldPath: .thinAfter
+                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  reason: FieldValueInvalid
+                  rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:

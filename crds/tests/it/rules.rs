@@ -282,6 +282,11 @@ const CLUSTER: &[Case] = &[
         "{retention: {default: 14s}}",
     ),
     created(
+        "spec.retention.thinAfter: must be at least 1h",
+        "{retention: {thinAfter: 60m}}",
+        "{retention: {thinAfter: 59m}}",
+    ),
+    created(
         "spec.tls.issuerRef: goes with tls.mode CertManager",
         "{tls: {mode: CertManager, issuerRef: {name: ca}}}",
         "{tls: {mode: CertManager}}",
@@ -472,6 +477,11 @@ const TENANT: &[Case] = &[
         "spec.retention.default: must be at least 1h",
         "{clusterRef: {name: main}, retention: {default: 30d}}",
         "{clusterRef: {name: main}, retention: {default: 30m}}",
+    ),
+    created(
+        "spec.retention.thinAfter: must be at least 1h",
+        "{clusterRef: {name: main}, retention: {thinAfter: 48h}}",
+        "{clusterRef: {name: main}, retention: {thinAfter: 48m}}",
     ),
 ];
 

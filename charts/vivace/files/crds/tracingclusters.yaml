@@ -1897,8 +1897,37 @@ spec:
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
+                  erase:
+                    description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. Default: none. Change: live."
+                    items:
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keep:
+                    description: "TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: none. Change: live."
+                    items:
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keepPercent:
+                    description: "Percent of all other traces that stay after thinAfter. Default: 0. Change: live."
+                    format: double
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: number
                   maximum:
                     description: "The most that a TracingTenant may ask for; a longer wish is cut to it and says so. Default: no bound. Change: live."
+                    maxLength: 7
+                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    type: string
+                  thinAfter:
+                    description: "From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -1912,6 +1941,10 @@ spec:
                   message: "must be at least 1h: a slip of the unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
+                - fieldPath: .thinAfter
+                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  reason: FieldValueInvalid
+                  rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
