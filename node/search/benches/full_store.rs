@@ -154,7 +154,7 @@ async fn index(world: &Fixture) {
         damaged: Arc::default(),
     };
     let begun = cpu_seconds();
-    // Enough to see how it grows: each run takes in what eight million traces fill.
+    // Enough to show the growth: each run indexes about eight million traces.
     for _ in 0..6 {
         if indexer.run(&world.tenant).await.unwrap() == Outcome::Nothing {
             break;

@@ -1,10 +1,10 @@
-//! What it costs to keep long attribute values whole: stack traces, SQL and prompts, under several limits for a value.
+//! The cost of keeping long attribute values whole: stack traces, SQL and prompts, under several limits for a value.
 //!
-//! `cargo bench -p vivace-shard --bench long_values` prints, for each limit, bytes and CPU time per span on the way into a
-//! block and of queries that do not touch these values, as ratios to the smallest limit; `VIVACE_BENCH_SPANS` for another
-//! number of spans than 200,000. The load is the layout's, with a stack trace of 5 to 60 KiB in one span of 200 (what 0.5 % of
-//! errors in a Java program make), SQL of 2 to 20 KiB in one of 400, and the prompt of a conversation of up to 300 KiB in one
-//! of 4,000.
+//! `cargo bench -p vivace-shard --bench long_values` prints, for each limit, bytes and CPU time per span on the way
+//! into a block and of queries that do not touch these values, as ratios to the smallest limit; `VIVACE_BENCH_SPANS`
+//! for another number of spans than 200,000. The load is the layout's, with a stack trace of 5 to 60 KiB in one span of
+//! 200 (as 0.5 % of errors in a Java program make), SQL of 2 to 20 KiB in one of 400, and the prompt of a conversation
+//! of up to 300 KiB in one of 4,000.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 #![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
@@ -82,7 +82,7 @@ fn main() {
         };
         Fixture::new(&data.requests, &limits)
     });
-    // Each query in each world in turn, so that what the machine does meanwhile happens to all alike.
+    // Each query in each world in turn, so that background load affects all alike.
     let mut best = [[f64::INFINITY; 5]; LIMITS.len()];
     for _ in 0..env("VIVACE_BENCH_ROUNDS", 15) {
         for ((world, _), best) in worlds.iter().zip(&mut best) {
@@ -115,7 +115,7 @@ fn main() {
 struct Long {
     random: Random,
     spans: u64,
-    /// What a user and a model have said until now: each call of the model repeats it.
+    /// The conversation so far, which each call of the model repeats.
     conversation: String,
 }
 

@@ -1,13 +1,13 @@
 //! The gates of the block layout's scans, held against the engine that ships: queries as text, planned, run by one thread
 //! over one block, each as a ratio to reading the same spans' OTLP from memory once.
 //!
-//! `cargo bench -p vivace-search --bench questions` prints them for 4 M spans in one block, as merging makes them, in a minute
-//! and with 4 GB of memory; `VIVACE_BENCH_SPANS=1000000` for fewer. What a search shows of its twenty traces takes some 3 ms to
-//! read however many spans there are, which is a quarter of it there and most of it in a small block.
-//! `VIVACE_BENCH_QUESTION=rate` asks the query of that name, or those whose names hold it.
+//! `cargo bench -p vivace-search --bench questions` prints them for 4 M spans in one block, as merging makes them, in a
+//! minute and with 4 GB of memory; `VIVACE_BENCH_SPANS=1000000` for fewer. The displayed fields of a search's twenty
+//! traces take some 3 ms to read however many spans there are, which is a quarter of it there and most of it in a small
+//! block. `VIVACE_BENCH_QUESTION=rate` asks the query of that name, or those whose names hold it.
 //!
-//! Times are CPU time of this process, the best of several runs, because the machine is shared; everything takes part in
-//! every round, so that what the machine does meanwhile happens to all alike.
+//! Times are CPU time of this process, the best of several runs, because the machine is shared; everything takes part
+//! in every round, so that background load affects all alike.
 //!
 //! Each query is asked in two states of a node that has been asked before:
 //! - **stored**: columns are in memory as they are stored, and decoded for each query. The gates are about this one.
@@ -156,7 +156,7 @@ fn main() {
         world.snapshot().blocks().count()
     );
     let mut questions = questions(&data);
-    // The first round fetches, and leaves what is decoded.
+    // The first round fetches the columns and fills the decoded cache.
     let mut found: Vec<usize> = Vec::new();
     for query in &questions {
         found.push(world.ask(&world.stored, &query.ask));

@@ -1,8 +1,8 @@
-//! Chunks: what queries scan. Here `block` and `query` are introduced to each other, and the head to both.
+//! Chunks, the units that queries scan: adapters from blocks and the head to the `query` crate's columns.
 //!
-//! A [`TableChunk`] shows a live table, or a table into which the pieces of split traces were brought together, as the
-//! query crate wants to see it. Dense columns and attribute columns are borrowed as they stand; what is nested is gathered
-//! for the query that asks.
+//! A [`TableChunk`] shows a live table, or a table into which the pieces of split traces were joined, in the form that
+//! the query crate reads. Dense columns and attribute columns are borrowed as they stand; nested columns are decoded on
+//! demand.
 
 mod gather;
 pub(crate) mod hidden;

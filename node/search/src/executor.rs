@@ -1,9 +1,10 @@
-//! The threads of one query: they scan its chunks, newest first, one job at a time.
+//! The query executor: a query's threads scan its chunks in parallel, newest first, one job at a time.
 //!
-//! Owns [`QueryContext`], what a query may use, and [`run`], which every kind of query goes through: searches, metrics,
-//! names and values of attributes differ only in their [`ScanOperator`]. Threads may block; whoever computes holds a
-//! [`crate::fair_scheduler::CpuSlot`]. There are as many threads as may compute, and one more whenever one of them has to
-//! wait for the object store: where everything is in memory, more of them would only mean more parts to bring together.
+//! Owns [`QueryContext`], a query's limits and resources, and [`run`], which every kind of query goes through:
+//! searches, metrics, names and values of attributes differ only in their [`ScanOperator`]. Threads may block; a
+//! computing thread holds a [`crate::fair_scheduler::CpuSlot`]. There are as many threads as may compute, and one more
+//! whenever one of them has to wait for the object store: where everything is in memory, more of them would only mean
+//! more partial results to merge.
 //!
 //! Invariants: a chunk that cannot be read, and a trace that costs too much, are named in [`ScanStats::missing`] and
 //! the rest is scanned; every other error ends the query, and the other threads stop at their next look at the budget.
@@ -33,22 +34,21 @@ use crate::snapshot::Snapshot;
 use crate::split_traces::{Joiner, open_places};
 use crate::trace::{TraceSources, chain, whole_trace};
 
-/// What a query may use.
+/// Limits and shared resources of one query.
 #[derive(Debug, Clone)]
 pub struct QueryContext {
     /// Blocks, opened.
     pub blocks: Arc<Blocks>,
-    /// Whose turn it is to compute.
+    /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
     /// Threads, most of which wait for the object store.
     pub threads: usize,
-    /// What it may cost.
     pub budget: Budget,
-    /// Who else scans blocks. `None`: nobody.
+    /// Other nodes that can scan blocks. `None`: scan locally only.
     pub scanners: Option<Arc<dyn RemoteScanners>>,
 }
 
-/// What answering took, and what it could not scan.
+/// The cost of a query, and the parts that it could not scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScanStats {
     /// Spans and traces scanned.
@@ -59,7 +59,7 @@ pub struct ScanStats {
     pub reads: u64,
     /// Blocks of the tenant inside the window.
     pub blocks: u32,
-    /// Their bytes.
+    /// Total size of those blocks.
     pub block_bytes: u64,
     /// Blocks outside of it that were not scanned.
     pub blocks_outside: u32,
@@ -67,7 +67,7 @@ pub struct ScanStats {
     pub blocks_summarised: u32,
     /// Row groups that were read.
     pub row_groups: u32,
-    /// Row groups that hold nothing, by what their index and filters say.
+    /// Row groups pruned by their index and filters.
     pub row_groups_skipped: u32,
     /// Chunks that were to be scanned.
     pub jobs: u32,
@@ -77,7 +77,7 @@ pub struct ScanStats {
     pub joined: u64,
     /// The most memory that was held at once.
     pub memory_bytes: u64,
-    /// What could not be read, for people; empty when the answer is complete.
+    /// Human-readable descriptions of unreadable data; empty when the answer is complete.
     pub missing: Vec<String>,
 }
 
@@ -92,7 +92,7 @@ impl ScanStats {
         self.missing.extend(took.missing);
     }
 
-    /// Adds what another part took.
+    /// Adds the statistics of another part of the query.
     pub fn add(&mut self, other: ScanStats) {
         self.inspected.add(other.inspected);
         self.bytes += other.bytes;
@@ -113,7 +113,7 @@ impl ScanStats {
     }
 }
 
-/// Somebody who watches an answer grow.
+/// Receives partial results while a query runs.
 pub trait ProgressObserver<T>: Send + Sync {
     /// Whether the answer so far is wanted now. Cheap; asked after every job.
     fn wants_progress(&self) -> bool;
@@ -128,16 +128,16 @@ pub(crate) struct ScanProgress {
     pub(crate) horizon: Option<u64>,
 }
 
-/// What scanning a chunk came to.
+/// The result of scanning one chunk.
 pub(crate) enum ChunkOutcome {
-    /// It holds nothing, by what it knows without being read.
+    /// The chunk was pruned by its metadata, without being read.
     Skipped,
     Inspected(Inspected),
 }
 
 /// One kind of query at work. Called from several threads at once.
 pub(crate) trait ScanOperator: Send + Sync + 'static {
-    /// What one thread collects.
+    /// One thread's partial result.
     type Part: Default + Send;
 
     /// Whether the job cannot matter any more.
@@ -146,7 +146,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         false
     }
 
-    /// False only if the chunk cannot matter, by what it knows without being read.
+    /// False only if the chunk's metadata rules out any match.
     fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {
         let _ = (job, chunk);
         true
@@ -161,13 +161,13 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         false
     }
 
-    /// Does what was put off: when a thread has scanned its last chunk, and whenever the answer so far is wanted.
+    /// Performs deferred reads: when a thread has scanned its last chunk, and whenever the answer so far is wanted.
     fn settle(&self, later: &mut DeferredReads) -> query::Result<()> {
         let _ = later;
         Ok(())
     }
 
-    /// Takes in what a thread has collected, when it has nothing more to do.
+    /// Merges a thread's partial result once the thread has no jobs left.
     fn merge_part(&self, part: Self::Part, budget: &Budget) -> query::Result<()>;
 
     /// Whether other nodes may scan chunks in our place.
@@ -181,13 +181,13 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         true
     }
 
-    /// What another node has to know to answer for row groups of these blocks. `None`: they are scanned here.
+    /// The query that another node needs to scan row groups of these blocks. `None`: they are scanned here.
     fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
         let _ = blocks;
         None
     }
 
-    /// Takes in what another node has found; false if that is not what was asked for.
+    /// Merges another node's results; false if they do not fit this query.
     fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
         let _ = (found, budget);
         Ok(false)
@@ -233,7 +233,6 @@ struct State {
     failure: Option<query::Error>,
 }
 
-/// What one job took.
 #[derive(Default)]
 struct JobStats {
     inspected: Inspected,
@@ -245,14 +244,14 @@ struct JobStats {
     missing: Vec<String>,
 }
 
-/// What a thread needs to come back to row groups it has scanned.
+/// A thread's context for reading again from row groups that it has scanned.
 pub(crate) struct DeferredReads {
     fetching: Fetching,
     took: JobStats,
 }
 
 impl DeferredReads {
-    /// A row group once more. What it reads counts once it is handed to [`DeferredReads::done`].
+    /// Reopens a row group. Its reads are counted once it is handed to [`DeferredReads::done`].
     pub(crate) fn row_group(&self, block: &Arc<OpenBlock>, group: usize) -> RowGroupChunk {
         RowGroupChunk::new(Arc::clone(block), group, self.fetching.clone())
     }
@@ -261,7 +260,7 @@ impl DeferredReads {
         &self.fetching.budget
     }
 
-    /// Counts what a row group took. Gives `None` if it could not be read, which the answer then says.
+    /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
     ///
     /// Errors: all others.
     pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
@@ -278,11 +277,10 @@ impl DeferredReads {
     }
 }
 
-/// Works through `jobs`, which stand newest first, and adds what that took to `stats`.
+/// Runs `jobs`, which are ordered newest first, and adds their cost to `stats`.
 ///
-/// Cancel: dropping the future leaves the threads running until their next look at the budget; whoever drops it cancels
-/// the budget.
-/// Errors: those of the work that are neither unavailable nor corrupt.
+/// Cancel: dropping the future leaves the threads running until their next budget check; the caller that drops it
+/// cancels the budget. Errors: those of the work that are neither unavailable nor corrupt.
 pub(crate) async fn run<W: ScanOperator>(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
@@ -317,12 +315,13 @@ pub(crate) async fn run<W: ScanOperator>(
         }),
     });
     let start = || (0..context.scheduler.at_once().min(count)).for_each(|_| shared.start_thread());
-    // Who shares without patience gives out before the threads take.
+    // With a sharing delay of zero, jobs are assigned to other nodes before local threads can take them.
     let mut sharing = std::pin::pin!(futures::future::maybe_done(shared.share()));
     let _ = futures::poll!(sharing.as_mut());
     start();
     futures::join!(sharing, shared.threads_end());
-    // Those that took up what others gave back; the last of that may have met only threads on their way out.
+    // Wait for the threads that took over jobs returned by other nodes. The last such jobs may have arrived when all
+    // threads were exiting.
     shared.threads_end().await;
     while shared.is_left() {
         start();
@@ -407,15 +406,15 @@ impl<W: ScanOperator> Shared<W> {
             self.fail(error);
         }
         slot.take();
-        // Without pauses: what is handed in is brought together under a lock, for which others may be waiting.
+        // No yielding here: the merge holds a lock for which other threads may be waiting.
         let handed_in = self.work.merge_part(part, &self.context.budget);
         slot.give_back();
         if let Err(error) = handed_in {
             self.fail(error);
         }
         self.threads.lock().at_work -= 1;
-        // What was given back meanwhile has met only threads on their way out, and whoever waits for another node does not give
-        // up on it while something is left to do here.
+        // Jobs returned meanwhile found only exiting threads, and a remote scan is not abandoned while local jobs
+        // remain, so a new thread is needed.
         self.start_thread();
     }
 
@@ -471,7 +470,7 @@ impl<W: ScanOperator> Shared<W> {
 
     fn fail(&self, error: query::Error) {
         self.state.lock().failure.get_or_insert(error);
-        // The others need not finish what they are at.
+        // The other threads can abandon their current jobs.
         self.context.budget.cancel();
         self.news.notify_waiters();
     }

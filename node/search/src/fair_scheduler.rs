@@ -1,18 +1,18 @@
-//! Whose turn it is to compute: as many threads at once as there are CPUs, and tenants by what they have had.
+//! Fair CPU scheduling between tenants: one computing thread per CPU, the tenant with the least CPU time first.
 //!
-//! Owns [`FairScheduler`]. A thread that scans a chunk holds a [`CpuSlot`]. It gives its CPU slot up while it waits for the
-//! object store ([`CpuSlot::outside`]), and lets others go first when it has had one for [`QUANTUM`] and somebody who has
-//! had less is waiting ([`CpuSlot::yield_if_due`]). So a storm of queries of one tenant leaves another tenant's query half
-//! of the CPUs, however many threads the storm brings.
+//! Owns [`FairScheduler`]. A thread that scans a chunk holds a [`CpuSlot`]. It gives its CPU slot up while it waits for
+//! the object store ([`CpuSlot::outside`]), and lets others go first when it has had one for [`QUANTUM`] and a tenant
+//! with less CPU time is waiting ([`CpuSlot::yield_if_due`]). So a storm of queries of one tenant leaves another
+//! tenant's query half of the CPUs, however many threads the storm brings.
 //!
-//! Some work cannot pause for tens of milliseconds: a column is decoded, sums are merged. A tenant none of whose threads
-//! computes does not wait for that: it is given a CPU slot beyond the CPUs at once, and the kernel shares them until somebody
-//! of a tenant with several CPU slots breathes and steps back.
+//! Some work cannot pause for tens of milliseconds: a column is decoded, sums are merged. A tenant none of whose
+//! threads computes does not wait for that: it is given a CPU slot beyond the CPUs at once, and the kernel shares them
+//! until a thread of a tenant with several CPU slots yields.
 //!
-//! Invariants: no CPU slot is free while somebody waits; among those who wait, the tenant that has computed least goes
-//! next, and within a tenant who came first; at most twice as many compute as there are CPUs, and those beyond are the
-//! only ones of their tenants or were when they began. A tenant that was away starts level with the least of those
-//! present: it has saved up nothing and owes nothing.
+//! Invariants: no CPU slot is free while a thread waits; among waiters, the tenant that has computed least goes next,
+//! and within a tenant the earliest waiter; at most twice as many threads compute as there are CPUs, and those beyond
+//! are the only ones of their tenants or were when they began. A tenant that was away starts level with the least of
+//! those present: it has saved up nothing and owes nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 /// How long a thread computes before it lets others go first. Far above the cost of a handover (some 10 µs), far below
-/// what a person notices.
+/// a noticeable delay.
 pub const QUANTUM: Duration = Duration::from_millis(2);
 
 /// See the module's documentation.
 pub struct FairScheduler {
-    /// Whose blocking threads compute; those of the runtime that asks if there is none.
+    /// The runtime whose blocking pool runs the scans; `None`: the caller's runtime.
     threads: Option<Handle>,
     clock: Arc<dyn Clock>,
     at_once: usize,
@@ -49,9 +49,9 @@ impl std::fmt::Debug for FairScheduler {
 struct State {
     /// Threads that compute.
     computing: usize,
-    /// Those that compute or wait. Few: as many as have queries under way.
+    /// Tenants that compute or wait. Small: only tenants with running queries.
     present: HashMap<TenantId, Present>,
-    /// What the tenant that was served last had had by then.
+    /// CPU time of the most recently served tenant at the moment it was served.
     level: u64,
 }
 
@@ -106,7 +106,7 @@ impl State {
         self.computing < at_once || (computing == 0 && self.computing < 2 * at_once)
     }
 
-    /// The tenant that goes next if one more may.
+    /// The tenant that gets the next CPU slot, if one can be granted.
     fn next(&self, at_once: usize) -> Option<TenantId> {
         let waiting = self.present.iter().filter(|(_, tenant)| !tenant.waiting.is_empty());
         let may = waiting.filter(|(_, tenant)| self.has_room_for(tenant.computing, at_once));
@@ -114,7 +114,7 @@ impl State {
             .map(|(id, _)| id.clone())
     }
 
-    /// Whether somebody who computes or waits has had less than `mine`, and is not served as long as `tenant` goes on.
+    /// Whether another tenant has had less CPU time than `mine` and is held up while `tenant` continues.
     fn is_owed(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
         // Stepping back from the only CPU slot would be answered by a CPU slot beyond the CPUs.
         let is_crowded = self.computing > at_once && mine.computing > 1;
@@ -124,7 +124,7 @@ impl State {
             .any(|(_, other)| other.had < mine.had && (is_crowded || !other.waiting.is_empty()))
     }
 
-    /// Somebody stops computing: whoever is next begins.
+    /// Releases a CPU slot and wakes the next waiter.
     fn hand_over(&mut self, tenant: &TenantId, nanos: u64, at_once: usize) {
         self.computing -= 1;
         if let Some(present) = self.present.get_mut(tenant) {
@@ -155,7 +155,7 @@ impl FairScheduler {
         Self::on(None, at_once, clock)
     }
 
-    /// The same for threads of a runtime of their own, which may be told to let others go first.
+    /// A scheduler on a separate runtime's threads, which may have a lower OS priority.
     pub fn on(threads: Option<Handle>, at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
             threads,
@@ -178,7 +178,7 @@ impl FairScheduler {
         self.at_once
     }
 
-    /// A thread's place among those of `tenant`; it does not compute yet.
+    /// A CPU slot handle for one thread of `tenant`, not yet acquired.
     pub fn of(self: &Arc<Self>, tenant: &TenantId) -> Arc<CpuSlot> {
         Arc::new(CpuSlot {
             scheduler: Arc::clone(self),
@@ -189,7 +189,7 @@ impl FairScheduler {
         })
     }
 
-    /// The same, with somebody to call whenever the thread is about to wait for something else than its CPU slot.
+    /// A CPU slot handle that calls `stand_in` whenever the thread is about to wait for anything but the slot.
     pub fn of_one_who_calls(
         self: &Arc<Self>,
         tenant: &TenantId,
@@ -287,7 +287,7 @@ impl CpuSlot {
         done
     }
 
-    /// Lets others go first if it is time.
+    /// Yields to waiting threads once the quantum is used up.
     pub fn yield_if_due(&self) {
         let (now, since) = (self.scheduler.now(), self.since.load(Ordering::Relaxed));
         let had = now.saturating_sub(since);
@@ -308,7 +308,7 @@ impl CpuSlot {
                 return;
             }
             let waiter = Waiter::new();
-            // Before the others of its tenant: it is in the middle of something.
+            // Ahead of the tenant's other threads, because this one is in the middle of a job.
             state.present(&self.tenant).waiting.push_front(Arc::clone(&waiter));
             state.hand_over(&self.tenant, 0, self.scheduler.at_once);
             waiter

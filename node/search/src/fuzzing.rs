@@ -1,6 +1,6 @@
-//! One entry per reader of stored bytes, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
+//! Fuzz targets: one per reader of stored bytes, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
 //!
-//! Each takes any bytes, must not panic, and holds what was read to a property of its own.
+//! Each takes any bytes, must not panic, and checks a property of the decoded value.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const NOW: RingTime = RingTime {
     is_trusted: true,
 };
 
-/// A catalog; what was read is written and read as the same.
+/// A decoded catalog must round-trip.
 pub fn catalog(bytes: &[u8]) {
     let Ok(catalog) = Catalog::decode(bytes) else { return };
     let again = catalog.encode();
@@ -34,7 +34,7 @@ pub fn catalog(bytes: &[u8]) {
     }
 }
 
-/// A change of the catalog; what was read is written and read as the same, and is taken or refused.
+/// A decoded catalog command must round-trip, and be applied or refused.
 pub fn catalog_command(bytes: &[u8]) {
     let Ok(command) = Command::decode(bytes) else { return };
     assert_eq!(Command::decode(&command.encode()).as_ref(), Ok(&command));
@@ -47,13 +47,13 @@ pub fn catalog_command(bytes: &[u8]) {
     }
 }
 
-/// The top of a catalog as it is kept in the object store, after its checksum; what was read is written and read as the same.
+/// A decoded catalog root (the bytes after the checksum) must round-trip.
 pub fn catalog_root(bytes: &[u8]) {
     let Ok(root) = Root::decode_plain(bytes) else { return };
     assert_eq!(Root::decode(&root.encode()).as_ref(), Ok(&root));
 }
 
-/// What nodes send each other to share a query, and back; what was read is written and read as the same.
+/// Decoded remote scan requests and responses must round-trip.
 pub fn remote_scan(bytes: &[u8]) {
     if let Ok(remote_scan) = RemoteScanRequest::decode(bytes) {
         let again = remote_scan.encode();

@@ -4,7 +4,7 @@
 //! scan on local threads ([`executor`]) and on other nodes ([`remote_scan`]). Introduces `block` and `query`, which do not
 //! depend on each other, in [`chunk`].
 //!
-//! Out of scope: how spans are stored (`shard`), what a query means (`query`), which nodes take part in a scan (`server`).
+//! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 
 pub mod chunk;
 pub mod error;

@@ -1,9 +1,9 @@
-//! Metrics: spans measured over time, over every chunk of a snapshot.
+//! Executes TraceQL metrics queries over every chunk of a snapshot.
 //!
-//! Each thread adds up what its chunks contribute; the sums are added at the end, in any order, to the same. Only if the
-//! plan scans more than single spans are traces that lie in several places left out of the chunks, brought together
-//! and measured once. Otherwise spans of such traces are remembered, because a span that was sent again after its first
-//! copy was flushed stands in two places.
+//! Each thread aggregates its own chunks; the partial aggregates are merged at the end, in any order. Only if the plan
+//! scans more than single spans are traces that lie in several places left out of the chunks, joined and measured once.
+//! Otherwise spans of such traces are remembered, because a span that was sent again after its first copy was flushed
+//! stands in two places.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,18 +23,17 @@ use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::{Stage, StageRange, Stages};
 
-/// Sums, and what it took to make them.
+/// The aggregates of a metrics query and its scan statistics.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetricsAnswer {
     /// To be finished once the parts of all tenants are merged.
     pub partial: MetricsPartial,
-    /// What that took.
     pub stats: ScanStats,
     /// Spans that start up to here may still be added. `None`: none.
     pub unfinished_to: Option<u64>,
 }
 
-/// Watches a metrics query. What it is shown are sums of a part of the chunks.
+/// Receives a running metrics query's aggregates over the chunks scanned so far.
 pub type MetricsObserver = Arc<dyn ProgressObserver<MetricsAnswer>>;
 
 struct Measuring {
@@ -55,7 +54,7 @@ struct Counted {
     spans: HashSet<Packed>,
     /// Traces with a span that came a second time.
     doubles: HashSet<TraceId>,
-    /// Its memory, counted in the budget.
+    /// Bytes charged to the budget.
     held: usize,
 }
 
@@ -83,18 +82,18 @@ impl Counted {
 
 struct Sums {
     partial: MetricsPartial,
-    /// Its memory, counted in the budget.
+    /// Bytes charged to the budget.
     held: usize,
     /// Traces to be brought together, and where they were seen.
     joins: BTreeMap<TraceId, StageRange>,
 }
 
-/// What one thread has added up.
+/// One thread's partial aggregates.
 #[derive(Default)]
 struct Part {
     partial: MetricsPartial,
-    /// Memory counted in the budget for it; as merging adds up what is the same series, the exact number is taken again
-    /// when it has doubled.
+    /// Bytes charged to the budget. An overestimate, since merging combines equal series; measured again whenever it
+    /// has doubled.
     held: usize,
     held_exactly: usize,
     joins: BTreeSet<TraceId>,
@@ -102,7 +101,7 @@ struct Part {
 
 /// Measures a snapshot.
 ///
-/// Errors: those of the budget; what could not be read is named in the answer instead.
+/// Errors: those of the budget; unreadable data is named in the answer instead.
 pub async fn measure(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
@@ -145,7 +144,7 @@ pub async fn measure(
     })
 }
 
-/// Measures row groups for another node, which brings together what is `split`.
+/// Aggregates row groups for another node, which joins the traces in `split` itself.
 pub(crate) async fn look(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
@@ -179,7 +178,8 @@ impl Part {
         self.held += held;
         if self.held > 2 * self.held_exactly.max(64 << 10) {
             self.held_exactly = self.partial.held_bytes();
-            // Mostly less, as what is the same series adds up; but what has grown may be kept in another form.
+            // The exact size is usually smaller, as equal series were combined, but a grown series may use another
+            // representation.
             budget.release(self.held.saturating_sub(self.held_exactly));
             budget.hold(self.held_exactly.saturating_sub(self.held))?;
             self.held = self.held_exactly;
@@ -247,7 +247,7 @@ impl Measuring {
         }
         let (before, now) = (sums.held + part.held, sums.partial.held_bytes());
         sums.held = now;
-        // Under the lock, so that nobody gives back what another has yet to count.
+        // Under the lock, so that no thread releases bytes that another has yet to charge.
         budget.release(before.saturating_sub(now));
         budget.hold(now.saturating_sub(before))
     }
@@ -280,7 +280,7 @@ impl ScanOperator for Measuring {
             .extend(found.split.iter().map(|candidate| candidate.trace_id));
         part.add(found.partial, found.held_bytes, budget)?;
         if self.observer.is_some() {
-            // Before the job counts as done, so that what is shown lacks nothing that it should have.
+            // Merge before the job counts as done, so that progress reports include its results.
             self.take_in(part, budget)?;
         }
         Ok(ChunkOutcome::Inspected(found.inspected))
@@ -300,7 +300,7 @@ impl ScanOperator for Measuring {
 
     fn may_run_remotely(&self, job: &Job) -> bool {
         match (job, self.joining) {
-            // A span that may stand twice is counted by whoever sees both.
+            // A possibly duplicated span must be counted on the node that sees both copies.
             (Job::RowGroup { .. }, SplitTraceHandling::Once) => !self.has_split(job),
             _ => job.outside().is_none(),
         }

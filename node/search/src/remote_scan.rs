@@ -1,4 +1,4 @@
-//! Parts of a query that other nodes scan: row groups, each where its block was read before.
+//! Remote scans of a distributed query: another node scans the row groups of the blocks that it has cached.
 //!
 //! ```text
 //! the node that is asked                               the home of some blocks
@@ -6,18 +6,18 @@
 //!                         └► remote scans, by home ───────► the same query to those row groups ─► finds
 //! finds ◄─ merged ◄─ traces brought together ◄─────────────────────────────────────────────────────┘
 //! ```
-//! Owns [`RemoteScanners`], who else looks; [`RemoteScanRequest`] and [`RemoteScanResponse`], what goes to and fro;
-//! [`run`], the other end. What is sent, and when, is decided where jobs are given out (`executor::remote`).
+//! Owns [`RemoteScanners`], the available nodes; [`RemoteScanRequest`] and [`RemoteScanResponse`], the messages;
+//! [`run`], the serving side. `executor::remote` decides which jobs are sent, and when.
 //!
 //! Invariants:
 //! - the answer is the same wherever a row group is scanned: traces that lie in several places are named in the remote scan, and
 //!   brought together by the node that was asked, which alone knows all places;
-//! - a node that fails, is too slow, does not know a block or is of another version costs time and nothing else: what it
-//!   leaves is scanned where the query is;
+//! - a node that fails, is too slow, does not know a block or is of another version costs time and nothing else: the
+//!   coordinating node scans the remaining row groups;
 //! - a block is of the tenant that is asked about, or it is left.
 //!
-//! Out of scope: who is in the team and how it is reached (`server`); names and values of attributes, which are asked for by
-//! somebody who types.
+//! Out of scope: node selection and transport (`server`); tag name and value lookups, which serve autocompletion and
+//! run locally.
 
 use std::fmt;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ const FORMAT: u8 = 2;
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
     /// Resolves when a query has taken so long that others are worth asking: most are answered before.
     fn patience(&self) -> BoxFuture<'static, ()>;
-    /// Who scans this block; `None`: this node.
+    /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
     /// Has an [`RemoteScanRequest`] run there, see [`run`]. `None` when it could not be, or not in time.
     ///
@@ -54,7 +54,6 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     fn give_up_on(&self, node: NodeId) -> BoxFuture<'static, ()>;
 }
 
-/// What is asked.
 #[derive(Debug, Clone)]
 pub enum RemotePlan {
     /// Traces.
@@ -66,9 +65,7 @@ pub enum RemotePlan {
 /// Row groups that another node is to scan.
 #[derive(Debug, Clone)]
 pub struct RemoteScanRequest {
-    /// Whose.
     pub tenant: TenantId,
-    /// What is asked.
     pub asked: RemotePlan,
     /// Series at most.
     pub series_max: usize,
@@ -82,7 +79,6 @@ pub struct RemoteScanRequest {
     pub split: Vec<TraceId>,
 }
 
-/// What was found.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RemoteMatches {
     /// The newest traces, and those to be brought together.
@@ -91,12 +87,10 @@ pub enum RemoteMatches {
     Metrics(MetricsPartial, Vec<TraceId>),
 }
 
-/// What comes back.
+/// The result of a remote scan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RemoteScanResponse {
-    /// What was found.
     pub found: RemoteMatches,
-    /// What that took.
     pub stats: ScanStats,
     /// Blocks that are not known there, or not any more.
     pub left: Vec<BlockId>,
@@ -157,7 +151,7 @@ impl RemoteScanResponse {
             inspected,
             bytes,
             reads,
-            // What the catalog says of blocks, the one who asks has counted.
+            // The coordinating node has already counted the blocks from the catalog.
             blocks: _,
             block_bytes: _,
             blocks_outside: _,
@@ -229,7 +223,7 @@ fn closed(rest: &[u8]) -> Result<(), Malformed> {
     if rest.is_empty() { Ok(()) } else { Err(Malformed) }
 }
 
-/// What another node has to know to answer a query for some blocks.
+/// The query state that another node needs to scan some blocks.
 pub(crate) struct RemoteQuery {
     pub(crate) asked: RemotePlan,
     pub(crate) floor: Option<Place>,
@@ -238,7 +232,7 @@ pub(crate) struct RemoteQuery {
 
 /// Looks at the row groups of a remote scan, on the node that it was sent to.
 ///
-/// Errors: those of the budget; what cannot be read is named in [`ScanStats::missing`].
+/// Errors: those of the budget; unreadable data is named in [`ScanStats::missing`].
 pub async fn run(
     remote_scan: RemoteScanRequest,
     view: Arc<CatalogView>,
@@ -251,7 +245,7 @@ pub async fn run(
         let record = view.block(id).filter(|record| record.tenant == remote_scan.tenant);
         let (record, view) = (record.cloned(), &view);
         async move {
-            // What cannot be read is tried once more where the query is.
+            // The coordinating node retries a block that cannot be opened here.
             let block = match &record {
                 Some(record) => context.blocks.open(view, record).await.ok(),
                 None => None,

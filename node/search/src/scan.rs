@@ -1,4 +1,4 @@
-//! Runs one piece of work over every chunk of a snapshot.
+//! A generic parallel scan: runs one function over every chunk of a snapshot.
 //!
 //! For queries that need no joining of split traces: names and values of attributes. Searching and measuring have their
 //! own work ([`crate::search`], [`crate::measure`]) because they bring traces together.
@@ -15,14 +15,13 @@ use crate::executor::{self, ChunkOutcome, ProgressObserver, QueryContext, ScanOp
 use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 
-/// What came out of a scan.
+/// The partial results and statistics of a scan.
 #[derive(Debug, Default)]
 pub struct Scanned<T> {
     /// In no particular order; more than one may have come from a thread.
     pub parts: Vec<T>,
-    /// What that took.
     pub stats: ScanStats,
-    /// Why it ended before everything was scanned: it was cancelled, or a limit was reached.
+    /// Why the scan ended early: cancellation, or a limit.
     pub cut: Option<query::Error>,
 }
 
@@ -37,8 +36,8 @@ struct Scan<T, F> {
 
 /// Calls `work` for every chunk that overlaps `window`, each thread with its own `T`.
 ///
-/// When the budget ends it, what was collected until then is returned.
-/// Errors: the first one of `work` that is of kind rejected; what could not be read is named in the result instead.
+/// If the budget runs out, the results so far are returned. Errors: the first one of `work` that is of kind rejected;
+/// unreadable data is named in the result instead.
 pub async fn scan<T, F>(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,

@@ -1,12 +1,14 @@
-//! Which chunks a query has to scan: live tables, row groups of spooled and uploaded blocks, traces to be joined.
+//! The query planner's time-range pruning: which chunks a query has to scan: live tables, row groups of spooled and
+//! uploaded blocks, traces to be joined.
 //!
 //! ```text
 //! records of the catalog ─► blocks in the window, newest first ─► some at a time: a stage ─► opened ─► jobs
 //!                                       └► blocks within an hour that share traces with them ─► jobs for those parts
 //! ```
 //! Invariants:
-//! - What is read follows the window. A block outside of it matters only where it holds a part of a trace that also stands
-//!   inside; then only the row groups with that part are scanned, after a look at trace ids has confirmed it.
+//! - The time window determines the reads. A block outside of it matters only where it holds a part of a trace that
+//!   also stands inside; then only the row groups with that part are scanned, after a look at trace ids has confirmed
+//!   it.
 //! - A query holds the indexes of one stage, however many blocks its window has, and a search that has enough newer finds
 //!   never opens the others.
 
@@ -51,7 +53,7 @@ pub(crate) enum Job {
         group: usize,
         /// `None` for spooled ones.
         id: Option<BlockId>,
-        /// Of a block outside the window.
+        /// Set for a block outside the window.
         outside: Option<Arc<OutsideParts>>,
     },
     /// A trace that is asked for by its id.
@@ -81,7 +83,7 @@ impl Job {
         }
     }
 
-    /// Where its spans stand: the block's id, or `None` for what no record names.
+    /// The id of the block that holds the job's spans; `None` for data that has no catalog record.
     pub(crate) fn home(&self) -> Option<BlockId> {
         match self {
             Self::RowGroup { id, .. } => *id,
@@ -106,7 +108,7 @@ impl Job {
 /// Traces of a block outside the window that may also stand inside.
 #[derive(Debug, Default)]
 pub(crate) struct OutsideParts {
-    /// Of live spans inside the window.
+    /// Trace ids of live spans inside the window.
     live: HashSet<TraceId>,
     /// As the records of both blocks list them.
     listed: HashSet<TraceId>,
@@ -163,7 +165,7 @@ impl OutsideParts {
 /// How a query treats traces that lie in several places.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SplitTraceHandling {
-    /// They are brought together.
+    /// The parts of each trace are joined.
     Whole,
     /// Every chunk answers for its own spans, but one that stands in two counts once.
     Once,
@@ -173,7 +175,7 @@ pub(crate) enum SplitTraceHandling {
 
 type Opened = (Arc<BlockRecord>, Arc<OpenBlock>);
 
-/// Lists what a query has to scan, stage by stage.
+/// Lists the chunks that a query has to scan, stage by stage.
 pub(crate) struct ScanPlanner<'a> {
     snapshot: &'a Snapshot,
     blocks: &'a Blocks,
@@ -231,8 +233,8 @@ impl<'a> ScanPlanner<'a> {
         }
     }
 
-    /// The next chunks to scan, newest first; the first stage has the live spans. What cannot be opened is named in
-    /// [`ScanStats::missing`].
+    /// The next chunks to scan, newest first; the first stage has the live spans. Blocks that cannot be opened are
+    /// named in [`ScanStats::missing`].
     pub(crate) async fn next(&mut self, stats: &mut ScanStats) -> Option<(Vec<Job>, Stage)> {
         let is_first = self.stages == 0;
         let records = self.take();
@@ -350,8 +352,8 @@ impl<'a> ScanPlanner<'a> {
         (times, live)
     }
 
-    /// Which traces of the opened blocks, and of the tails, may have parts elsewhere; the records of all blocks that may hold
-    /// such parts; and those outside the window, opened, with what they may share.
+    /// Which traces of the opened blocks, and of the tails, may have parts elsewhere; the records of all blocks that
+    /// may hold such parts; and those outside the window, opened, with the traces that they may share.
     async fn shared(
         &self,
         inside: &[Opened],

@@ -1,4 +1,5 @@
-//! Searching: one plan over every chunk of a snapshot, then over the traces that lie in several of them.
+//! Executes TraceQL searches: one plan over every chunk of a snapshot, then over the traces that lie in several of
+//! them.
 //!
 //! ```text
 //! snapshot ─► stage by stage, newest first: jobs (row group, live table) ─► threads ─┐
@@ -89,7 +90,7 @@ struct Candidate {
 
 /// Searches a snapshot.
 ///
-/// Errors: those of the budget; what could not be read is named in the answer instead.
+/// Errors: those of the budget; unreadable data is named in the answer instead.
 pub async fn search(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -99,7 +100,7 @@ pub async fn search(
     let answer = search_once(snapshot, plan, context, observer.clone(), false).await?;
     match answer {
         Some(answer) => Ok(answer),
-        // Rarely: what could not be read had others left out that can. So everything is read as soon as it is found.
+        // Rare: unreadable matches displaced readable ones. Repeat the search without deferring reads.
         None => {
             let careful = search_once(snapshot, plan, context, observer, true).await?;
             Ok(careful.unwrap_or_default())
@@ -154,7 +155,7 @@ async fn search_once(
     Ok(Some(SearchAnswer { traces, stats }))
 }
 
-/// Searches row groups for another node, which brings together what is `split` and has no use for what is behind `floor`.
+/// Searches row groups for another node, which joins the traces in `split` itself and needs no matches behind `floor`.
 pub(crate) async fn look(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -245,7 +246,7 @@ impl Search {
         }
     }
 
-    /// The traces that lie in several places, newest first by what was seen of them; a whole trace starts no later.
+    /// The traces that lie in several places, newest first by their scanned parts; a whole trace starts no later.
     fn joins(&self) -> Vec<Job> {
         let mut found = self.found.lock();
         let mut candidates: Vec<(Place, StageRange)> = std::mem::take(&mut found.split)
@@ -291,7 +292,7 @@ impl Search {
         let chunks: Vec<RowGroupChunk> = together.iter().map(open).collect();
         if chunks.len() > 1 {
             match expect_of_all(chunks.iter(), &query::expected_of_finds()) {
-                // Said by whoever asks for it.
+                // Read errors are reported when the data is used.
                 Err(error) if !matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => return Err(error),
                 Ok(()) | Err(_) => {}
             }

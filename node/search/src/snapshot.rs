@@ -1,8 +1,9 @@
-//! What one query reads: the catalog at one revision and, above its watermarks, the tails of the shards.
+//! A query's consistent read snapshot: the catalog at one revision and, above its watermarks, the tails of the shards.
 //!
-//! The order is the point. The catalog is taken first; then each shard is asked for what lies above that catalog's
-//! watermark. Blocks and tails then partition the log: no span is missing and none is there twice, wherever a flush stands.
-//! A shard that has already forgotten what this catalog does not name says so, and a newer catalog is taken.
+//! The order matters. The catalog is taken first; then each shard is asked for its spans above that catalog's
+//! watermark. Blocks and tails then partition the log: no span is missing and none is there twice, wherever a flush
+//! stands. A shard that has already dropped spans that this catalog does not name says so, and a newer catalog is
+//! taken.
 
 use std::sync::Arc;
 
@@ -23,11 +24,10 @@ const ATTEMPTS: usize = 16;
 pub struct Snapshot {
     /// The catalog.
     pub view: Arc<CatalogView>,
-    /// Whose spans.
     pub tenant: TenantId,
-    /// Per shard: what the catalog does not name.
+    /// Per shard: the spans above the catalog's watermark.
     pub tails: Vec<(Arc<Shard>, Tail)>,
-    /// Live spans that could not be asked for, for people; part of what every answer from this snapshot lacks.
+    /// Human-readable descriptions of unreachable live spans; reported in every answer from this snapshot.
     pub missing: Vec<String>,
     /// Traces that are being erased, ascending. No answer shows anything of them.
     pub hidden: Arc<[TraceId]>,
@@ -52,8 +52,8 @@ impl Snapshot {
         Err(Error::Ring("the catalog keeps falling behind the shards".to_owned()))
     }
 
-    /// [`Snapshot::take`] without waiting: whoever asks has to bring the shards up to the catalog, not only the catalog up to
-    /// the shards.
+    /// [`Snapshot::take`] without waiting: the caller has to bring the shards up to the catalog, not only the catalog
+    /// up to the shards.
     pub fn take_now(
         catalog: &dyn CatalogClient,
         shards: &[Arc<Shard>],

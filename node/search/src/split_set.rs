@@ -1,6 +1,6 @@
 //! Which traces of a query's chunks may have parts elsewhere.
 //!
-//! All of it is suspicion: whoever acts on it looks at trace ids first ([`crate::split_traces`],
+//! The set may have false positives, so its users confirm by trace id first ([`crate::split_traces`],
 //! [`crate::scan_plan::OutsideParts`]).
 
 use std::sync::Arc;
@@ -19,23 +19,23 @@ const TOLD_MAX: usize = 20_000;
 pub struct SplitSet {
     /// By the records of the blocks.
     pub(crate) listed: Arc<HashSet<TraceId>>,
-    /// Of live and spooled spans.
+    /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
-    /// Which of those may be in which block.
+    /// Per block: the tail traces that it may also hold.
     pub(crate) tail_homes: HashMap<BlockId, Vec<TraceId>>,
-    /// Per block the others that may share traces which neither could list: each trace is asked for in them.
+    /// Per block: other blocks with which it may share unlisted traces. Each trace is checked against their filters.
     pub(crate) unlisted: HashMap<BlockId, Vec<FilteredBlock>>,
     /// The blocks that are scanned, for [`SplitSet::listed_for`].
     pub(crate) scanned: HashMap<BlockId, FilteredBlock>,
-    /// Per block: traces whose spans may also stand elsewhere. Only known where that is asked.
+    /// Per block: traces whose spans may be duplicated elsewhere. Filled only for queries that need it.
     pub(crate) suspects: HashMap<BlockId, PossiblySplit>,
 }
 
-/// Traces of one block whose spans may also stand elsewhere.
+/// Traces of one block whose spans may be duplicated elsewhere.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PossiblySplit {
     pub(crate) listed: HashSet<TraceId>,
-    /// And all that may be in one of these.
+    /// Any trace that passes one of these blocks' filters counts too.
     pub(crate) unlisted: Vec<FilteredBlock>,
 }
 
@@ -63,7 +63,7 @@ impl SplitSet {
         self.listed.is_empty() && self.tail.is_empty() && self.unlisted.is_empty()
     }
 
-    /// These traces, wherever they are found.
+    /// A set of exactly these traces, in any block.
     pub(crate) fn of(traces: Vec<TraceId>) -> Self {
         Self {
             listed: Arc::new(traces.into_iter().collect()),
@@ -71,7 +71,7 @@ impl SplitSet {
         }
     }
 
-    /// Whether others can be told of it.
+    /// Whether the set is an explicit list, which can be sent to other nodes.
     pub(crate) fn is_listed(&self) -> bool {
         self.unlisted.is_empty()
     }
@@ -86,7 +86,7 @@ impl SplitSet {
         (traces.len() <= TOLD_MAX).then_some(traces)
     }
 
-    /// Whether spans of the trace may also stand elsewhere.
+    /// Whether spans of the trace may be duplicated elsewhere.
     pub(crate) fn is_suspect(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
         match block {
             None => self.tail.contains(trace),
@@ -97,7 +97,7 @@ impl SplitSet {
         }
     }
 
-    /// Whether any trace of this row group may have spans that also stand elsewhere.
+    /// Whether any trace of this row group may have spans that are duplicated elsewhere.
     pub(crate) fn has_suspects(&self, block: Option<BlockId>, group: Option<(&OpenBlock, usize)>) -> bool {
         let is_here =
             |trace: &TraceId| group.is_none_or(|(open, group)| open.index().groups_of_trace(trace).contains(&group));

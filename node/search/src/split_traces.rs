@@ -1,12 +1,12 @@
-//! Traces that lie in several places, brought together for a query.
+//! Joins split traces, whose spans lie in several blocks or live tails, for a query.
 //!
 //! ```text
 //! traces, by id ─► row groups that may hold them ─► a part that fits in memory ─► one chunk ─► the query
 //!                          ▲                                  │
 //!                          └────────── next traces ◄──────────┘
 //! ```
-//! Blocks stand in the order of trace ids. Whoever goes through the traces in that order meets each row group once, and has
-//! read of it what the query asked, for all traces in it. Live spans are copied, so that nobody who appends waits.
+//! Blocks are sorted by trace id, so visiting traces in that order reads each row group's columns once for all its
+//! traces. Live spans are copied, so that appends are not blocked.
 //!
 //! Out of scope: how the rows of several places become a chunk ([`crate::chunk::joined`]), a trace by its id ([`crate::trace`]).
 
@@ -33,10 +33,10 @@ use crate::trace::{chain, live_traces};
 
 /// Rows that one chunk brings together, unless a single trace has more: as many as a few row groups have.
 const ROWS_MAX: usize = 256 << 10;
-/// What the columns of a row take that a query commonly asks for, decoded. Rows of long texts take more, as do their
-/// stored bytes.
+/// Estimated decoded size of the commonly queried columns of one row. Rows of long texts take more, as do their stored
+/// bytes.
 const ROW_BYTES: u64 = 64;
-/// What a row group takes however few rows it has.
+/// Fixed memory overhead of a row group.
 const GROUP_BYTES: u64 = 16 << 10;
 
 /// A block, by its place in the list, and a row group of it.
@@ -53,7 +53,7 @@ pub(crate) struct Joiner<'a> {
     pub(crate) at_once: usize,
 }
 
-/// Opens the blocks that may hold any of `traces`. Also says what cannot be read, for people.
+/// Opens the blocks that may hold any of `traces`. Also returns descriptions of the unreadable ones.
 pub(crate) fn open_places(
     snapshot: &Snapshot,
     blocks: &Blocks,
@@ -87,12 +87,12 @@ pub(crate) fn open_places(
     (open, missing)
 }
 
-/// What that took.
+/// The read cost of a join.
 #[derive(Debug, Default)]
 pub(crate) struct JoinCost {
     pub(crate) bytes: u64,
     pub(crate) reads: u64,
-    /// What could not be read, for people.
+    /// Human-readable descriptions of unreadable data.
     pub(crate) missing: Vec<String>,
 }
 
@@ -103,7 +103,7 @@ impl JoinCost {
     }
 }
 
-/// Where parts of traces stand: in a row group, or among the live spans.
+/// The parts of traces by location: a row group, or `None` for live spans.
 type Found = BTreeMap<Option<Group>, Vec<Run>>;
 
 /// Row groups that are being scanned.
@@ -115,7 +115,8 @@ struct Groups {
 }
 
 impl Joiner<'_> {
-    /// Shows `traces` to `look`, each whole and once, as many at a time as fit. What cannot be read is named and left out.
+    /// Passes `traces` to `look`, each whole and once, as many at a time as fit. Unreadable data is reported and left
+    /// out.
     ///
     /// Errors: those of `look` and of the budget.
     pub(crate) fn run(
@@ -183,7 +184,7 @@ impl Joiner<'_> {
 }
 
 impl Groups {
-    /// Opens these, and closes all others.
+    /// Opens the `wanted` row groups and closes all others.
     fn open_only(&mut self, wanted: &BTreeSet<Group>, joiner: &Joiner<'_>) {
         let Self { open, unreadable, took } = self;
         open.retain(|group, chunk| {
@@ -225,7 +226,7 @@ impl Groups {
         Ok(found)
     }
 
-    /// Shows some of `traces` as one chunk; once more without it when a row group turns out to be unreadable.
+    /// Passes some of `traces` to `look` as one chunk. If a row group proves unreadable, retries without it.
     fn show(
         &mut self,
         part: Range<u32>,
@@ -271,7 +272,7 @@ fn is_of_storage(error: &query::Error) -> bool {
     matches!(error.kind(), Kind::Unavailable | Kind::Corrupt)
 }
 
-/// The traces that `sources` hold parts of; their runs then name them by their places among those.
+/// The traces that `sources` hold parts of. Renumbers the runs to index into the result.
 fn number_traces(sources: &mut [Source<'_>], traces: &[TraceId]) -> Vec<TraceId> {
     let named: BTreeSet<u32> = sources
         .iter()
@@ -306,7 +307,7 @@ fn runs_in(chunk: &RowGroupChunk, traces: &[TraceId]) -> query::Result<Vec<Run>>
     Ok(runs)
 }
 
-/// The same for live spans, which stand as they came.
+/// The runs of `traces` among live spans, which are in arrival order.
 fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
     let place = |id: &TraceId| traces.binary_search(id).ok().map(|place| place as u32);
     let places: Vec<Option<u32>> = table.traces().iter().map(place).collect();

@@ -1,4 +1,4 @@
-//! The stages of a scan: some of a window's blocks at a time, and what is known of their traces.
+//! The stages of a scan: some of a window's blocks at a time, with their split traces.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl StageRange {
     }
 }
 
-/// The stages of a query that were begun. They follow one another: all chunks are of the last one.
+/// The stages that a query has begun. Stages run in sequence, so all current chunks belong to the last.
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     current: RwLock<Arc<Stage>>,

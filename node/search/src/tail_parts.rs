@@ -28,7 +28,7 @@ impl TailPart<'_> {
         }
     }
 
-    /// Its traces, in an order that does not change. Whoever appends to a live table waits.
+    /// The part's trace ids, in a stable order. Blocks appends to a live table during the call.
     fn with_traces(&self, look: impl FnOnce(&[TraceId])) {
         match self {
             Self::Live(chunk) => look(chunk.table().traces()),
@@ -37,7 +37,7 @@ impl TailPart<'_> {
     }
 }
 
-/// All parts of a snapshot's tails that hold spans of the tenant, with what they are remembered by.
+/// All parts of a snapshot's tails that hold spans of the tenant, with their cache keys.
 pub(crate) fn tail_parts(snapshot: &Snapshot) -> impl Iterator<Item = (PartKey, TailPart<'_>)> {
     snapshot.tails.iter().flat_map(move |(shard, tail)| {
         let key = move |from, to| PartKey {
@@ -82,8 +82,8 @@ pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
         of_one_tail(snapshot, tail, &mut split);
         let group = shard.group();
         let mut groups = snapshot.tails.iter().map(|(other, _)| other.group());
-        // Shards that are in use share no trace, and comparing each with each takes longer than most queries. Where not
-        // every tail could be had, the one that shows it may be what is missing.
+        // Shards that are in use share no trace, and comparing each with each takes longer than most queries. If some
+        // tails are unavailable, the one that would reveal a replacement may be among them.
         let is_replaced = groups.any(|other| other.shard == group.shard && other.generation > group.generation);
         if !is_replaced && snapshot.missing.is_empty() {
             continue;
@@ -102,7 +102,7 @@ fn of_two_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut Has
         let section = spooled.section_of(&snapshot.tenant);
         traces.extend(section.map_or(&[][..], |section| spooled.traces(section)));
     }
-    // One table is borrowed at a time: who appends waits for it.
+    // Borrow one table at a time, because a borrow blocks appends.
     for chunk in &former.chunks {
         traces.extend(chunk.table().traces());
     }
@@ -116,7 +116,7 @@ fn of_two_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut Has
     }
 }
 
-/// Only parts of one shard can share traces: a trace is in one shard. Here those of one generation.
+/// Only parts of one shard can share traces: a trace is in one shard. This handles the parts of one generation.
 fn of_one_tail(snapshot: &Snapshot, tail: &Tail, split: &mut HashSet<TraceId>) {
     for (position, spooled) in tail.spooled.iter().enumerate() {
         let Some(section) = spooled.section_of(&snapshot.tenant) else {

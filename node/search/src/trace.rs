@@ -1,6 +1,6 @@
-//! One trace, whole: its pieces from every block and every tail, each span once.
+//! Trace lookup by id: collects a trace's spans from every block and tail, without duplicates.
 //!
-//! Blocks are read side by side, so that a trace in many takes no longer than the slowest of them.
+//! Blocks are read concurrently, so that a trace in many takes no longer than the slowest of them.
 
 mod lookup;
 
@@ -19,13 +19,13 @@ use crate::snapshot::Snapshot;
 /// A trace brought together.
 #[derive(Debug, Default)]
 pub struct WholeTrace {
-    /// Its spans, in no particular order. Holds no other trace.
+    /// The trace's spans, in no particular order. Holds no other trace.
     pub spans: SpanTable,
     /// Bytes read from blocks for it.
     pub inspected_bytes: u64,
-    /// Reads they took.
+    /// The number of block reads.
     pub reads: u64,
-    /// What could not be read, for people; empty when the trace is complete.
+    /// Human-readable descriptions of unreadable data; empty when the trace is complete.
     pub missing: Vec<String>,
     /// Whether spans were left out because the trace is larger than asked for.
     pub is_cut: bool,
@@ -38,7 +38,7 @@ pub struct TraceSources {
     pub blocks: bool,
     /// Live and spooled spans.
     pub recent: bool,
-    /// Only blocks that overlap it.
+    /// Only blocks that overlap this range are read.
     pub window: TimeRange,
 }
 
@@ -177,7 +177,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// What a store of files says without the paths in it; `None` for every other error.
+/// The message of a filesystem store's error, without its paths; `None` for every other error.
 fn reason_of_files(cause: &(dyn std::error::Error + 'static)) -> Option<String> {
     use object_store::Error::{AlreadyExists, Generic, NotFound};
     let shared = cause.downcast_ref::<Arc<object_store::Error>>().map(|error| &**error);

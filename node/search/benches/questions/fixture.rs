@@ -60,7 +60,7 @@ pub fn cpu_nanos() -> f64 {
     now.tv_sec as f64 * 1e9 + now.tv_nsec as f64
 }
 
-/// CPU nanoseconds of one run, and what it gave.
+/// CPU nanoseconds of one run, and its result.
 pub fn time<T>(run: impl FnOnce() -> T) -> (f64, T) {
     let start = cpu_nanos();
     let done = black_box(run());
@@ -80,7 +80,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// What spans cost on their way into a block. Times are CPU time.
+/// The cost of spans on their way into a block. Times are CPU time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Costs {
     /// Reading requests and compressing log entries.
@@ -93,7 +93,7 @@ pub struct Costs {
     pub block_bytes: u64,
 }
 
-/// A node's shard and what reads its blocks, in two states.
+/// A node's shard and its block reader, in two states.
 pub struct Fixture {
     runtime: tokio::runtime::Runtime,
     shard: Arc<Shard>,
@@ -101,13 +101,13 @@ pub struct Fixture {
     tenant: TenantId,
     /// Keeps columns as they are stored.
     pub stored: Arc<Blocks>,
-    /// Keeps what it decoded.
+    /// A reader that caches decoded columns.
     pub decoded: Arc<Blocks>,
     _dir: tempfile::TempDir,
 }
 
 impl Fixture {
-    /// All requests in one block, and what it cost to take them in.
+    /// All requests in one block, and the cost of ingesting them.
     pub fn new(requests: &[Vec<u8>], limits: &IngestLimits) -> (Self, Costs) {
         let dir = tempfile::tempdir().unwrap();
         let spool_dir = dir.path().join("spool");

@@ -1,4 +1,4 @@
-//! One column out of the columns of several chunks: values are copied, dictionaries brought together.
+//! Gathers one column from the columns of several chunks: copies values and merges dictionaries.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnView, Dict, DictView, NULL_ID, OwnedValues, Rows, Values, slice_at};
 
-/// Rows of a chunk that stand together, and the row that the first of them becomes.
+/// Consecutive rows of a source chunk, and the output row of the first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RowRun {
     pub(super) rows: Range<u32>,
@@ -32,7 +32,7 @@ enum GrowingValues {
         ids: Vec<u32>,
         offsets: Vec<u32>,
         bytes: Vec<u8>,
-        /// So that a filter scans each text once, however many chunks have it.
+        /// Deduplicates texts, so that a filter scans each once however many chunks have it.
         known: HashMap<Box<[u8]>, u32>,
     },
     Owners {
@@ -43,7 +43,7 @@ enum GrowingValues {
 }
 
 impl ColumnGather {
-    /// Adds what a chunk's column has at `runs`, which lie behind everything that was added of other chunks.
+    /// Appends the column's values at `runs`, which must follow all rows added from other chunks.
     pub(super) fn add(&mut self, column: &ColumnView<'_>, runs: &[RowRun]) {
         let (rows, at) = picked(column, runs);
         let Some(first) = rows.first() else { return };
@@ -72,7 +72,7 @@ impl ColumnGather {
     }
 }
 
-/// The rows that become of a column's values at `runs`, and where those values stand.
+/// The output rows of a column's values at `runs`, and the positions of those values.
 fn picked(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>) {
     let (mut rows, mut at) = (Vec::new(), Vec::new());
     match column.rows {
@@ -290,7 +290,7 @@ mod tests {
         };
         gather.add(&first, &[run(0..1, 0), run(3..4, 1)]);
         let second = ColumnView {
-            // Of events a row repeats.
+            // In an event column, a row number can repeat.
             rows: Rows::Sparse(&[1, 5, 5, 8, 9]),
             values: texts(&[0, 1, 0, 0, 0], &[0, 1, 2], b"ca"),
         };
@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(dict.view().len(), 2);
     }
 
-    /// A key may stand in a column of its own and, in other rows, among the rest.
+    /// A key may have its own column and, for other rows, be in the tail.
     #[test]
     fn rows_ascend_where_a_chunk_has_two_columns_of_a_form() {
         let mut gather = ColumnGather::default();

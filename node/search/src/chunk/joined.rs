@@ -28,14 +28,14 @@ use super::TableChunk;
 use super::gather::{ColumnGather, RowRun};
 use super::row_group::{RowGroupChunk, expect_of_all};
 
-/// Where rows stand.
+/// The chunk that holds a source's rows.
 #[derive(Debug)]
 pub(crate) enum Place<'a> {
     Group(&'a RowGroupChunk),
     Table(TableChunk<'a>),
 }
 
-/// Rows of one trace that stand together.
+/// Consecutive rows of one trace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     /// Index of its id.
@@ -134,8 +134,8 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    /// Leaves out spans that an earlier source has too: they were sent again after their first copy had been written.
-    /// What one source has twice was different to whoever wrote it.
+    /// Drops spans that an earlier source also has: they were resent after their first copy was written. Repeats within
+    /// one source are kept, because its writer found them distinct.
     pub(crate) fn leave_out_doubles(&mut self) -> query::Result<()> {
         let mut homes: Vec<Option<usize>> = vec![None; self.ids.len()];
         let mut is_spread = vec![false; self.ids.len()];
@@ -175,7 +175,7 @@ impl<'a> JoinedChunk<'a> {
         Ok(())
     }
 
-    /// Of `rows`, those with a span of their trace and id in another source: mostly none.
+    /// The subset of `rows` whose trace id and span id also occur in another source; usually empty.
     fn doubtful(&self, rows: &[u32]) -> query::Result<Vec<u32>> {
         if rows.is_empty() {
             return Ok(Vec::new());
@@ -199,7 +199,7 @@ impl<'a> JoinedChunk<'a> {
             .collect())
     }
 
-    /// Of `rows`, those whose span an earlier source has: of the same id, kind and start.
+    /// The subset of `rows` that duplicate a span of an earlier source (same id, kind and start).
     fn doubles(&self, rows: &[u32]) -> query::Result<BTreeSet<u32>> {
         let mut doubles = BTreeSet::new();
         if rows.is_empty() {
@@ -274,7 +274,7 @@ impl<'a> JoinedChunk<'a> {
         Ok(rows.iter().map(|row| number(row).unwrap_or_default()).collect())
     }
 
-    /// Where `wanted` rows stand in a source; None: all.
+    /// The runs of `wanted` rows in a source; `None` selects all rows.
     fn runs(&self, number: usize, wanted: Option<&[u32]>) -> Vec<RowRun> {
         let all = &self.runs[number];
         let Some(wanted) = wanted else { return all.clone() };
@@ -297,7 +297,7 @@ impl<'a> JoinedChunk<'a> {
         some
     }
 
-    /// Calls `look` with each source that has wanted rows, and where they stand.
+    /// Calls `look` with each source that has wanted rows, and their positions.
     fn each_source(
         &self,
         wanted: Option<&[u32]>,
@@ -335,7 +335,7 @@ impl<'a> JoinedChunk<'a> {
         Ok(gather.finish(self.ordinals.len()).collect())
     }
 
-    /// Ids of parents. A row group only has those that its trees do not say; the others are those of its rows.
+    /// Parent ids. A row group stores only those that its trees do not imply; the others are span ids of its rows.
     fn parent_ids(&self, wanted: Option<&[u32]>) -> query::Result<Vec<Column>> {
         self.expect(&Expected {
             columns: vec![ColumnRef::SpanId, ColumnRef::ParentSpanId],
@@ -456,7 +456,7 @@ impl Chunk for JoinedChunk<'_> {
 
     fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
         let columns = self.gather(column, None, Use::Once)?;
-        // Room for it is all that is asked: it goes before the next one comes.
+        // Only check that the column fits the budget: it is dropped before the next is read.
         let bytes = columns.iter().map(Column::heap_bytes).sum();
         self.budget.hold(bytes)?;
         self.budget.release(bytes);

@@ -29,7 +29,7 @@ pub struct RawRows<'a> {
     pub bytes: &'a [u8],
 }
 
-/// What the raw fields are, which decides where their attributes stand.
+/// The message type of the raw fields, which determines the field number of their attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Nested {
     /// `Event` messages.
@@ -138,7 +138,7 @@ pub fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<
     Ok(typed.into_columns())
 }
 
-/// The attribute `key` where it stands in the tail, one column per physical type.
+/// The attribute `key` from the tail, one column per physical type.
 pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let mut typed = Typed::default();
     for message in raw.messages() {
@@ -180,8 +180,8 @@ fn attributes_field(nested: Nested) -> u32 {
     }
 }
 
-/// Distinct keys, ascending. What bounds them is the chunk they come from: they are a part of its bytes. Who asks says how
-/// many it wants and whether there were more; a list that ends early without saying so would be taken for all of them.
+/// Distinct keys, ascending, bounded only by the size of their chunk. The caller applies its own limit and reports
+/// truncation; a list truncated here would be mistaken for complete.
 #[derive(Debug, Default)]
 struct Keys(BTreeSet<Arc<str>>);
 
@@ -236,7 +236,7 @@ pub fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Colum
     })
 }
 
-/// Trace ids of links; a link without a well-formed one is left out, as is one of zeros, which is none.
+/// Trace ids of links; a link without a well-formed one is left out, as is one of zeros, which is invalid.
 pub fn link_trace_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
     let (rows, ids) = fixed(raw, field::LINK_TRACE_ID)?;
     Ok(Column {
@@ -279,7 +279,7 @@ fn bytes_field(message: &[u8], number: u32) -> Result<&[u8], Malformed> {
     Ok(found)
 }
 
-/// What a resource or scope table knows about one field of its messages.
+/// Selects one field of the messages in a resource or scope table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResourceField<'a> {
     /// An attribute of the `Resource` (field 1) or `InstrumentationScope` (field 3).

@@ -1,9 +1,9 @@
 //! One row group of a block as queries see it.
 //!
-//! Columns are fetched when they are first asked for, or before in one go where the query says what it will read
-//! ([`Chunk::expect`]), and kept decoded while the chunk lives, so a filter that finds nothing costs only its own column;
-//! longer in the [`shard::decoded_cache`], where others find them. Fetching waits for the object store: a chunk is
-//! therefore used on a thread that may block, never on the async runtime's own.
+//! Columns are fetched when they are first asked for, or prefetched together if the query announces them
+//! ([`Chunk::expect`]), and kept decoded while the chunk lives, so a filter that finds nothing costs only its own
+//! column; longer in the [`shard::decoded_cache`], where other queries find them. Fetching waits for the object store:
+//! a chunk is therefore used on a thread that may block, never on the async runtime's own.
 
 mod ahead;
 mod messages;
@@ -31,11 +31,11 @@ use super::nested;
 use super::{SCOPE_NAME, SCOPE_VERSION, corrupt};
 use crate::fair_scheduler::CpuSlot;
 
-/// Of a column of which no more rows are wanted than one part in so many, only their pages are decoded, and of those only
-/// what is wanted; else all, and kept.
+/// If at most one in this many rows of a column is wanted, only those rows are decoded. Otherwise the whole column is
+/// decoded and cached.
 const FEW_ROWS: usize = 16;
 
-/// What is read beside the trees of an earlier block: see [`RowGroup::may_share_ids`].
+/// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
 const HINTS_OF_SHARED_IDS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
 
 /// Attributes without a column of their own, by their keys.
@@ -48,16 +48,16 @@ pub struct Fetching {
     pub runtime: tokio::runtime::Handle,
     /// Given up while a fetch is waited for.
     pub slot: Arc<CpuSlot>,
-    /// Pays for the bytes, and for the memory of what is decoded.
+    /// Charged for fetched bytes and for the memory of decoded columns.
     pub budget: Budget,
 }
 
 impl Fetching {
-    /// Waits for something to be read, without the CPU slot unless it is in memory.
+    /// Waits for a read, releasing the CPU slot unless the data is cached.
     pub(crate) fn wait<T>(&self, reading: impl Future<Output = T>) -> T {
         let mut reading = std::pin::pin!(reading);
         let at_once = {
-            // What is in memory is not worth giving up the CPU slot for.
+            // Poll once first: a cache hit should not give up the CPU slot.
             let _guard = self.runtime.enter();
             reading.as_mut().now_or_never()
         };
@@ -81,12 +81,12 @@ pub struct RowGroupChunk {
     tail: OnceLock<TailAttributes>,
     /// How many attributes of the tail were wanted.
     tail_asked: AtomicUsize,
-    /// Fetched before it was asked for, as it is stored: which of the file's columns, and their bytes.
+    /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
     ahead: Mutex<Vec<(Vec<usize>, RowGroup)>>,
     /// Bytes fetched.
     fetched: AtomicU64,
     fetches: AtomicU64,
-    /// Bytes of the columns that were decoded, whenever they were fetched: what a column costs.
+    /// Bytes of the decoded columns, regardless of when they were fetched.
     decoded: AtomicU64,
     /// Memory counted in the budget.
     held: AtomicUsize,
@@ -148,7 +148,7 @@ impl RowGroupChunk {
             .spend_bytes(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
-    /// A part as it is kept by the block's cache, at the price of reading it; None if it is not.
+    /// A part from the block's cache, charged as if it were read; `None` on a miss.
     fn kept(&self, part: &Part) -> query::Result<Option<Decoded>> {
         let Some((cache, key)) = self.block.decoded().zip(self.key(part)) else {
             return Ok(None);
@@ -227,7 +227,7 @@ impl RowGroupChunk {
         }))
     }
 
-    /// For each row, what the resource or scope it belongs to has.
+    /// For each row, the value of its resource or scope.
     fn resource_field(&self, field: Field, owners: &Arc<Dict>) -> query::Result<Vec<Column>> {
         let read = |row_group: &RowGroup| row_group.owner_column(field, Arc::clone(owners));
         Ok(vec![self.fetch_fields(&[field], read)?])
@@ -318,7 +318,7 @@ impl RowGroupChunk {
         })
     }
 
-    /// Where trees are to be built from ids, those of all parents.
+    /// The parent ids of all rows, if trees are built from ids.
     fn parent_ids(&self, column: &ColumnRef) -> Option<ColumnCow<'_>> {
         match self.trees.get().map(|trees| &**trees) {
             Some(Trees::ParentIds(ids)) if *column == ColumnRef::ParentSpanId => {
@@ -471,7 +471,7 @@ fn plain_ints(column: Column) -> Column {
     }
 }
 
-/// A block that cannot be read, as a query sees it.
+/// Converts a block's read error into a query error.
 fn read_error(error: block::Error) -> query::Error {
     let is_corrupt = matches!(
         error.kind(),
@@ -511,7 +511,7 @@ impl Chunk for RowGroupChunk {
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
         let columns = self.missing_columns(expected)?;
-        // One column is as well fetched when it is asked for.
+        // Prefetching a single column gains nothing.
         if columns.len() > 1 {
             let fetched = self.wait(self.block.block().row_group(self.group, Columns::Some(&columns)))?;
             self.keep_ahead(columns, fetched)?;

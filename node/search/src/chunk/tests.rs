@@ -1,4 +1,4 @@
-//! What a live table shows to queries, column by column.
+//! Tests a live table's columns as queries see them.
 
 use model::Value;
 use model::column::slice_at;

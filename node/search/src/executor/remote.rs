@@ -1,9 +1,9 @@
-//! The chunks of a query that other nodes scan.
+//! Distributed query execution: assigns row groups to other nodes, with work stealing.
 //!
-//! A query begins on this node's threads alone, and most end there. What takes longer is shared: each block that has its
-//! home elsewhere is scanned there, some row groups at a time, newest first, while the threads here go on with their own.
-//! Who has nothing left to do takes from the others' share, so a node that is slow is worked around; what one does not do, for
-//! whatever reason, is scanned here. So nothing depends on the others but how long it takes.
+//! A query begins on this node's threads alone, and most end there. A longer query is shared: each block that has its
+//! home elsewhere is scanned there, some row groups at a time, newest first, while the threads here go on with their
+//! own. Idle local threads steal from the other nodes' shares, and any job that a node fails to do is scanned here.
+//! Other nodes therefore affect only latency, never the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::{JobStats, ScanOperator, Shared};
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse, RemoteScanners};
 use crate::scan_plan::Job;
 
-/// With fewer jobs than this for others, a query is answered before they have heard of it.
+/// With fewer remote jobs than this, a query finishes locally before other nodes could help.
 const JOBS_MIN: usize = 4;
 /// Row groups of one remote scan at most: few enough that finds come in one after the other and that little is done twice
 /// when one fails.
@@ -29,13 +29,13 @@ const AT_ONCE: usize = 2;
 enum RemoteOutcome {
     /// With this, a [`RemoteScanResponse`].
     Answered(Bytes),
-    /// It was not waited for: enough had been found that is newer, or the query is over.
+    /// The scan was abandoned: enough newer matches were found, or the query ended.
     Needless,
-    /// It has to be done here.
+    /// The jobs must run locally.
     Failed,
 }
 
-/// Jobs nobody has taken, as positions.
+/// The positions of unclaimed jobs.
 #[derive(Default)]
 pub(super) struct PendingJobs {
     here: BTreeSet<usize>,
@@ -61,7 +61,7 @@ impl PendingJobs {
         self.here.first().into_iter().chain(elsewhere).min().copied()
     }
 
-    /// For a thread here: its own before the others'.
+    /// The next job for a local thread: local jobs first, then one stolen from another node.
     pub(super) fn take(&mut self) -> Option<usize> {
         let own = self.here.pop_first();
         own.or_else(|| {
@@ -77,15 +77,14 @@ impl PendingJobs {
         let Some(open) = self.elsewhere.get_mut(&node) else {
             return Vec::new();
         };
-        // Less and less at a time, so that something is left for whoever is done first.
+        // Batches shrink, so that jobs remain for the first worker that becomes idle.
         let count = open.len().div_ceil(2 * AT_ONCE).min(GROUPS_MAX);
         std::iter::from_fn(|| open.pop_first()).take(count).collect()
     }
 }
 
 impl<W: ScanOperator> Shared<W> {
-    /// Has other nodes scan what is theirs, if the query takes long enough. Resolves when none of them has anything of
-    /// it any more.
+    /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
     pub(super) async fn share(self: &Arc<Self>) {
         let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.work.runs_remotely()) else {
             return;
@@ -106,7 +105,7 @@ impl<W: ScanOperator> Shared<W> {
         futures::future::join_all(lanes.map(|node| self.lane(&**scanners, node))).await;
     }
 
-    /// Says whose the open jobs are. Returns those who have any.
+    /// Assigns the open jobs to their home nodes. Returns the nodes that got any.
     fn give_out(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
         let open: Vec<usize> = self.state.lock().open.here.iter().copied().collect();
         let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
@@ -137,8 +136,8 @@ impl<W: ScanOperator> Shared<W> {
             let goes_on = match ended {
                 RemoteOutcome::Answered(answer) => {
                     let shared = Arc::clone(self);
-                    // Thousands of series are merged, under a lock that others hold as long, and shown to whoever
-                    // watches: not here, where other nodes are served too.
+                    // Merging thousands of series under a contended lock and notifying the observer is too slow for the
+                    // async runtime, which also serves peers.
                     let taking = self.context.scheduler.spawn(move || shared.take_in(&answer, &taken));
                     taking.await.expect("taking in what was found does not panic")
                 }
@@ -157,7 +156,7 @@ impl<W: ScanOperator> Shared<W> {
         self.give_back(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
     }
 
-    /// Jobs for a node that still matter. Those that it must not scan are left to the threads here.
+    /// The node's next jobs that are still needed. Jobs that cannot run remotely go to the local threads.
     fn take_remote_scan(self: &Arc<Self>, node: NodeId) -> Option<Vec<usize>> {
         loop {
             let taken = {
@@ -172,7 +171,7 @@ impl<W: ScanOperator> Shared<W> {
             if taken.is_empty() {
                 return None;
             }
-            // These may have been the last: then the others are waited for differently.
+            // If these were the last pending jobs, the other lanes switch to the shorter timeout.
             self.news.notify_waiters();
             let (over, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.is_needless(*at));
             for at in over {
@@ -216,7 +215,7 @@ impl<W: ScanOperator> Shared<W> {
             split: remote_query.split,
         };
         let mut sending = scanners.send(node, remote_scan.encode());
-        // While there is something else to do, nobody waits for this.
+        // While local work remains, this scan does not delay the query.
         let mut giving_up = futures::future::pending().boxed();
         let mut is_waited_for = false;
         loop {
@@ -237,9 +236,9 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
-    /// Whether the lane goes on.
+    /// Merges a remote response; returns whether to send this node more jobs.
     fn take_in(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
-        // What could not be read there may be readable here, and is not counted twice.
+        // Data unreadable there may be readable here. The whole response is discarded so that nothing counts twice.
         let brought = RemoteScanResponse::decode(answer).ok();
         let Some(RemoteScanResponse { found, stats, left }) =
             brought.filter(|brought| brought.stats.missing.is_empty())

@@ -1,4 +1,4 @@
-//! Turns under a clock that moves when told to. Threads are awaited by what they did, never by time.
+//! Tests CPU slots under a manual clock. Threads are awaited by their effects, never by time.
 
 use std::sync::mpsc;
 
@@ -69,7 +69,7 @@ fn a_long_turn_is_given_up_to_whoever_has_had_less_and_comes_back() {
     );
     clock.advance(Duration::from_nanos(1));
     busy.yield_if_due();
-    // The other tenant went first; of its own tenant it stood before those who have not begun.
+    // The other tenant went first; within its own tenant, the yielding thread precedes those that have not begun.
     assert_eq!(order.try_recv(), Ok("b"));
     assert!(order.try_recv().is_err());
     busy.give_back();
@@ -106,7 +106,7 @@ fn a_tenant_that_was_away_has_saved_up_nothing() {
     early.take();
     clock.advance(Duration::from_secs(5));
     early.give_back();
-    // Both come new: who came first is not preferred, and nobody owes the five seconds.
+    // Both tenants start fresh: the earlier one is not preferred, and neither owes the five seconds.
     let (busy, _beyond) = (taken(&scheduler, "b"), taken(&scheduler, "x"));
     let a = contender(&scheduler, "a", &said);
     clock.advance(Duration::from_millis(1));
@@ -136,7 +136,7 @@ fn a_tenant_without_a_turn_waits_for_nobody_else_and_twice_the_cpus_are_the_most
     let (scheduler, _) = world(2);
     let (said, order) = mpsc::channel();
     let storm = [taken(&scheduler, "storm"), taken(&scheduler, "storm")];
-    // Its third waits; that of another tenant does not, but its second does.
+    // The storm's third thread waits. Another tenant's first thread does not, but its second does.
     let third = contender(&scheduler, "storm", &said);
     let calm = taken(&scheduler, "calm");
     let second = contender(&scheduler, "calm", &said);

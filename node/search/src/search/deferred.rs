@@ -1,7 +1,7 @@
-//! Finds of a search of which nothing was read yet: most of them are overtaken by newer ones before anybody has to.
+//! Late materialization of search matches: most are displaced by newer ones before their fields have to be read.
 //!
-//! Invariants: a find that somebody reads keeps its place until that is over, so that nothing behind it passes for
-//! certain meanwhile.
+//! Invariants: a match keeps its place while it is being read, so that no match behind it is reported as final
+//! meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl DeferredFinds {
         held
     }
 
-    /// Lets go of what is behind `floor`, and says how many bytes it held.
+    /// Drops the matches behind `floor` and returns the bytes they held.
     pub(super) fn let_go(&mut self, floor: Place) -> usize {
         let mut held = 0;
         while let Some(last) = self.by_place.last_entry().filter(|last| *last.key() > floor) {
@@ -52,7 +52,7 @@ impl DeferredFinds {
         held
     }
 
-    /// The newest, of so many row groups, to be read and then said to be over with [`DeferredFinds::read`].
+    /// Takes the newest matches, from at most `groups` row groups. Call [`DeferredFinds::read`] after reading them.
     pub(super) fn take(&mut self, groups: usize) -> Vec<RowGroupFinds> {
         let mut taken: Vec<RowGroupFinds> = Vec::new();
         for slot in self.by_place.values_mut() {
@@ -74,7 +74,7 @@ impl DeferredFinds {
         taken
     }
 
-    /// These were read, or cannot be.
+    /// Removes matches that were read or proved unreadable.
     pub(super) fn read(&mut self, places: &[Place]) {
         for place in places {
             self.by_place.remove(place);

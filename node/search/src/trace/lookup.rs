@@ -1,4 +1,4 @@
-//! Where the blocks of a snapshot hold traces, and reading it.
+//! Locates traces by id in the blocks of a snapshot and reads their spans.
 //!
 //! However many blocks there are, no read waits for more than one other. Blocks that are open say by themselves whether
 //! a trace may be in them. For the others there are the merged trace-id indexes, whose directories are kept in memory:
@@ -26,29 +26,29 @@ use crate::snapshot::Snapshot;
 /// Blocks read at once, and as many row groups that were found through indexes.
 const READS_AT_ONCE: usize = 16;
 
-/// What a block gave.
+/// The spans read from one block, and the read cost.
 #[derive(Debug, Default)]
 pub(super) struct BlockSpans {
     /// Spans of the traces.
     pub(super) rows: Vec<SpanRows>,
     /// Bytes read for them.
     pub(super) bytes: u64,
-    /// Reads they took.
+    /// The number of block reads.
     pub(super) reads: u64,
 }
 
-/// A piece, or what could not be read, for people.
+/// A block's spans, or a human-readable description of the read failure.
 pub(super) type Found = Result<BlockSpans, String>;
 
 type Reading<'a> = BoxFuture<'a, Found>;
 
-/// An index, and those of its blocks that nobody else is asked for, by their numbers in it.
+/// An index, and the blocks that this lookup resolves through it, by their numbers in the index.
 struct Asked {
     index: Arc<OpenIndex>,
     covered: HashMap<u32, Arc<BlockRecord>>,
 }
 
-/// Looks for several traces in what has left the memory of the shards. Nothing is read before it is asked for.
+/// Looks up several traces in blocks, as opposed to the heads. Reads are lazy.
 #[derive(Clone, Copy)]
 pub(super) struct Lookup<'a> {
     pub(super) snapshot: &'a Snapshot,
@@ -165,7 +165,7 @@ impl<'a> Lookup<'a> {
         }
         let mut readings: Vec<Reading<'a>> = Vec::new();
         for (place, traces) in found {
-            // Whatever is not in the catalog is gone.
+            // The index may name a block that has left the catalog.
             let Some(record) = asked.covered.get(&place.block).map(Arc::clone) else {
                 continue;
             };
@@ -194,7 +194,7 @@ impl<'a> Lookup<'a> {
         let (open, (object, fetched)) = (open?, fetched?);
         let first = RowGroup::from_bytes(&object, Arc::clone(open.index()), group, fetched);
         let rows = match first.and_then(|row_group| spans(&row_group, traces)) {
-            // A bit may have flipped on the way; this looks twice.
+            // A bit may have flipped in transit, so read again.
             Err(error) if error.kind() == block::Kind::Corrupt => read_group(&open, group, traces).await?,
             read => read?,
         };
@@ -224,7 +224,8 @@ impl<'a> Lookup<'a> {
         let reading = by_group.into_iter().map(|(group, traces)| async move {
             let bytes = open.index().fences().get(group).map_or(0, |fence| fence.length);
             let rows = read_group(open, group, &traces).await?;
-            // Decoding a row group takes milliseconds; what is in memory would otherwise be decoded without a pause.
+            // Decoding a row group takes milliseconds; cached row groups would otherwise be decoded without ever
+            // yielding.
             tokio::task::yield_now().await;
             Ok::<_, block::Error>((rows, bytes))
         });

@@ -1,4 +1,4 @@
-//! What queries ask of the object store, counted at the store: requests and bytes of each kind of query.
+//! Counts the object store requests and bytes of each kind of query.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text};
 
-/// A store in memory that counts what is read.
+/// A store in memory that counts reads.
 #[derive(Debug, Default)]
 struct Counting {
     inner: InMemory,
@@ -161,7 +161,7 @@ async fn blocks_without_the_value_are_not_read() {
     world.close_blocks();
     store.take();
 
-    // A value that is nowhere: of each block its index and its filter, and of a filter that errs what it let through.
+    // An absent value costs each block's index and filter, plus the reads for false positives.
     let nowhere = "{ span.needle = \"nowhere\" }";
     let answer = world.search(nowhere, TimeRange::ALWAYS).await;
     let (requests, _) = store.take();
@@ -170,7 +170,7 @@ async fn blocks_without_the_value_are_not_read() {
     let opening = 2 * u64::from(BLOCKS);
     assert!(requests <= opening + 3 * 4, "{requests}");
 
-    // They are open now: what is nowhere costs no request, what is in one block costs that block's columns.
+    // With the blocks open, an absent value costs no request, and a value in one block costs that block's columns.
     let answer = world.search(nowhere, TimeRange::ALWAYS).await;
     assert!(store.take().0 <= 3 * 4 && answer.traces.is_empty());
     let answer = world
@@ -200,7 +200,7 @@ async fn blocks_without_the_value_are_not_read() {
     assert!(requests <= 4, "{requests}");
 }
 
-/// What is read is what is counted, and a query reads no column twice.
+/// The reported reads match the actual ones, and a query reads no column twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_reads_its_columns_once() {
     let store = Arc::new(Counting::default());
@@ -271,8 +271,8 @@ async fn columns_of_a_row_group_come_in_one_request() {
     }
 }
 
-/// Traces that lie in every block are brought together from what is read once, however many there are: else a query over
-/// blocks that share traces reads them as often as there are traces.
+/// Traces that lie in every block are joined from a single read, however many there are: else a query over blocks that
+/// share traces reads them as often as there are traces.
 #[tokio::test(flavor = "multi_thread")]
 async fn traces_in_many_blocks_cost_what_the_blocks_have_once() {
     const TRACES: u8 = 250;
@@ -291,7 +291,7 @@ async fn traces_in_many_blocks_cost_what_the_blocks_have_once() {
     assert_eq!((found.series.len(), answer.stats.joined), (1, u64::from(TRACES)));
     let counted = (answer.stats.bytes, store.take().1);
     assert!(counted.0.max(counted.1) < 2 * whole(&world), "{counted:?}");
-    // Of a search every trace is looked at, because none is found.
+    // The search examines every trace, because none matches.
     let answer = world.search("{} | count() > 100", TimeRange::ALWAYS).await;
     assert_eq!((answer.traces.len(), answer.stats.joined), (0, u64::from(TRACES)));
     assert!(answer.stats.bytes < 3 * whole(&world), "{:?}", answer.stats);

@@ -32,7 +32,7 @@ impl SpanCounter for Count {
     fn let_go(&self) {}
 }
 
-/// A shard that is followed, who counts its spans, and the folder of its blocks.
+/// A follower shard, its span counter, and the folder of its blocks.
 fn counted() -> (Shard, Arc<Count>, tempfile::TempDir) {
     let (counter, dir) = (Arc::<Count>::default(), tempfile::tempdir().unwrap());
     let options = ShardOptions {

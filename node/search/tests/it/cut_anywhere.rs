@@ -9,7 +9,7 @@ use shard::catalog_client::CatalogClient;
 
 use crate::fixture::{Fixture, NOW, SECOND, span};
 
-/// What happens after a batch.
+/// The step that follows a batch.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Nothing,
@@ -84,7 +84,7 @@ async fn check(batches: Vec<(Vec<Span>, Step)>, window: TimeRange, unlisted: u8)
             }
             Step::Flush => cut.flush().await,
         }
-        // What is remembered of one query must hold for the next.
+        // State cached by one query must be valid for the next.
         let (expected, found) = (plain.search(query, window).await, cut.search(query, window).await);
         prop_assert_eq!(expected.traces, found.traces, "{}, half-way", query);
     }

@@ -1,4 +1,4 @@
-//! What a flush leaves behind when something fails between two of its steps.
+//! Tests the state after a flush fails between two of its steps.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ async fn a_lost_reply_is_looked_up_and_not_repeated() {
     let mut world = Fixture::new();
     world.send(&[span(0, 0, 0, 0, 0)]);
     world.flusher.cut().await.unwrap();
-    // Somebody flushed the same range: this node's own first try, whose reply did not come back.
+    // The range was already flushed by this node's own first try, whose reply did not come back.
     let range = world.shard.head().oldest_spooled().unwrap().range();
     let command = Command::AddBlock {
         group: group(),
@@ -429,7 +429,7 @@ fn the_replicated_state_survives_a_snapshot() {
     assert_eq!(other.shard.apply(LogIndex(4), &first, None).unwrap().duplicates, 1);
 }
 
-/// Newer finds overtake older ones before anybody has read what is shown of them.
+/// Newer matches displace older ones before their display fields are read.
 #[tokio::test(flavor = "multi_thread")]
 async fn finds_that_cannot_be_read_take_nobodys_place() {
     let store = Arc::new(InMemory::new());
@@ -440,7 +440,7 @@ async fn finds_that_cannot_be_read_take_nobodys_place() {
         world.flush().await;
     };
     flush(&mut world, 0..4).await;
-    // Takes the place of one find of the other block. What is read of the rest is found twice, and held once.
+    // Takes the place of one find of the other block. The remaining matches are found twice, and held once.
     flush(&mut world, 4..5).await;
     let view = world.catalog.view();
     let newest = view

@@ -6,7 +6,7 @@ use shard::command::ShardCommand;
 
 use crate::fixture::{Fixture, append_command, span};
 
-/// Three batches, of which the third is above what the log may forget.
+/// Three batches, of which the third is above the purge point.
 fn history(is_sealed: bool) -> Fixture {
     let mut world = Fixture::new();
     for n in 0..3 {

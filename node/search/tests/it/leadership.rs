@@ -1,4 +1,4 @@
-//! A shard that is followed, led, deposed and sealed: whoever leads has exactly what the log has.
+//! A shard that is followed, led, deposed and sealed: the leader holds exactly the log's spans.
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId};

@@ -1,4 +1,4 @@
-//! Queries while they are answered: what an observer sees, pages, what is looked at, what is counted.
+//! Tests running queries: progress reports, paging, pruning and statistics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -43,7 +43,7 @@ fn request(limit: usize) -> SearchRequest {
     }
 }
 
-/// What was found out about live spans does not hold for the block that they become, which has them in another order.
+/// Results cached for live spans do not hold for the block that they become, which has them in another order.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_goes_on_in_a_block_that_waits_for_its_upload() {
     let mut world = Fixture::new();

@@ -111,7 +111,7 @@ async fn answers_are_the_same_wherever_blocks_are_looked_at() {
         alone.1.push(world.measure(query, intervals).await.0);
     }
     let works = [(0, false), (2, false), (1, false)];
-    // Often, because what is given back may meet threads that are about to end.
+    // Repeated, because returned jobs race with exiting threads.
     let hangs = [(2, true), (1, true)].repeat(5);
     for (fails_every, hangs) in works.into_iter().chain(hangs) {
         let twin = Arc::new(Twin {

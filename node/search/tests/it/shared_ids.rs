@@ -35,7 +35,7 @@ const SPANS: [(u8, u8, u8, u64, i32, &str); 15] = [
     (4, 4, 3, 30, 3, "query"),
 ];
 
-/// What is found: by trace, with the name of its root.
+/// Queries and their matches, by trace, with the name of its root.
 const QUESTIONS: [(&str, &str); 11] = [
     (
         "{ kind = client } > { kind = server }",

@@ -1,4 +1,4 @@
-//! A store that looks full: one block under many names and times, and a count of what is read of them.
+//! A store that looks full: one block under many names and times, and a count of their reads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::fixture::{Fixture, NOW, SECOND};
 
 pub(crate) const DAY: u64 = 24 * 3_600 * SECOND;
 
-/// The keys of stand-ins begin so, and go on with the key of what they stand for.
+/// The key prefix of stand-ins; the original's key follows.
 const FOLDER: &str = "stand-ins/";
 
 /// The key of the object that is read instead of a stand-in.
@@ -42,7 +42,7 @@ impl RangeReader for Counting {
     }
 }
 
-/// Forgets what was read, and counts reads from now on.
+/// Clears the caches, and counts reads from now on.
 pub(crate) fn count_reads(world: &mut Fixture) -> Arc<AtomicU64> {
     let reads = Arc::new(AtomicU64::new(0));
     let counting = Counting {

@@ -1,4 +1,4 @@
-//! Who looks at what at the same time.
+//! Tests which chunks are scanned concurrently.
 
 use std::sync::{Arc, Condvar};
 use std::time::Duration;

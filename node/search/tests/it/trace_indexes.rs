@@ -1,4 +1,4 @@
-//! Which indexes are made, and that a lookup through them finds what a lookup without them does, in two steps.
+//! Which indexes are made, and that a lookup through them finds the same spans as one without, in two steps.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -69,7 +69,7 @@ fn an_index_is_made_when_many_blocks_have_none() {
 
 #[test]
 fn indexes_grow_by_doubling() {
-    // What one run after the other does with blocks of equal size that keep coming.
+    // Simulates successive runs with blocks of equal size that keep coming.
     let (mut blocks, mut indexes): (Vec<Arc<BlockRecord>>, Vec<ExistingIndex>) = (Vec::new(), Vec::new());
     let (mut written, mut most) = (0, 0);
     for n in 0..1_024u64 {
@@ -186,7 +186,7 @@ async fn in_steps<T>(blocks_reader: &InStep, query: impl Future<Output = T>) -> 
     let mut query = Box::pin(query);
     let mut steps = 0;
     loop {
-        // The store is in memory: what can go on goes on at once.
+        // The store is in memory, so any unblocked read completes at once.
         for _ in 0..64 {
             if let Some(answer) = (&mut query).now_or_never() {
                 let reads = blocks_reader.reads.load(Ordering::Relaxed) - before;

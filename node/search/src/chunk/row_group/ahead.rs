@@ -1,4 +1,4 @@
-//! Columns that are fetched before they are asked for: which they are, and how long their stored bytes are kept.
+//! Column prefetching: which columns are read ahead, and how long their stored bytes are kept.
 
 use std::sync::atomic::Ordering;
 
@@ -13,8 +13,8 @@ use shard::decoded_cache::Part;
 /// Row groups of which columns are fetched side by side.
 const READS_AT_ONCE: usize = 16;
 
-/// Tells chunks that one thread scans together what will be asked of them: it is fetched side by side. What cannot be
-/// read says so when it is asked for.
+/// Prefetches the expected columns of chunks that one thread scans together, concurrently. A read error is reported
+/// later, when the column is used.
 pub(crate) fn expect_of_all<'c>(
     chunks: impl Iterator<Item = &'c RowGroupChunk>,
     expected: &Expected,
@@ -47,15 +47,15 @@ pub(crate) fn expect_of_all<'c>(
 }
 
 impl RowGroupChunk {
-    /// Keeps what was fetched before it was asked for.
+    /// Keeps prefetched columns and charges them to the budget.
     pub(super) fn keep_ahead(&self, columns: Vec<usize>, fetched: RowGroup) -> query::Result<()> {
         self.hold(fetched.bytes())?;
         self.ahead.lock().push((columns, fetched));
         Ok(())
     }
 
-    /// Lets go of what was fetched for an attribute of spans alone. Of resources and scopes all have one column, which is kept
-    /// for the next.
+    /// Releases the prefetched bytes of a span attribute. Resource and scope attributes share one column, which is kept
+    /// for the next attribute.
     pub(super) fn drop_ahead(&self, column: &ColumnRef) -> query::Result<()> {
         if !matches!(column, ColumnRef::Attribute(Scope::Span, _)) {
             return Ok(());
@@ -73,7 +73,7 @@ impl RowGroupChunk {
         Ok(())
     }
 
-    /// The file's columns that are still to be fetched for what is expected.
+    /// The file's columns that are still to be fetched for `expected`.
     pub(super) fn missing_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
         let mut columns = Vec::new();
         if expected.traces && self.traces.get().is_none() && !self.is_kept(&Part::Traces) {

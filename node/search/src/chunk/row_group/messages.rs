@@ -1,5 +1,5 @@
-//! What stands in a block as OTLP messages, which have to be taken apart: attributes without a column of their own (the
-//! tail), events, links, and instrumentation scopes.
+//! Decodes the parts of a block that are stored as OTLP messages: attributes without a column of their own (the tail),
+//! events, links, and instrumentation scopes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use crate::chunk::nested::{self, Nested, RawRows, ResourceField};
 const TAIL_KEYS_ALONE: usize = 4;
 
 impl RowGroupChunk {
-    /// Whether one more attribute of the tail is wanted than it pays to read the tail for again and again.
+    /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
     pub(super) fn wants_whole_tail(&self) -> bool {
         self.tail_asked.fetch_add(1, Ordering::Relaxed) >= TAIL_KEYS_ALONE
     }
@@ -40,7 +40,8 @@ impl RowGroupChunk {
         })
     }
 
-    /// Whether no event or link here has an attribute of this key, by the index or by what was seen before.
+    /// Whether no event or link here has an attribute of this key, by the index or by the keys cached from earlier
+    /// scans.
     pub(super) fn lacks_nested(&self, scope: Scope, key: &Arc<str>) -> bool {
         if let Some(listed) = self.listed_keys(scope) {
             return listed.binary_search_by(|known| (**known).cmp(key.as_bytes())).is_err();

@@ -1,5 +1,5 @@
-//! What filters and counters need of a column without having it spelled out: rows sorted by what a filter says of the
-//! distinct values, and starts to the second.
+//! Filtering and counting without materializing a column: rows are classified by a filter's verdict on the distinct
+//! values, and start times are read to the second.
 
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ fn numbers(dict: &Dict) -> impl Iterator<Item = Option<i64>> {
     })
 }
 
-/// First and last duration of each bucket. What is below zero counts as zero.
+/// First and last duration of each bucket. Negative durations count as zero.
 fn duration_ranges(buckets: &Dict) -> Vec<(i64, i64)> {
     let range = |bucket: Option<i64>| {
         let bucket = bucket.and_then(|bucket| u16::try_from(bucket).ok()).unwrap_or(u16::MAX);
