@@ -1,6 +1,6 @@
-//! Says from which revision the program is built: `VIVACE_REVISION`, else what git says, else "unknown".
+//! Says from which revision the program is built: `VIVACE_REVISION`, else git's HEAD, else "unknown".
 //!
-//! Runs again when the variable or what git has checked out changes, not with every build.
+//! Runs again when the variable or the checkout changes, not with every build.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,8 +31,8 @@ pub(crate) struct Source {
     pub(crate) watched: Vec<PathBuf>,
 }
 
-/// What is checked out at `root`. `None` when that is no working copy (a tarball), nothing was committed, or `git` does
-/// not run.
+/// The revision checked out at `root`. `None` when that is no working copy (a tarball), nothing was committed, or `git`
+/// does not run.
 pub(crate) fn checked_out(root: &Path, git: &str) -> Option<Source> {
     let root = root.canonicalize().ok()?;
     let says = |words: &[&str]| {

@@ -1,8 +1,9 @@
-//! Who may send and ask: judges each request by the head, before any of its body is read.
+//! Authentication and authorization: checks the token, JWT or client certificate of each request before its body is
+//! read.
 //!
-//! Owns [`Access`]. What a request shows is read by [`credential`], the grants in force are a [`policy`], and what a client is
-//! told is in [`denial`]; all three are pure. JWTs are checked by a [`verifier`] with the [`keys`] of their issuers. This module
-//! keeps the policy that is in force, counts and logs.
+//! Owns [`Access`]. Credentials are parsed by [`credential`], the grants in force are a [`policy`], and error responses
+//! are in [`denial`]; all three are pure. JWTs are verified by a [`verifier`] with the [`keys`] of their issuers. This
+//! module keeps the policy that is in force, counts and logs.
 //!
 //! Invariants:
 //! - identity belongs to the request, not to the connection: proxies and Grafana send those of many people over one;
@@ -59,7 +60,7 @@ const NAMES_MAX: usize = 20;
 /// A request, as far as it matters here.
 #[derive(Clone, Copy)]
 pub struct AccessRequest<'a> {
-    /// One of these opens what it asks for.
+    /// Any one of these roles permits the request.
     pub roles: &'a [Role],
     /// The port it came to, as ports are announced.
     pub port: &'static str,
@@ -87,7 +88,7 @@ pub struct Access {
     /// Keys of issuers are kept there.
     data_dir: PathBuf,
     clock: Arc<dyn Clock>,
-    /// By which the clock is known to be wrong.
+    /// The known error of this node's clock.
     clock_error_nanos: AtomicI64,
     /// Told when an issuer's keys are wanted.
     wake: Arc<Notify>,
@@ -139,7 +140,7 @@ impl Access {
         self.mode() == AccessMode::Required
     }
 
-    /// Takes what settings say from now on. Says whether anything is different.
+    /// Applies new settings and returns whether the policy changed.
     ///
     /// Errors: why the former policy stays in force.
     pub fn configure(&self, settings: &NodeSettings) -> Result<bool, &'static str> {
@@ -218,7 +219,7 @@ impl Access {
         self.wake.notify_one();
     }
 
-    /// Those of the policy in force.
+    /// The issuers of the current policy.
     fn issuers(&self) -> Vec<Arc<IssuerKeys>> {
         let policy = self.policy.load();
         policy
@@ -227,7 +228,7 @@ impl Access {
             .unwrap_or_default()
     }
 
-    /// Says what time it is in the cluster, while this node's clock is known to be wrong; `None`: it is right.
+    /// Supplies the cluster's time while this node's clock is known to be wrong; `None`: it is right.
     pub(crate) fn correct_clock(&self, unix_nanos: Option<u64>) {
         let error = unix_nanos.map_or(0, |right| i128::from(self.clock.unix_nanos()) - i128::from(right));
         let error = i64::try_from(error).unwrap_or_default();
@@ -239,7 +240,8 @@ impl Access {
         self.metrics.access_open.set(i64::from(is_open));
     }
 
-    /// The tenant that a request writes for, and whether it was let in by what browsers send by themselves.
+    /// The tenant that a request writes for, and whether it used an ambient credential (one that browsers send
+    /// automatically).
     pub async fn writer(&self, tenancy: &Tenancy, asked: AccessRequest<'_>) -> Result<(TenantId, bool), ApiError> {
         let judged = self.judge(asked, |grant| {
             let tenant = grant.writer(tenancy.named(asked.headers)?)?;
@@ -259,10 +261,10 @@ impl Access {
         }
     }
 
-    /// Lets a request to the query port pass. One that names no tenant gets the header that names its grant's only one, so that
-    /// whatever reads the header behind this point finds what was judged here.
+    /// Authorizes a request to the query port. A request that names no tenant gets the header that names its grant's
+    /// only one, so that later code sees the tenant that was authorized here.
     ///
-    /// Says whether it was let in by what browsers send by themselves.
+    /// Returns whether the request used an ambient credential (one that browsers send automatically).
     pub(crate) async fn enter(
         &self,
         port: &'static str,
@@ -296,7 +298,7 @@ impl Access {
         Ok(is_by_browser)
     }
 
-    /// Whether a request comes from somebody who is known here, whatever he may do.
+    /// Whether the request is authenticated, regardless of its roles.
     pub(crate) async fn knows(&self, headers: &HeaderMap) -> bool {
         let policy = self.policy.load_full();
         let Some(policy) = policy.filter(|policy| policy.settings.mode == AccessMode::Required) else {
@@ -309,8 +311,8 @@ impl Access {
         !is_anonymous && grant.is_ok_and(|(grant, _)| !grant.has_ended(now))
     }
 
-    /// What `rest` makes of the grant that covers a request, and whether browsers send what it shows by themselves.
-    /// `None`: nothing depends on it, because the node is open, or only observes and the request names its tenant.
+    /// Applies `rest` to the request's grant; also returns whether the credential is ambient. `None`: nothing depends
+    /// on it, because the node is open, or only observes and the request names its tenant.
     async fn judge<T>(
         &self,
         asked: AccessRequest<'_>,
@@ -365,7 +367,7 @@ impl Access {
         Timestamp::from_nanosecond(now).unwrap_or(Timestamp::MAX)
     }
 
-    /// The policy in force, for whoever runs the node: YAML.
+    /// The current policy as YAML, for administrators.
     pub(crate) fn page(&self) -> String {
         let policy = self.policy.load();
         let Some(policy) = policy.as_ref() else {
@@ -415,16 +417,17 @@ impl Access {
         }
     }
 
-    /// By which whoever wrote the settings knows that they are in force.
+    /// The hash of the active settings, by which their author can tell that they are in force.
     pub(crate) fn hash(&self) -> Option<String> {
         self.policy.load().as_ref().map(|policy| policy.hash.clone())
     }
 }
 
-/// The grant for a request, and who has sent it if a JWT or certificate says so.
+/// The grant for a request, and the caller's identity if a JWT or certificate proves one.
 type Found = (Arc<ActiveGrant>, Option<Arc<Identity>>);
 
-/// The grant for what a request shows. Only a JWT that was not seen before takes a signature, and perhaps a wait for its key.
+/// Verifies a request's token or certificate and returns its grant. Only a JWT that was not seen before takes a
+/// signature check, and perhaps a wait for its key.
 async fn grant(
     policy: &Policy,
     (shown, headers, client): (Result<Option<PresentedToken>, CredentialError>, &HeaderMap, &Client),
@@ -457,7 +460,7 @@ async fn grant(
     Box::pin(verified).await.map(of)
 }
 
-/// Whose a request is, for logs: the tenant that it names, else the `only` one of its grant.
+/// A request's tenant, for logs: the one that it names, else the `only` one of its grant.
 fn tenant_of(asked: AccessRequest<'_>, only: Option<&TenantId>) -> Option<TenantId> {
     match asked.headers.get(TENANT_HEADER).filter(|name| !name.is_empty()) {
         Some(name) => TenantId::new(name.to_str().ok()?).ok(),
@@ -504,12 +507,12 @@ fn log_denial(
     shown: Result<Option<PresentedToken>, CredentialError>,
     is_required: bool,
 ) {
-    // Of other tokens nobody knows how random they are.
+    // Other tokens may have too little entropy for their digest to be logged.
     let ours = shown.ok().flatten().filter(|shown| shown.is_ours);
     let token_sha256 = ours.map(|shown| TokenDigest(shown.digest).short());
     let (role, port, peer, reason) = (asked.roles.first(), asked.port, asked.client.peer, denial.reason());
     let tenant = tenant.as_ref().map(TenantId::as_str);
-    // Lines are limited by their place in the code, so that who shows nothing hides nobody's wrong credential.
+    // Logging is rate-limited per call site, so that anonymous requests cannot drown out invalid credentials.
     macro_rules! warn {
         ($message:literal) => {
             tracing::warn!(target: "access", grant, tenant, ?role, port, ?peer, reason, subject, token_sha256, $message)

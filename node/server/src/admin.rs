@@ -1,7 +1,7 @@
-//! `vivace admin`: tells a node's admin API something, or asks it, for people.
+//! `vivace admin`: the command-line client of a node's admin API.
 //!
-//! Owns [`AdminArgs`]. What is sent is decided from the words alone ([`message`]); the only thing that waits is the request.
-//! A command that only the leader of the ring can carry out is refused with the leader's id: ask that node.
+//! Owns [`AdminArgs`]. The request is built from the arguments alone ([`message`]); the only thing that waits is the
+//! request. A command that only the leader of the ring can carry out is refused with the leader's id: ask that node.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -111,7 +111,7 @@ fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> any
     }))
 }
 
-/// A member by its id, in decimal or as its disk is named, or by what people call it.
+/// A member by its id, in decimal or as its disk is named, or by its name.
 fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
     let members = status["view"]["members"]
         .as_array()
@@ -130,7 +130,7 @@ fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
     }
 }
 
-/// Does what the words say, and prints the answer.
+/// Runs the subcommand and prints the answer.
 pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let client = client(&args)?;
     let base = args.url.trim_end_matches('/');
@@ -176,7 +176,7 @@ fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
     Ok(builder.build()?)
 }
 
-/// Whom to ask for what the ring's leader alone knows, if that is not the node that was asked.
+/// Points to the ring's leader, if the node that answered is another one.
 fn leader_elsewhere(status: &Value) -> Option<String> {
     let view = &status["view"];
     if view["leader"].is_u64() && view["leader"] == status["raftId"] {

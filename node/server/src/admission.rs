@@ -1,8 +1,8 @@
-//! What the node takes on at once: bytes in flight and bytes per second.
+//! Admission control, backpressure and rate limiting: bounds on bytes in flight and on bytes per second.
 //!
-//! Owns [`InFlight`], a budget whose [`Permit`]s give back what they took when dropped (also when a client goes away
-//! and its future is dropped), and [`RateLimiter`], one token bucket per tenant. Neither ever waits: who does not fit
-//! is told when to come back.
+//! Owns [`InFlight`], a budget whose [`Permit`]s release their bytes when dropped (also when a client goes away and its
+//! future is dropped), and [`RateLimiter`], one token bucket per tenant. Neither ever waits: excess load is shed with a
+//! time to retry after.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct InFlight {
 pub struct Permit {
     from: Arc<InFlight>,
     bytes: u64,
-    /// What the request is said to need in all.
+    /// The request's declared total size.
     expected: u64,
 }
 
@@ -70,7 +70,7 @@ impl Permit {
         Ok(())
     }
 
-    /// Takes `bytes` more, or refuses and keeps what was held.
+    /// Takes `bytes` more, or refuses and leaves the permit unchanged.
     pub fn grow(&mut self, bytes: usize) -> Result<(), ApiError> {
         let needed = self.bytes.saturating_add(bytes as u64).max(self.expected);
         self.expect(needed)?;
@@ -118,7 +118,7 @@ struct Bucket {
 const BUCKETS_TIDY: usize = 10_000;
 
 impl RateLimiter {
-    /// Takes `bytes` for this tenant at monotonic time `now`; `rate` is this node's part of what the tenant may send.
+    /// Takes `bytes` for this tenant at monotonic time `now`; `rate` is this node's share of the tenant's rate limit.
     ///
     /// Errors: [`Kind::Throttled`] with the time after which it will fit; [`Kind::TooLarge`] when it never will.
     pub fn take(&self, tenant: &TenantId, bytes: usize, rate: u64, burst: u64, now: Duration) -> Result<(), ApiError> {
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(refusal.retry_after_seconds(), Some(1));
         assert!(take(50, 499).is_err());
         assert!(take(50, 500).is_ok());
-        // It never fills above the burst, however long it rests.
+        // The bucket never fills above the burst, however long it rests.
         assert!(take(200, 100_000).is_ok());
         assert!(take(1, 100_000).is_err());
     }

@@ -1,4 +1,4 @@
-//! One answer for everything that goes wrong: what the client should do next, as HTTP and as gRPC.
+//! The API's error type: classified by the client's next step, and mapped to HTTP and gRPC status codes.
 //!
 //! Owns [`ApiError`] and [`Kind`]. Status codes, gRPC codes, metric labels and whether a client may retry are derived
 //! from [`Kind`] here and nowhere else; every crate's own `Kind` is turned into this one at the edge of the server.
@@ -11,14 +11,14 @@ use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use hyper::ext::ReasonPhrase;
 
-/// What the client should do next.
+/// How the client should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// Fix the request.
     Rejected,
     /// Fix the client: it does not keep to the rules of gRPC.
     Protocol,
-    /// Say who you are.
+    /// Present a valid credential.
     Unauthenticated,
     /// Ask an administrator.
     Forbidden,
@@ -102,7 +102,7 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| kind.label() == label)
     }
 
-    /// HTTP status. What Tempo's users see where Tempo has the case.
+    /// The HTTP status; the same as Tempo's where Tempo has the case.
     pub fn http_status(self) -> StatusCode {
         match self {
             Self::Rejected | Self::Protocol => StatusCode::BAD_REQUEST,
@@ -118,14 +118,14 @@ impl Kind {
             Self::Throttled => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
             Self::TimedOut => StatusCode::GATEWAY_TIMEOUT,
-            // 499, which nginx made up and Tempo uses; nobody is there to read it except the metrics.
+            // 499, which nginx made up and Tempo uses; the client is gone, so only the metrics see it.
             Self::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
-    /// HTTP status for OTLP exporters, which repeat only what is answered 429, 502, 503 or 504: a body that a bad connection
-    /// has held up must not be lost.
+    /// HTTP status for OTLP exporters, which retry only on 429, 502, 503 or 504: a body that a bad connection has held
+    /// up must not be lost.
     pub fn otlp_http_status(self) -> StatusCode {
         match self {
             Self::TooSlow => StatusCode::SERVICE_UNAVAILABLE,
@@ -186,13 +186,13 @@ impl ApiError {
         }
     }
 
-    /// The same with the credentials that would be taken.
+    /// Adds the `WWW-Authenticate` challenges.
     pub(crate) fn with_challenges(mut self, challenges: &'static [&'static str]) -> Self {
         self.challenges = challenges;
         self
     }
 
-    /// For a limit that is reached: says what reached it, which setting it is, and what to do.
+    /// The error for a reached limit: names the cause, the setting and the remedy.
     pub(crate) fn over_limit(
         kind: Kind,
         what: impl Display,
@@ -211,8 +211,8 @@ impl ApiError {
         }
     }
 
-    /// The message as what stands beside the status of HTTP/1.1, an extension of the answer: Python's OTLP exporter prints that
-    /// and not the body. `None` where it cannot stand there.
+    /// The message as the HTTP/1.1 reason phrase, an extension of the answer: Python's OTLP exporter prints that and
+    /// not the body. `None` where it cannot stand there.
     pub(crate) fn reason_phrase(&self) -> Option<ReasonPhrase> {
         let is_plain = |byte: u8| byte == b' ' || byte.is_ascii_graphic();
         let text = Some(self.message.as_bytes()).filter(|text| text.iter().copied().all(is_plain));
@@ -229,7 +229,7 @@ impl ApiError {
         }
     }
 
-    /// `Retry-After` counts whole seconds, rounded up so that nobody comes back too early.
+    /// `Retry-After` counts whole seconds, rounded up so that no client retries too early.
     pub fn retry_after_seconds(&self) -> Option<u64> {
         self.retry_after
             .map(|wait| wait.as_secs() + u64::from(wait.subsec_nanos() > 0))

@@ -1,11 +1,11 @@
-//! A node from its settings to its end: build, announce, run, drain.
+//! A node's startup and graceful shutdown: build, announce, run, drain.
 //!
-//! Owns [`App`]. The order is the point: settings are checked before anything is opened, the object store is probed and
-//! the sockets are bound before anything is announced, addresses are printed before `ready`, and on the way out the
-//! listeners close before what is behind them. Only who reads metrics from spans is answered to the end.
+//! Owns [`App`]. The order matters: settings are checked before anything is opened, the object store is probed and the
+//! sockets are bound before anything is announced, addresses are printed before `ready`, and on the way out the
+//! listeners close before the backend. Only span metrics scrapes are served to the end.
 //!
-//! What stands behind the listeners comes in as [`Backend`], which is built by the caller of [`App::bind`]: the node itself,
-//! or the fakes of the tests.
+//! The components behind the listeners come in as [`Backend`], which is built by the caller of [`App::bind`]: the node
+//! itself, or the fakes of the tests.
 //!
 //! | task | owns | born | dies |
 //! |---|---|---|---|
@@ -55,13 +55,13 @@ use optional_ports::OptionalPorts;
 /// How often gauges are brought up to date and dropped log lines are summed up.
 const HOUSEKEEPING: Duration = Duration::from_secs(10);
 
-/// What is behind the listeners.
+/// The components that the listeners call.
 pub struct Backend {
     pub ingest: Arc<dyn Ingest>,
     pub querier: Arc<dyn Querier>,
-    /// What is worth doing before anybody is told that the node is ready. Short, and may be dropped.
+    /// Optional work before the node reports ready. Short, and may be dropped.
     pub warm_up: BoxFuture<'static, ()>,
-    /// Closes what is behind: flush, hand over, sync. Called once, after the last request.
+    /// Closes the backend: flush, hand over, sync. Called once, after the last request.
     pub close: Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send>,
 }
 
@@ -71,7 +71,7 @@ impl std::fmt::Debug for Backend {
     }
 }
 
-/// What every component of a node shares.
+/// State shared by all components of a node.
 #[derive(Clone)]
 pub struct NodeContext {
     pub settings: Arc<NodeSettings>,
@@ -80,7 +80,7 @@ pub struct NodeContext {
     /// The sections of the settings that are read again while the node runs.
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
-    /// What is counted by the last of them.
+    /// The span metrics counters, which follow the `span_metrics` settings.
     pub span_counters: Arc<SpanCounters>,
     pub tenancy: Arc<Tenancy>,
     pub access: Arc<Access>,
@@ -307,7 +307,7 @@ impl App {
         ));
         tasks.close();
 
-        // Whoever knows the address is served already.
+        // The listeners already serve clients that know the address.
         stop.run_until_cancelled(warm_up).await;
         readiness.set(true);
         for (name, address) in addresses {
@@ -372,7 +372,7 @@ pub fn stop_on_signal() -> std::io::Result<CancellationToken> {
     let stop = CancellationToken::new();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let token = stop.clone();
-    // Ends with the process: nobody waits for a signal that may never come.
+    // Ends with the process; not awaited, because a signal may never come.
     tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}

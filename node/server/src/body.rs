@@ -1,4 +1,4 @@
-//! A request body in one piece, within bounds of size and time.
+//! Reads a whole request body, with a size limit and a timeout.
 //!
 //! Owns [`collect`]. Invariant: nothing is kept beyond the size limit, every byte kept is in an in-flight
 //! [`Permit`], and a sender that trickles is given up ("slowloris"): each [`BodyLimits::rate_window`] must bring
@@ -30,7 +30,7 @@ pub struct BodyLimits {
 
 impl From<&ListenSettings> for BodyLimits {
     fn from(listen: &ListenSettings) -> Self {
-        // What is too large already as it is sent need not be inflated.
+        // A body that is too large already as it is sent need not be inflated.
         let sizes = [
             (listen.request_wire_bytes_max, "listen.request_wire_bytes_max"),
             (listen.request_bytes_max, "listen.request_bytes_max"),
@@ -47,7 +47,7 @@ impl From<&ListenSettings> for BodyLimits {
 
 /// Reads the body to its end.
 ///
-/// Cancel: dropping the future drops what was read; `permit` belongs to the caller and gives back with it.
+/// Cancel: dropping the future drops the bytes read; `permit` belongs to the caller and gives back with it.
 pub async fn collect<B>(body: B, limits: &BodyLimits, permit: &mut Permit) -> Result<Bytes, ApiError>
 where
     B: Body<Data = Bytes>,
@@ -86,8 +86,8 @@ where
             continue;
         }
         if rest.capacity() - rest.len() < data.len() || rest.is_empty() {
-            // A declared length saves copying what is there, and is believed as far as a few times what has come: the client
-            // may be lying about it.
+            // A declared length saves reallocations, but is trusted only up to a few times the bytes received: the
+            // client may be lying about it.
             let believed = declared.min((4 * length).max(1 << 20));
             rest.reserve((first.len() + data.len()).max(believed.saturating_sub(rest.len())));
             rest.extend_from_slice(&std::mem::take(&mut first));
@@ -106,7 +106,7 @@ fn too_large(limits: &BodyLimits, size: &str) -> ApiError {
     ApiError::new(Kind::TooLarge, message)
 }
 
-/// The current window and what it brought.
+/// The current time window and the bytes received in it.
 struct Window {
     length: Duration,
     needed: u64,

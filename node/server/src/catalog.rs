@@ -1,8 +1,8 @@
 //! `vivace catalog rebuild` and `vivace fsck`: the object store looked at without a node.
 //!
 //! **Invariant:** neither writes to the object store. A rebuild writes only into a data directory that belongs to no
-//! cluster, and until it is through that directory belongs to none. Out of scope: whether other nodes of the cluster still run;
-//! whoever rebuilds has lost their disks.
+//! cluster, and until it is through that directory belongs to none. Out of scope: whether other nodes of the cluster
+//! still run; a rebuild assumes that their disks are lost.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -77,7 +77,7 @@ enum Output {
     Json,
 }
 
-/// Does what the words say, and reports on `out`.
+/// Runs the subcommand and reports on `out`.
 pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let CatalogCommand::Rebuild(args) = args.command;
     let mut settings = settings::load(&args.config)?;
@@ -140,7 +140,7 @@ fn tell(report: &Report, out: &mut (dyn Write + Send)) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What `vivace fsck -o json` prints.
+/// The output of `vivace fsck -o json`.
 #[derive(Serialize)]
 struct Checked<'a> {
     cluster: String,

@@ -1,8 +1,8 @@
-//! Certificates, keys and authorities in files, which are read again when they change.
+//! Hot reload of TLS certificates, keys and CAs from files.
 //!
-//! Owns [`FromFiles`], what is built from such files, and [`watch`], which looks at them. Files are compared by content, since
-//! mounted Secrets swap links. Files that cannot be used leave what was built before in effect, and [`report`] says so: the former
-//! certificate ends one day, and then nobody connects any more.
+//! Owns [`FromFiles`], a value built from such files, and [`watch`], which polls them. Files are compared by content,
+//! since mounted Secrets swap links. Files that cannot be used leave the previous value in effect, and [`report`] says
+//! so: the former certificate ends one day, and then nobody connects any more.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub enum TlsError {
     OtherName(String),
 }
 
-/// What was built from files, with what they held. An empty path is no file, and holds nothing.
+/// A value built from files, with their contents. An empty path is no file, and holds nothing.
 pub(crate) struct FromFiles<T, const N: usize> {
     paths: [PathBuf; N],
     current: ArcSwap<Built<T, N>>,
@@ -103,7 +103,7 @@ pub(crate) async fn watch(
     }
 }
 
-/// Says what came of reading the files again: in the log once, in a gauge and at `/status` for as long as it is so.
+/// Reports the result of a reload: in the log once, in a gauge and at `/status` for as long as it is so.
 pub fn report(setting: &'static str, reloaded: Result<bool, TlsError>, metrics: &Metrics, notices: &Notices) {
     let labels = CertificateLabels { setting };
     let is_stale = i64::from(reloaded.is_err());
@@ -163,7 +163,7 @@ pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>,
     Ok(Arc::new(roots))
 }
 
-/// A certificate with what lies between it and the authority, and its key; each with the path of its file.
+/// A certificate chain and its key; each with the path of its file.
 pub(crate) fn identity(
     certificate: (&Path, &[u8]),
     key: (&Path, &[u8]),

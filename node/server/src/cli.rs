@@ -1,4 +1,4 @@
-//! The command line. Parsing only; what the words mean together with the settings file is in [`StandaloneArgs::settings`].
+//! The command line. Parsing only; flags are combined with the settings file in [`StandaloneArgs::settings`].
 //!
 //! The environment stands in for the few flags that people change per machine. A flag beats the environment, both beat
 //! the file, the file beats the defaults.
@@ -107,7 +107,7 @@ pub enum LogForm {
 }
 
 impl StandaloneArgs {
-    /// The file, or the defaults, with what was said on the command line in place; checked as a whole.
+    /// The file, or the defaults, overridden by the command line; checked as a whole.
     pub fn settings(&self) -> Result<NodeSettings, SettingsError> {
         let mut settings = match &self.config {
             Some(path) => settings::load(path)?,

@@ -1,4 +1,4 @@
-//! How the commands that ask a node (`query`, `load`, `salvage`) show who they are, and know whom they speak to.
+//! Credentials and TLS verification for the commands that call a node (`query`, `load`, `salvage`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct ConnectArgs {
 #[derive(Debug, Clone)]
 pub struct Encryption {
     pub config: Arc<ClientConfig>,
-    /// What the node's certificate must be for.
+    /// The name that the node's certificate must match.
     pub name: ServerName<'static>,
 }
 
@@ -40,7 +40,7 @@ impl ConnectArgs {
         self.token_file.as_deref().map(authorization).transpose()
     }
 
-    /// A client that believes the authority.
+    /// An HTTP client that trusts the given CA.
     pub fn client(&self, builder: reqwest::ClientBuilder) -> anyhow::Result<reqwest::Client> {
         let Some(path) = &self.ca_file else {
             return Ok(builder.build()?);
@@ -50,7 +50,7 @@ impl ConnectArgs {
         Ok(builder.tls_backend_preconfigured(config).build()?)
     }
 
-    /// The same for connections to `host` that speak `protocol`, as ALPN names it.
+    /// The TLS configuration for connections to `host` that speak `protocol`, as ALPN names it.
     pub fn encryption(&self, host: &str, protocol: &str) -> anyhow::Result<Encryption> {
         let path = self.ca_file.as_deref();
         let path = path.context("https needs --ca-file, the authority that has signed the node's certificate")?;

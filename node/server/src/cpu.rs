@@ -1,8 +1,9 @@
-//! Room for work that would hold up the IO threads for more than about half a millisecond.
+//! A thread pool for CPU-bound work that would hold up the IO threads for more than about half a millisecond.
 //!
-//! Owns [`CpuPool`]: a bound on how much of it runs at once, on the runtime's blocking threads. Those sleep when there is
-//! nothing to do; a work-stealing pool spins between two pieces of work, which cost a thirtieth of the CPU of a node that
-//! is busy receiving. What waits is bounded by the in-flight budget of receivers and the concurrency limit of queries.
+//! Owns [`CpuPool`]: a bound on how much of it runs at once, on the runtime's blocking threads. Those sleep when there
+//! is nothing to do; a work-stealing pool spins between two pieces of work, which cost a thirtieth of the CPU of a node
+//! that is busy receiving. The queue is bounded by the in-flight budget of receivers and the concurrency limit of
+//! queries.
 
 use std::sync::Arc;
 
@@ -15,15 +16,16 @@ use crate::api_error::{ApiError, Kind};
 #[derive(Debug, Clone)]
 pub struct CpuPool {
     turns: Arc<Semaphore>,
-    /// Whose blocking threads do it; those of the runtime that asks if there is none.
+    /// The runtime whose blocking pool does the work; `None`: the caller's runtime.
     threads: Option<Handle>,
 }
 
-/// How much nicer than the rest of the process a thread is that computes for a query. 2 weighs two thirds, which is enough for
-/// whoever wakes to receive to go first most of the time.
+/// How much nicer than the rest of the process a thread is that computes for a query. 2 weighs two thirds, which is
+/// enough for a waking receiver thread to go first most of the time.
 ///
-/// It counts beside other programs too. With 5, a third, queries took twice as long there; and since they hold live spans
-/// while they look at them, writes waited for them: 2 s instead of 60 ms for one in ten, with four busy programs on two CPUs.
+/// Niceness counts against other programs too. With 5, a third, queries took twice as long there; and since they hold
+/// live spans while they look at them, writes waited for them: 2 s instead of 60 ms for one in ten, with four busy
+/// programs on two CPUs.
 const NICENESS: i32 = 2;
 /// The nicest that there is.
 const NICENESS_MAX: i32 = 19;
@@ -56,7 +58,7 @@ impl CpuPool {
         Self::on(None, at_once)
     }
 
-    /// The same on the threads of a runtime of their own, as those of [`computing`] for what only queries need.
+    /// A pool on a separate runtime's threads, such as those of [`computing`] for query work.
     pub fn on(threads: Option<Handle>, at_once: usize) -> Self {
         Self {
             turns: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),

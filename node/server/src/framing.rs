@@ -1,7 +1,7 @@
-//! How gRPC wraps a message: five bytes of prefix, a compression flag among them, and the encoding that a header names.
+//! gRPC message framing: five bytes of prefix, a compression flag among them, and the encoding that a header names.
 //!
-//! Owns [`declared`] and [`open`], for every gRPC port. Only calls of one message come here, so exactly one is expected.
-//! What breaks gRPC's own rules is [`Kind::Protocol`], which no other request can be.
+//! Owns [`declared`] and [`open`], for every gRPC port. Only calls of one message come here, so exactly one is
+//! expected. A violation of gRPC's own rules is [`Kind::Protocol`], which no other request can be.
 
 use bytes::{Buf as _, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -10,7 +10,7 @@ use wire::inflate::Encoding;
 use crate::api_error::{ApiError, Kind};
 
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
-/// What clients may compress with; sent with every refusal of an unknown encoding.
+/// The supported encodings; sent with every refusal of an unknown encoding.
 pub(crate) const ACCEPTED: HeaderValue = HeaderValue::from_static("identity,gzip,zstd,deflate,snappy");
 /// Compressed flag and length in front of each message.
 pub(crate) const PREFIX_BYTES: usize = 5;

@@ -1,6 +1,6 @@
-//! One entry per reader of what clients write, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
+//! Fuzz targets: one per parser of client input, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
 //!
-//! Each takes any bytes, must not panic, and holds what was read to a property of its own. Bodies are `wire`'s.
+//! Each takes any bytes, must not panic, and checks a property of the parsed value. Bodies are `wire`'s.
 
 use std::sync::{Arc, LazyLock};
 
@@ -38,8 +38,8 @@ use crate::tenant::{TENANT_HEADER, Tenancy};
 
 const NOW: u64 = 1_700_000_000_000_000_000;
 
-/// A path and a query string, divided by the first `?`. What is refused is the client's fault and is not echoed at length;
-/// what is asked for keeps to the limits.
+/// A path and a query string, divided by the first `?`. A refusal must be a client error with a short message; an
+/// accepted query must respect the limits.
 pub fn http_params(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let (path, query) = text.split_once('?').unwrap_or((text, ""));
@@ -81,7 +81,7 @@ pub fn http_params(bytes: &[u8]) {
     let _ = parse_pruning(&params).map_err(refused);
 }
 
-/// The value of `X-Scope-OrgID`. What is let through is a tenant whose folder cannot leave its place.
+/// The value of `X-Scope-OrgID`. An accepted tenant id must not allow path traversal.
 pub fn tenant_header(bytes: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(bytes) else {
         return;
@@ -116,7 +116,8 @@ pub fn tenant_header(bytes: &[u8]) {
     assert!(repeated.is_ok_and(|tenant| tenant.as_str() == "another") || tenancy.of_write(&headers).is_err());
 }
 
-/// The value of `Authorization`. What is taken is the digest of a token that is long enough, and the same value twice is one.
+/// The value of `Authorization`. An accepted value must yield the digest of a token that is long enough, and the same
+/// value twice is one.
 pub fn authorization_header(bytes: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(bytes) else {
         return;
@@ -143,7 +144,7 @@ pub fn jwt(bytes: &[u8]) {
     assert_eq!(is_genuine, text == SIGNED);
 }
 
-/// The keys of an issuer. A signature that nobody has made is none of theirs.
+/// An issuer's key set. A made-up signature must never verify.
 pub fn jwks(bytes: &[u8]) {
     if let Ok(keys) = KeySet::parse(bytes) {
         for algorithm in ["RS256", "PS512", "ES256", "ES384", "EdDSA"] {
@@ -155,8 +156,8 @@ pub fn jwks(bytes: &[u8]) {
     }
 }
 
-/// A call's body: the first byte chooses the encoding that its header names. What is taken is the one message that the
-/// prefix announces.
+/// A call's body: the first byte chooses the encoding that its header names. An accepted body must be the one message
+/// that the prefix announces.
 pub fn grpc_framing(bytes: &[u8]) {
     const NAMES: [Option<&str>; 6] = [
         None,
@@ -181,8 +182,8 @@ pub fn grpc_framing(bytes: &[u8]) {
     }
 }
 
-/// A message to `tempopb.StreamingQuerier`: the first byte chooses the method. What is no message is the client's fault;
-/// searches are held to the rules of the query string that they stand for.
+/// A message to `tempopb.StreamingQuerier`: the first byte chooses the method. An invalid message is the client's
+/// fault; searches are held to the rules of the query string that they stand for.
 pub fn streaming_request(bytes: &[u8]) {
     const METHODS: [&str; 8] = [
         "Search",

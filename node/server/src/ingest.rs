@@ -1,4 +1,4 @@
-//! The seam between receivers and what stores spans.
+//! The interface between receivers and span storage.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -7,7 +7,7 @@ use model::TenantId;
 
 use crate::api_error::{ApiError, Kind};
 
-/// What became of a request that was acknowledged: everything accepted is durable.
+/// The outcome of a request that was acknowledged: everything accepted is durable.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IngestOutcome {
     /// Spans stored, now or by an earlier copy of the same batch.
@@ -18,7 +18,7 @@ pub struct IngestOutcome {
     pub message: String,
     /// The refused spans by the reason's metric label.
     pub reasons: Vec<(&'static str, u64)>,
-    /// What was cut from accepted spans or changed in them, by its metric label.
+    /// Counts of truncations and changes in accepted spans, by metric label.
     pub cut: Vec<(&'static str, u64)>,
 }
 

@@ -1,5 +1,5 @@
-//! What arrived and what was refused since the node started, by tenant, with times and words: what people ask when no spans
-//! are seen. `/metrics` counts the same for machines.
+//! Per-tenant statistics of accepted and refused spans since startup, with times and messages, for diagnosing missing
+//! spans. `/metrics` has the same counts.
 //!
 //! Owns [`IngestStats`]. Always holds: at most [`TENANTS_MAX`] tenants are remembered, and of each one entry per reason.
 
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::api_error::ApiError;
 use crate::ingest::IngestOutcome;
 
-/// Beyond it, whoever was silent for longest is forgotten: a sender may make up names.
+/// Beyond this, the longest-idle tenant is evicted: senders can invent names.
 const TENANTS_MAX: usize = 1024;
 
 /// See the module's documentation.
@@ -20,7 +20,7 @@ pub struct IngestStats {
     tenants: Mutex<HashMap<TenantId, ServiceIngest>>,
 }
 
-/// What came for one tenant, or for several together.
+/// Ingest statistics of one tenant, or of several combined.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct ServiceIngest {
     /// Requests that were acknowledged.
@@ -41,12 +41,12 @@ pub enum Reason {
     Requests(&'static str),
 }
 
-/// What was refused for one reason.
+/// The refusals for one reason.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub count: u64,
     pub last_unix_ms: u64,
-    /// What the last client was told.
+    /// The latest error message.
     pub message: String,
 }
 
@@ -79,7 +79,7 @@ impl IngestStats {
         self.note(tenant, |arrived| arrived.refuse(reason, 1, unix_ms, &refusal.message));
     }
 
-    /// What came for these tenants, as one.
+    /// The combined statistics of these tenants.
     pub(crate) fn of(&self, tenants: &[TenantId]) -> ServiceIngest {
         let known = self.tenants.lock();
         let mut sum = ServiceIngest::default();

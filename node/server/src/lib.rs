@@ -1,13 +1,13 @@
 //! The node's process: its listeners, and the one place that knows all components.
 //!
 //! Requests come in through [`net`] to [`receiver`] (OTLP, ports 4317 and 4318) or [`api`] (queries, port 3200). Behind
-//! both are seams: [`ingest::Ingest`] takes spans, [`querier::Querier`] answers queries. [`app`] builds what stands
-//! behind them and runs it until it is told to stop.
+//! both are seams: [`ingest::Ingest`] takes spans, [`querier::Querier`] answers queries. [`app`] builds the backend and
+//! runs it until it is told to stop.
 //!
-//! Invariants: what goes wrong becomes a [`api_error::ApiError`], which alone knows status codes; every buffer that
-//! a client can fill is bounded; nothing panics on input, because a panic here takes the node down.
+//! Invariants: every failure becomes an [`api_error::ApiError`], which alone knows status codes; every buffer that a
+//! client can fill is bounded; nothing panics on input, because a panic here takes the node down.
 //!
-//! Out of scope: what a span is (`model`), how one is stored (`shard`), how a query is evaluated (`query`).
+//! Out of scope: the span model (`model`), how one is stored (`shard`), how a query is evaluated (`query`).
 
 #![allow(
     clippy::disallowed_methods,
@@ -59,5 +59,5 @@ mod tracediff;
 
 /// The version of the package.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The revision it was built from: what the build said, or git; "unknown" if neither did.
+/// The source revision, from the build's environment or git; otherwise "unknown".
 pub const REVISION: &str = env!("VIVACE_REVISION");

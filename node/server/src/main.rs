@@ -25,8 +25,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() {
     let outcome = run(Cli::parse().command);
     if let Err(error) = outcome {
-        // The sentence alone: whoever runs nodes shows their last line, and neither "Error:" nor a stack,
-        // which RUST_BACKTRACE would add, is it.
+        // Print only the message: supervisors show a node's last line, which must not be an "Error:" prefix or a
+        // RUST_BACKTRACE stack.
         eprintln!("{error:#}");
         std::process::exit(1);
     }
@@ -92,7 +92,7 @@ async fn standalone(
         let name = format!("{:016x}", rand::random::<u64>());
         let probe = async move { server::storage::probe(&*objects, &prefix, &name).await };
         if Node::is_known(&common.settings) {
-            // What is in the log is nowhere else, and spans can be acknowledged without the store.
+            // Start anyway: the log's data exists nowhere else, and spans can be acknowledged without the store.
             tokio::spawn(async move {
                 if let Err(error) = probe.await {
                     tracing::error!("{error:#}; going on: blocks wait in the log until it can be used");
@@ -103,7 +103,8 @@ async fn standalone(
         }
     }
     let app = App::bind(common.clone(), Some(repeats)).await?;
-    // It may wait for others to let it in, or for a long log to be read, and nothing was acknowledged yet.
+    // Opening can be cancelled: it may wait for others to admit the node, or for a long log to be read, and nothing was
+    // acknowledged yet.
     let node = tokio::select! {
         node = Node::open(common.clone(), objects) => node?,
         () = stop.cancelled() => {
@@ -120,7 +121,7 @@ async fn standalone(
     let watched = (Arc::clone(&common.settings), Arc::clone(&common.notices));
     tokio::spawn(server::storage::watch::watch(watched.0, watched.1, stop.clone()));
     if let Some(path) = &args.config {
-        // Ends with the stop token; what it does takes a millisecond, so nobody waits for it.
+        // Ends with the stop token; a reload takes a millisecond, so the task is not awaited.
         tokio::spawn(server::reload::watch(path.clone(), common, stop.clone()));
     }
     app.run(node.backend(), stop, out).await

@@ -1,8 +1,8 @@
-//! How much memory the process may have, and what happens before it has more.
+//! The process's memory limit (cgroup or machine), and protection from out-of-memory (OOM) kills.
 //!
-//! [`available`] is what the shares of [`settings::memory`] are taken of. Counting is not measuring: allocators keep pages, and
-//! some memory has no budget. So [`keep_queries_within`] looks at what the process really takes, and gives queries less when
-//! it comes near the limit: they are refused before the kernel ends the process. Spans are taken all the while.
+//! [`available`] is the base for the shares of [`settings::memory`]. Counting is not measuring: allocators keep pages,
+//! and some memory has no budget. So [`keep_queries_within`] watches the process's actual usage, and gives queries less
+//! when it comes near the limit: they are refused before the kernel ends the process. Spans are taken all the while.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use query::budget::SharedMemory;
 use settings::ByteSize;
 use tokio_util::sync::CancellationToken;
 
-/// Time between two looks: in so long two cores decode some tens of megabytes.
+/// Polling interval; in this time two cores decode some tens of megabytes.
 const LOOK: Duration = Duration::from_millis(50);
 /// Per cent of the memory from which on queries get less than their budget …
 const PRESSED: u64 = 75;
@@ -26,7 +26,7 @@ pub fn available() -> ByteSize {
     ByteSize(available_below(Path::new("/")).unwrap_or(ByteSize::gib(1).bytes()))
 }
 
-/// The same for a machine whose files lie below `root`. `None`: it says nothing.
+/// The memory limit according to the system files below `root`; `None` if they give none.
 fn available_below(root: &Path) -> Option<u64> {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).ok();
     let machine = read("proc/meminfo").and_then(|text| kib_of(&text, "MemTotal:"));
@@ -96,7 +96,7 @@ impl<'a> Hierarchy<'a> {
             false => &["memory.limit_in_bytes"],
         };
         let top = root.join(self.mounted_at.trim_start_matches('/'));
-        // A group that lies outside of what is mounted here is seen as its mount point.
+        // A cgroup outside the mounted subtree is treated as the mount point.
         let below = group.strip_prefix(self.root.trim_end_matches('/')).unwrap_or_default();
         let mut folder: PathBuf = top.join(below.trim_start_matches('/'));
         if below.split('/').any(|part| part == "..") || !folder.is_dir() {
@@ -116,7 +116,7 @@ fn taken() -> Option<u64> {
     kib_of(&std::fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
 }
 
-/// What queries may hold together while the process takes `taken` of the `available` bytes.
+/// The memory allowed to all queries while the process takes `taken` of the `available` bytes.
 fn allowed(budget: u64, taken: u64, available: u64) -> u64 {
     let (pressed, full) = (available / 100 * PRESSED, available / 100 * FULL);
     let left = full.saturating_sub(taken.max(pressed));
@@ -157,7 +157,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// Files of a machine, and what it makes of them.
+    /// The limit detected on a machine with these files.
     fn found(files: &[(&str, &str)]) -> Option<u64> {
         let machine = tempfile::tempdir().unwrap();
         for (path, text) in files {

@@ -1,4 +1,4 @@
-//! What the node counts about its own listeners; other components register theirs in the same registry.
+//! The Prometheus metrics of the node's listeners; other components register theirs in the same registry.
 //!
 //! Owns [`Metrics`]. Names follow Tempo's where Tempo has the thing, with `vivace_` for `tempo_`. Invariant: every
 //! label has a fixed set of values, except `tenant`, which the cap on tenants bounds, and `grant`, which the settings do.
@@ -33,7 +33,7 @@ pub struct RequestLabels {
     pub status_code: u16,
 }
 
-/// Labels of what a receiver took or refused.
+/// Labels of a receiver's accepted and refused traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct ReceiverLabels {
     pub transport: &'static str,
@@ -64,18 +64,18 @@ pub struct AccessLabels {
 /// Labels of certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct CertificateLabels {
-    /// The one that names their files.
+    /// The setting that names the certificate files.
     pub setting: &'static str,
 }
 
-/// Labels of refused spans and of what was cut.
+/// Labels of refused spans and of truncations.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct DiscardLabels {
     pub reason: &'static str,
     pub tenant: String,
 }
 
-/// What was acknowledged since the start.
+/// Totals of acknowledged traffic since startup.
 #[derive(Debug, Default)]
 pub struct Acknowledged {
     pub requests: AtomicU64,
@@ -96,16 +96,16 @@ pub struct Metrics {
     pub discarded_spans: Family<DiscardLabels, Count>,
     /// Attributes, events, links, keys and values that accepted spans had to give up, wholly or in part.
     pub cut: Family<DiscardLabels, Count>,
-    /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests: what
-    /// the admin API makes rates of.
+    /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests,
+    /// from which the admin API derives rates.
     pub acknowledged: Acknowledged,
-    /// The same by tenant, with times and words, for people.
+    /// Ingest statistics by tenant, with times and messages, for the status page.
     pub arrivals: IngestStats,
     /// Requests that were refused because the node is full, not because a tenant is over its limit.
     pub shed_requests: AtomicU64,
     /// Requests that were not acknowledged.
     pub refused_requests: Family<ReasonLabels, Count>,
-    /// While the node asks for credentials, or observes who has one.
+    /// Counted while access control is required or in observe mode.
     pub access_requests: Family<AccessLabels, Count>,
     pub access_open: Gauge,
     pub access_stale: Gauge,

@@ -1,16 +1,16 @@
-//! Sockets: binding, accepting, connection limits, and the slow way out.
+//! Sockets: binding, accepting, connection limits, and connection draining.
 //!
 //! Owns [`Listener`] and [`serve`]. One accept loop per address; connections of all of them share one cap. Each
-//! connection is a task of the tracker that `serve` was given, so somebody always waits for it.
+//! connection is a task of the tracker that `serve` was given, so it is always awaited.
 //!
 //! Invariants:
 //! - a connection whose first request head has not arrived after the header timeout is closed (slow loris, half-open
 //!   peers, port scanners), and so is one whose later heads take longer than that from their first byte on ([`heads`]);
 //! - an idle connection of HTTP/1 is kept for [`IDLE_TIMEOUT`], one of HTTP/2 as long as it answers pings;
-//! - a refusal reaches a client that is still sending, and costs nobody the next request ([`lingering`]);
+//! - a refusal reaches a client that is still sending, and does not break the next request ([`lingering`]);
 //! - where there is TLS, plain text is told from it by the first byte, and served or refused ([`tls`]);
-//! - a client that has shown a certificate is asked to connect again after [`CERTIFICATE_AGE`], and when other authorities are in
-//!   effect, so that a certificate that has ended or is not believed any more stops counting;
+//! - a client that has shown a certificate is asked to connect again after [`CERTIFICATE_AGE`], and when other
+//!   authorities are in effect, so that a certificate that has expired or is no longer trusted stops working;
 //! - HTTP/2 resets are capped, so that a flood of opened and reset streams (CVE-2023-44487) closes the connection;
 //! - when the token is cancelled no new connection is taken, requests in flight end, idle connections close.
 
@@ -52,7 +52,7 @@ use tls::{Accepted, ClientTls};
 use crate::access::client::Client;
 
 /// How long an HTTP/1 connection may be idle between requests. Longer than the minute that load balancers keep theirs,
-/// so that we are not the one who closes while a request is on its way.
+/// so that we do not close while a request is on its way.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// For how long a certificate counts that was checked when its client connected.
 const CERTIFICATE_AGE: Duration = Duration::from_secs(3_600);
@@ -65,7 +65,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 const HEADERS_MAX: usize = 128;
 /// Bytes of all headers of one request of HTTP/2 as RFC 9113 (6.5.2) counts them: names, values, and 32 for each.
 const HEADER_BYTES_MAX: usize = 64 << 10;
-/// What h2 reads. Beyond it h2 itself answers 431 and nothing else; up to it we say why.
+/// The header limit given to h2. Beyond it h2 itself answers 431 and nothing else; up to it we say why.
 const HEADER_BYTES_READ_MAX: u32 = 2 * HEADER_BYTES_MAX as u32;
 /// Receive windows of HTTP/2: a batch of 300 spans fits in a stream's, eight such in a connection's.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -97,7 +97,6 @@ impl Listener {
         })
     }
 
-    /// The same with TLS.
     pub fn with_tls(self, tls: Option<Arc<ClientTls>>) -> Self {
         Self { tls, ..self }
     }
@@ -138,8 +137,8 @@ impl ConnectionLimits {
     }
 }
 
-/// Accepts until `stop` is cancelled. Every port speaks HTTP/1.1 and HTTP/2 with prior knowledge, told apart by the first
-/// bytes: who came to the wrong port is answered in the protocol that he speaks. Connections go on afterwards as tasks of
+/// Accepts until `stop` is cancelled. Every port speaks HTTP/1.1 and HTTP/2 with prior knowledge, told apart by the
+/// first bytes: a client on the wrong port is answered in its own protocol. Connections go on afterwards as tasks of
 /// `tasks` until their requests are served.
 pub async fn serve<S, F, B>(
     listener: Listener,
@@ -171,7 +170,7 @@ pub async fn serve<S, F, B>(
             limits.refused.inc();
             continue;
         };
-        // Acks are small and somebody waits for each of them.
+        // Acks are small and latency-sensitive.
         let _ = stream.set_nodelay(true);
         let (http, tls, service) = (http.clone(), listener.tls.clone(), service.clone());
         let (header_timeout, stop) = (limits.header_timeout, stop.clone());

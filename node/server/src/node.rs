@@ -1,7 +1,7 @@
 //! A node behind its listeners: log, ring, shards, blocks, and the tasks that move spans between them.
 //!
-//! Owns [`Node`]. [`Node::open`] builds the components in the order in which they need each other and comes back when
-//! everything acknowledged before is there again; [`Node::backend`] is what the listeners talk to.
+//! Owns [`Node`]. [`Node::open`] builds the components in dependency order and returns once all acknowledged data is
+//! recovered; [`Node::backend`] is the interface for the listeners.
 //!
 //! ```text
 //! receiver ─► writer ─► router ─┬► proposal batcher (one per shard led here: gathers, compresses, proposes) ─► consensus ─► shard
@@ -72,7 +72,7 @@ use write::WritePath;
 pub const FEATURE_LEVEL: u32 = 1;
 /// How long leaderships may take to be taken over when the node stops.
 const RESIGN_WITHIN: Duration = Duration::from_secs(2);
-/// How long what was proposed here may take to be applied here when the node stops: metrics from spans count it nowhere else.
+/// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
 const APPLY_REST_WITHIN: Duration = Duration::from_secs(1);
 /// How long a log may take to be read back before the node gives up on starting.
 const RECOVERY_MAX: Duration = Duration::from_secs(600);
@@ -121,9 +121,9 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens what is in the data directory. An empty one joins the cluster that the settings name, or founds one.
+    /// Opens the data directory. An empty one joins the cluster that the settings name, or founds one.
     ///
-    /// Errors: in one sentence, what could not be opened and why.
+    /// Errors: in one sentence, which part could not be opened and why.
     pub fn open(common: NodeContext, objects: Arc<dyn ObjectStore>) -> BoxFuture<'static, anyhow::Result<Self>> {
         Self::open_on(Platform::machine(), common, objects)
     }
@@ -185,8 +185,8 @@ impl Node {
         })
     }
 
-    /// Founds the cluster of `cluster` again in the empty data directory of these settings, from what its object store was
-    /// found to hold ([`shard::rebuild`]). The next [`Node::open`] goes on with it.
+    /// Founds the cluster of `cluster` again in the empty data directory of these settings, from the contents of its
+    /// object store ([`shard::rebuild`]). The next [`Node::open`] goes on with it.
     ///
     /// Errors: in one sentence, why not. Repeating it goes on where it was.
     pub async fn rebuild_from_store(common: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
@@ -207,7 +207,7 @@ impl Node {
         founded
     }
 
-    /// Opens the log of a data directory on which no node runs, for somebody who saves what is in it.
+    /// Opens the log of a data directory on which no node runs, to salvage its entries.
     ///
     /// Errors: there is none, or a node runs on it.
     pub fn log_of(common: &NodeContext) -> anyhow::Result<Wal> {
@@ -222,7 +222,7 @@ impl Node {
         )
     }
 
-    /// Whose the prefix of the object store is: its cluster's id.
+    /// The id of the cluster that owns the object store prefix.
     ///
     /// Errors: it is nobody's, or that of a cluster by another name than these settings', or the store cannot be asked.
     pub async fn owner_of(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<u128> {
@@ -259,7 +259,7 @@ impl Node {
         }
     }
 
-    /// What the listeners talk to. Closing it closes the node.
+    /// The node's interface for the listeners. Closing it closes the node.
     pub fn backend(self) -> Backend {
         let Self {
             common,

@@ -1,6 +1,7 @@
-//! What somebody should do something about: one sentence each, shown at `/status` for as long as it is so.
+//! Notices for operators: one sentence per problem, shown at `/status` while it lasts.
 //!
-//! Whoever finds it sets it and takes it back. Out of scope: the log and the metrics, which say the same for machines.
+//! The component that detects a problem sets and clears its notice. Out of scope: the log and the metrics, which say
+//! the same for machines.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,12 @@ pub struct Notices {
 }
 
 impl Notices {
-    /// Says something about a subject instead of what was said before; `None`: all is well.
+    /// Replaces the subject's notice; `None` clears it.
     pub fn set(&self, subject: &'static str, notice: Option<String>) {
         self.set_of(subject, 0, notice);
     }
 
-    /// The same about one part of a subject, such as a shard, while others may be well or not.
+    /// Sets or clears the notice for one part of a subject, such as a shard.
     pub fn set_of(&self, subject: &'static str, part: u64, notice: Option<String>) {
         let mut said = self.said.lock();
         match notice {
@@ -28,19 +29,19 @@ impl Notices {
         };
     }
 
-    /// What is said of one part of a subject.
+    /// The notice for one part of a subject.
     pub fn of(&self, subject: &'static str, part: u64) -> Option<String> {
         self.said.lock().get(&(subject, part)).cloned()
     }
 
-    /// What is said of the first part of a subject that is not well.
+    /// The notice of the subject's first part that has one.
     pub fn first_of(&self, subject: &'static str) -> Option<String> {
         let said = self.said.lock();
         let mut parts = said.range((subject, 0)..=(subject, u64::MAX));
         parts.next().map(|(_, notice)| notice.clone())
     }
 
-    /// A line each; empty when all is well. What is the same of several parts is said once.
+    /// A line each; empty when all is well. Identical notices of several parts appear once.
     pub fn lines(&self) -> String {
         let said = self.said.lock();
         let mut lines: Vec<_> = said

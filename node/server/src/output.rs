@@ -4,8 +4,8 @@
 
 use std::io::{ErrorKind, Result, Write};
 
-/// A writer whose reader may leave early, as `head` does. What is written after that is dropped and is no error: who reads
-/// no further has what they want, and a command that also changes something must not stop half-way for it.
+/// A writer whose reader may leave early, as `head` does. Later output is dropped and is no error: the reader has seen
+/// enough, and a command that also changes something must not stop half-way for it.
 #[derive(Debug)]
 pub struct Output<W>(pub W);
 

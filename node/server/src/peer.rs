@@ -1,4 +1,5 @@
-//! The way between nodes: Raft messages, forwarded batches, requests to live spans.
+//! The peer transport (RPC between nodes, and its connection pool): Raft messages, forwarded batches, requests to live
+//! spans.
 //!
 //! Owns [`PeerTransport`], which implements `consensus`' [`PeerNetwork`], and [`accept::PeerListener`], which answers. Two
 //! connections per pair and direction, so that nothing large stands in front of a heartbeat:
@@ -16,7 +17,7 @@
 //!   and the askers wait between tries;
 //! - a message that is too large, damaged or not understood is refused and has no effect.
 //!
-//! Out of scope: who is a member and who leads (ring and groups), what requests mean (`crate::node`).
+//! Out of scope: membership and leadership (ring and groups), handling requests (`crate::node`).
 
 pub mod accept;
 pub mod address;
@@ -65,7 +66,7 @@ const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
 const SNAPSHOT_BYTES_MAX: usize = 256 << 20;
 /// A message on the control connection.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
-/// A request or its answer: the largest sub-batch and what is around it.
+/// Maximum size of a request or response: the largest sub-batch plus its envelope.
 pub const ASK_BYTES_MAX: usize = wire::frame::ENTRY_BODY_BYTES_MAX + (1 << 20);
 /// One group's stream must not fill a connection that others share.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -88,7 +89,7 @@ pub enum Security {
     Tls(Arc<PeerTls>),
 }
 
-/// Who this node is to its peers.
+/// This node's identity toward its peers.
 #[derive(Debug, Clone)]
 pub struct PeerIdentity {
     pub node: NodeId,
@@ -179,7 +180,6 @@ impl PeerTransport {
         &self.inner.book
     }
 
-    /// Who this node is.
     pub fn identity(&self) -> &PeerIdentity {
         &self.inner.identity
     }
@@ -207,7 +207,7 @@ impl PeerTransport {
         *known = cluster;
     }
 
-    /// What the cluster has switched on; older programs are turned away.
+    /// Sets the cluster's feature level; older programs are turned away.
     pub fn switched_on(&self, feature_level: u32) {
         self.inner.switched_on.store(feature_level, Ordering::Relaxed);
     }
@@ -251,7 +251,7 @@ impl PeerTransport {
         endpoint().connect_with_connector_lazy(connector)
     }
 
-    /// Connects to whoever lives at `address` (when `to` is 0) or to nobody but `to`.
+    /// Connects to `address`, requiring the node there to be `to` unless `to` is 0.
     async fn dial(
         &self,
         address: &Arc<str>,
@@ -292,7 +292,7 @@ impl PeerTransport {
         connected.map_err(|_| ConnectError::TimedOut { address: named() })?
     }
 
-    /// Asks whoever lives at `address` who it is; for joining, when no node is known by id yet.
+    /// Identifies the node at `address`; for joining, when no node is known by id yet.
     pub async fn who_is_at(&self, address: &Arc<str>) -> Result<HelloResponder, ConnectError> {
         let (_, them) = self.dial(address, NodeId(0), ConnectionKind::Data).await?;
         if them.node != self.inner.identity.node {
@@ -348,7 +348,7 @@ async fn in_time<T>(work: impl Future<Output = Result<T, Status>>, within: Durat
     }
 }
 
-/// What a failed call means to whoever made it.
+/// Maps a gRPC status to the caller's error.
 fn peer_error(status: Status) -> PeerError {
     match status.code() {
         // No connection; tonic also says so when one broke before the request was sent.

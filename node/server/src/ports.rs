@@ -1,14 +1,15 @@
-//! Which port is for what, and what a request is told that came to another one.
+//! The purpose of each port, and the error for a request to the wrong one.
 //!
-//! Exporters are set to `http://host:4317` or speak gRPC to 4318 every day. One sentence with the right port ends the search,
-//! if it comes in the form that the sender shows: that is up to whoever owns the port ([`crate::receiver`], [`crate::api`]).
+//! Exporters are set to `http://host:4317` or speak gRPC to 4318 every day. One sentence with the right port ends the
+//! search, if it comes in the form that the sender shows: that is up to the port's handler ([`crate::receiver`],
+//! [`crate::api`]).
 
 use settings::listen::ListenSettings;
 
 use crate::api::route::{self, Route};
 use crate::api_error::{ApiError, Kind};
 
-/// What a port is for.
+/// The kind of traffic that a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     OtlpGrpc,
@@ -33,7 +34,7 @@ impl Purpose {
         }
     }
 
-    /// What a call of gRPC is for, by its path.
+    /// Classifies a gRPC call by its path.
     pub(crate) fn of_call(path: &str) -> Option<Self> {
         if path.starts_with("/opentelemetry.proto.collector.") {
             Some(Self::OtlpGrpc)
@@ -42,7 +43,7 @@ impl Purpose {
         }
     }
 
-    /// What a request of HTTP that is no call of gRPC is for, by its path.
+    /// Classifies a non-gRPC request by its path.
     pub(crate) fn of_request(path: &str) -> Option<Self> {
         if ["/v1/traces", "/v1/metrics", "/v1/logs"].contains(&path) {
             return Some(Self::OtlpHttp);
@@ -64,7 +65,7 @@ impl Ports {
         }
     }
 
-    /// What a request for `wanted` is told at the port that is for `here`.
+    /// The error for a request for `wanted` that reached the port for `here`.
     pub(crate) fn refuse(self, here: Purpose, wanted: Purpose) -> ApiError {
         self.refuse_at(here.name(), wanted)
     }

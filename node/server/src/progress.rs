@@ -1,7 +1,7 @@
-//! An answer in the making, for somebody who watches.
+//! Partial results of a running query, for streaming to a client.
 //!
-//! Owns [`Progress`]. Whoever watches says when it wants to look ([`Progress::next`]); whoever answers asks after every
-//! piece of work whether somebody does, and only then takes the trouble to show something.
+//! Owns [`Progress`]. The consumer signals demand ([`Progress::next`]); the producer checks for it after each piece of
+//! work and builds a preview only then.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A preview if anybody watches.
+/// The channel for previews, if the client streams.
 pub type OnProgress<T> = Option<Arc<Progress<T>>>;
 
 /// See the module's documentation.
@@ -31,12 +31,12 @@ impl<T> Default for Progress<T> {
 }
 
 impl<T> Progress<T> {
-    /// Whether somebody waits for news. Says so once.
+    /// Whether the consumer is waiting for a preview. Resets the flag.
     pub fn is_wanted(&self) -> bool {
         self.is_wanted.load(Ordering::Relaxed) && self.is_wanted.swap(false, Ordering::Relaxed)
     }
 
-    /// Shows the answer so far; takes the place of what was not looked at.
+    /// Publishes the answer so far, replacing an unread one.
     pub fn show(&self, so_far: T) {
         *self.shown.lock() = Some(so_far);
         self.news.notify_one();
@@ -44,7 +44,7 @@ impl<T> Progress<T> {
 
     /// The next that is shown. Pending for ever when nothing more is.
     ///
-    /// Cancel: what is shown later waits for the next call.
+    /// Cancel: a preview published later waits for the next call.
     pub async fn next(&self) -> T {
         self.is_wanted.store(true, Ordering::Relaxed);
         loop {
@@ -58,7 +58,7 @@ impl<T> Progress<T> {
 
 #[cfg(test)]
 mod tests {
-    //! What is shown, and when.
+    //! Tests which previews are delivered, and when.
 
     use futures::FutureExt as _;
 

@@ -1,11 +1,11 @@
-//! Leaves of a trace that are alike, folded into one span each that says how many they were and how long they took.
+//! Span pruning: folds similar leaves of a trace into summary spans with their count and durations.
 //!
 //! ```text
 //! Trace ─► tree ─► groups of leaves ─► groups of their parents, level by level ─► Trace
 //! ```
-//! Pure: a trace in, a trace out. What is folded and what a summary says is that of the Collector's span pruning
-//! processor, which is what Tempo answers with too. Here the same trace is always folded to the same bytes: groups
-//! stand in the order of their first spans, and a summary's id comes from the ids of its spans.
+//! Pure: a trace in, a trace out. Grouping and summaries follow the Collector's span pruning processor, as Tempo's
+//! answers do. Here the same trace is always folded to the same bytes: groups stand in the order of their first spans,
+//! and a summary's id comes from the ids of its spans.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
@@ -27,14 +27,14 @@ pub(crate) const PATTERNS_MAX: usize = 16;
 const SPANS_MIN: usize = 5;
 /// Levels of parents above the leaves.
 const PARENT_LEVELS: u32 = 1;
-/// One parent alone stays what it is.
+/// A single parent is not folded.
 const PARENTS_MIN: usize = 2;
-/// What the attributes of a summary begin with.
+/// The prefix of a summary's attributes.
 const PREFIX: &str = "aggregation.";
 /// Upper bounds of the latency histogram, in milliseconds.
 const BUCKETS_MILLIS: [u32; 11] = [5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000];
 
-/// What counts as alike, and how far up folding goes.
+/// Which spans count as alike, and how far up folding goes.
 #[derive(Clone, Debug)]
 pub(crate) struct Pruning {
     /// Attributes whose values must be the same. None: attributes do not matter.
@@ -44,18 +44,18 @@ pub(crate) struct Pruning {
     parent_levels: Option<u32>,
 }
 
-/// What became of a trace.
+/// Whether and where a trace was pruned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pruned {
     /// Nothing in it is alike often enough.
     Unchanged,
-    /// Whoever sent it folded it. Folding summaries would falsify what they say.
+    /// The sender pruned the trace. Folding summaries again would falsify their numbers.
     BeforeItCame,
     Here,
 }
 
 impl Pruned {
-    /// What an answer says of it, if anything.
+    /// The note for the answer, if any.
     pub(crate) fn reason(self) -> Option<&'static str> {
         match self {
             Self::Unchanged => None,
@@ -105,7 +105,7 @@ impl Pruning {
         })
     }
 
-    /// Folds what is alike.
+    /// Folds similar spans.
     pub(crate) fn apply(&self, trace: &mut Trace) -> Pruned {
         let groups = {
             let spans: Vec<&Span> = spans(trace).collect();
@@ -121,7 +121,7 @@ impl Pruning {
         Pruned::Here
     }
 
-    /// What is folded into one span each: leaves first, then level by level what is above them.
+    /// The groups to fold into one span each: leaves first, then their ancestors level by level.
     fn groups(&self, spans: &[&Span]) -> Vec<Group> {
         let tree = Tree::of(spans);
         let mut group_of: Vec<Option<usize>> = vec![None; spans.len()];
@@ -161,7 +161,7 @@ impl Pruning {
             let span = spans[first];
             group.parent = match above {
                 Some(above) => summaries[above].clone(),
-                // Its own parent, by an id that is no more.
+                // The span is its own parent, by an id that the summary replaces.
                 None if span.parent_span_id == span.span_id => Vec::new(),
                 None => span.parent_span_id.clone(),
             };
@@ -188,13 +188,13 @@ impl Pruning {
 struct Group {
     /// Numbers of the spans in the trace, ascending.
     spans: Vec<usize>,
-    /// The one that took longest: what its summary looks like.
+    /// The longest span, which is the template for the summary.
     longest: usize,
     id: Vec<u8>,
     parent: Vec<u8>,
 }
 
-/// Who stands below whom. A second span with the id of another has no children.
+/// Parent and child links. A second span with the id of another has no children.
 struct Tree {
     parent: Vec<Option<usize>>,
     children: Vec<Vec<usize>>,
@@ -234,7 +234,8 @@ fn is_summary(span: &Span) -> bool {
     })
 }
 
-/// What spans of a group have in common. Sampled with another threshold, a span stands for another number of spans.
+/// The fields that spans of a group have in common. Sampled with another threshold, a span stands for another number of
+/// spans.
 fn shape(span: &Span) -> (&str, i32, i32, &str) {
     let status = span.status.as_ref().map_or(0, |status| status.code);
     (&span.name, span.kind, status, &span.trace_state)
@@ -254,7 +255,7 @@ fn together<K: Eq + Hash>(members: impl Iterator<Item = usize>, key: impl Fn(usi
     groups
 }
 
-/// Makes groups of those that have enough members; what is in them is the level from which the next one is looked for.
+/// Makes groups of the candidates with enough members; their spans form the level from which the next one is found.
 fn take(
     candidates: Vec<Vec<usize>>,
     members_min: usize,
@@ -305,7 +306,7 @@ fn new_id(group: &Group, spans: &[&Span], ids: &mut HashSet<Vec<u8>>) -> Vec<u8>
     }
 }
 
-/// Puts summaries in the place of what they stand for.
+/// Replaces each group's spans with its summary.
 fn fold(trace: &mut Trace, groups: &[Group]) {
     let folded: HashSet<usize> = groups.iter().flat_map(|group| &group.spans).copied().collect();
     let summaries: HashMap<usize, Span> = {
@@ -374,7 +375,7 @@ fn summary(group: &Group, spans: &[&Span]) -> Span {
         ("histogram_bucket_bounds_s", list(bounds)),
         ("histogram_bucket_counts", list(counts)),
     ];
-    // What a span brought under these names would be taken for the summary's.
+    // A span's own attributes under these names would be taken for the summary's.
     summary.attributes.retain(|pair| {
         let name = pair.key.strip_prefix(PREFIX);
         said.iter().all(|(known, _)| name != Some(known))

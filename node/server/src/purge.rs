@@ -1,8 +1,8 @@
-//! `vivace purge`: deletes everything under the bucket's prefix, for whoever takes a cluster away for good.
+//! `vivace purge`: deletes everything under the bucket's prefix, to remove a cluster permanently.
 //!
-//! **Invariant:** nothing outside the prefix is touched, and a prefix that is empty is refused; what says whose the prefix
-//! is (the objects directly under it) goes last, so that a purge that is interrupted is still known for what it was. It may
-//! be repeated. Out of scope: whether any node still runs; whoever calls this has ended them.
+//! **Invariant:** nothing outside the prefix is touched, and a prefix that is empty is refused; the record of ownership
+//! (the objects directly under it) goes last, so that the owner is still known after an interruption. A purge may be
+//! repeated. Out of scope: whether any node still runs; the caller has stopped them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct PurgeArgs {
 /// Deletes, and says how many objects.
 pub async fn command(args: PurgeArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut settings = settings::read(&args.config)?;
-    // Nobody connects to this process, and the nodes' certificates may be gone already.
+    // This process accepts no connections, and the nodes' certificates may be gone already.
     settings.listen.tls = None;
     settings.cluster.tls = None;
     settings::check_secret_files(&settings)?;
@@ -66,7 +66,7 @@ pub async fn purge(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Res
 
 #[cfg(test)]
 mod tests {
-    //! Objects in, what is left out.
+    //! Tests which objects survive a purge.
 
     use object_store::PutPayload;
     use object_store::memory::InMemory;

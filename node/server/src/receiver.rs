@@ -4,8 +4,8 @@
 //! differ in framing and in how they say no ([`grpc`], [`http`]). Nothing here looks into spans. Zipkin and Jaeger
 //! are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
 //!
-//! Order of the checks: cheapest first, so that what will be refused costs little. Credential and tenant, admission, size while it
-//! arrives, size while it inflates, rate.
+//! Order of the checks: cheapest first, so that a refused request costs little. Credential and tenant, admission, size
+//! while it arrives, size while it inflates, rate.
 
 mod converted;
 pub(crate) mod cors;
@@ -48,7 +48,7 @@ use crate::tenant::Tenancy;
 /// 0.5 ms of gzip on one core).
 const INLINE_BYTES_MAX: usize = 128 << 10;
 
-/// What both transports share. One per node.
+/// State shared by both transports. One per node.
 pub struct Receiver {
     pub(crate) ingest: Arc<dyn Ingest>,
     pub(crate) tenancy: Arc<Tenancy>,
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Receiver {
     }
 }
 
-/// What the message of a request is, once inflated.
+/// The format of a request's decompressed body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BodyFormat {
     Protobuf,
@@ -81,7 +81,7 @@ pub(crate) enum BodyFormat {
 }
 
 impl Receiver {
-    /// The addresses in `settings` are those that were bound: who came to the wrong port is told the right one.
+    /// The addresses in `settings` are those that were bound: a client on the wrong port is told the right one.
     #[expect(
         clippy::too_many_arguments,
         reason = "each is another part of the node, and the one caller names them all"
@@ -123,8 +123,8 @@ impl Receiver {
         self.in_flight.held()
     }
 
-    /// The tenant that a request names, where everybody may name any: whoever is refused before he is judged finds it on that
-    /// tenant's page.
+    /// The tenant that a request names, unless credentials are required. Lets a refusal before authorization appear on
+    /// that tenant's page.
     pub(crate) fn named(&self, headers: &HeaderMap) -> Option<TenantId> {
         if self.access.is_required() {
             return None;
@@ -163,7 +163,7 @@ impl Receiver {
         Ok(tenant)
     }
 
-    /// From the bytes as sent to the answer of the store. `permit` covers `body` and grows by what it inflates to.
+    /// From the bytes as sent to the answer of the store. `permit` covers `body` and grows by its decompressed size.
     pub(crate) async fn take(
         &self,
         transport: &'static str,
@@ -239,14 +239,14 @@ impl Receiver {
         self.clock.unix_nanos() / 1_000_000
     }
 
-    /// Counts what a larger node, or more of them, would have taken.
+    /// Counts requests shed for lack of capacity.
     fn count_shed(&self, refusal: &ApiError) {
         if refusal.kind == Kind::Throttled {
             self.metrics.shed_requests.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Undoes encoding and form: protobuf, as it was before it was sent, and what its sender should know about the form.
+    /// Decompresses and converts the body to protobuf. Also returns warnings about its format for the sender.
     async fn message(&self, encoding: Encoding, form: BodyFormat, body: Bytes) -> Result<(Bytes, String), ApiError> {
         if encoding == Encoding::Identity && form == BodyFormat::Protobuf {
             let message = inflate(encoding, body, &self.inflate_limits).map_err(refuse)?;

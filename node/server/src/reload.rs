@@ -1,8 +1,8 @@
-//! Reading the settings file again while the node runs.
+//! Hot reload of the settings file (configuration) while the node runs.
 //!
-//! Only `limits`, `access` and `span_metrics` take effect: everything else was built into components that run. A file that is
-//! wrong changes nothing and is reported; the node goes on with what it had. The file is looked at by content, not by time: a
-//! Secret or ConfigMap that is mounted changes by swapping a link.
+//! Only `limits`, `access` and `span_metrics` take effect: everything else was built into components that run. A file
+//! that is wrong changes nothing and is reported; the node keeps its previous settings. The file is compared by
+//! content, not by time: a Secret or ConfigMap that is mounted changes by swapping a link.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::app::NodeContext;
 /// How often the file is read.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// What a look at the file brought.
+/// The result of checking the file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reload {
     /// Nothing that matters is different.
@@ -29,7 +29,7 @@ pub enum Reload {
 }
 
 impl Reload {
-    /// A problem is not hidden by what could be applied.
+    /// A partial success does not hide a problem.
     fn or_applied(self) -> Self {
         match self {
             Self::Refused(problem) => Self::Refused(problem),

@@ -1,8 +1,8 @@
 //! `vivace salvage`: sends the spans that only a log on disk has to a cluster that runs.
 //!
-//! For when the ring can never have a majority again, or a lone node's own log of it is damaged: `vivace catalog rebuild` makes
-//! a new cluster of what is in the object store; what was acknowledged after the last flush is on the disks that are left,
-//! and this brings it over, from one of them after the other.
+//! For when the ring can never have a majority again, or a lone node's own log of it is damaged:
+//! `vivace catalog rebuild` makes a new cluster from the object store; data acknowledged after the last flush is on the
+//! disks that are left, and this brings it over, from one of them after the other.
 //!
 //! **Invariant:** nothing on the disk is deleted; it may be repeated, and the same spans may come from several disks: a span
 //! that is stored twice is answered once. Out of scope: a damaged shard of a node that runs, which mends itself
@@ -37,7 +37,7 @@ use crate::tenant::TENANT_HEADER;
 
 /// Log read at once.
 const READ_BYTES: usize = 8 << 20;
-/// OTLP in one request, about: well below what a node takes.
+/// Approximate OTLP bytes per request, well below a node's limit.
 const REQUEST_BYTES: usize = 4 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ pub struct SalvageArgs {
     dry_run: bool,
 }
 
-/// What was found on the disk.
+/// Totals of the data found on the disk.
 #[derive(Debug, Default)]
 struct Found {
     spans: u64,
@@ -71,7 +71,7 @@ struct Found {
     lost: u64,
 }
 
-/// Does what the words say, and reports on `out`.
+/// Runs the command and reports on `out`.
 pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let mut settings = match &args.config {
         Some(path) => settings::load(path)?,
@@ -112,7 +112,7 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
     Ok(())
 }
 
-/// Sends what one shard's log has above what it says is in blocks.
+/// Sends the entries of one shard's log above its recorded flush point.
 async fn bring(wal: &Wal, group: GroupId, sender: &Sender, found: &mut Found) -> anyhow::Result<()> {
     let mut after = flushed(wal, group)?;
     let mut tenants = BTreeMap::new();
@@ -169,7 +169,7 @@ fn add(entry: &Bytes, tenants: &mut BTreeMap<TenantId, TraceAssembler>) -> anyho
     Ok(())
 }
 
-/// Why a request was not taken: a receiver answers with a status message, what stands before it with text.
+/// Why a request was not taken: a receiver answers with a status message, a proxy with text.
 fn said(body: &[u8]) -> String {
     match Status::decode(body) {
         Ok(status) if !status.message.is_empty() => status.message,

@@ -1,8 +1,8 @@
-//! Whom a command believes that was given a file of authorities: servers whose certificate one of them has signed, and servers whose
-//! certificate is one of them.
+//! TLS server verification for commands that were given a CA file. Accepts servers whose certificate one of its CAs has
+//! signed, and servers whose certificate is one of them.
 //!
-//! The second kind is what `openssl req -x509` makes: a certificate that is its own authority. curl, Go and Grafana take it from a
-//! server when it is trusted; rustls alone does not, since an authority's certificate is no server's.
+//! `openssl req -x509` makes the second kind: a certificate that is its own authority. curl, Go and Grafana take it
+//! from a server when it is trusted; rustls alone does not, since an authority's certificate is no server's.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Believes `certificates` and what they have signed.
+    /// Trusts `certificates` and the certificates that they signed.
     pub(crate) fn new(
         certificates: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,

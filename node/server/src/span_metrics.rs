@@ -1,4 +1,4 @@
-//! Metrics from spans: what this node counts of the spans that it committed as a leader, and who reads it.
+//! Span metrics (a metrics generator): counts the spans that this node committed as leader, and exports the series.
 
 pub mod counters;
 pub(crate) mod last_scrape;

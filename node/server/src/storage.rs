@@ -1,4 +1,4 @@
-//! The object store of the settings, and whether it can be used.
+//! Builds the object store client (S3, GCS, Azure or filesystem) and probes it at startup.
 //!
 //! Owns [`open`] and [`probe`]. Credentials come from files that are read again, or from the chain of each cloud, which
 //! refreshes them.
@@ -37,7 +37,7 @@ const READ_RETRY_BUDGET: Period = Period::secs(5);
 /// Time the whole probe may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Builds the client; for a local folder makes the folder. Talks to nobody yet.
+/// Builds the client; for a local folder makes the folder. Makes no request.
 ///
 /// Errors: a key file that cannot be read, or settings the client refuses.
 pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
@@ -74,7 +74,7 @@ fn folder(settings: &NodeSettings) -> PathBuf {
     named.unwrap_or_else(|| settings.node.data_dir.join("objects"))
 }
 
-/// Reads blocks of the same store, with less patience: somebody waits for each of them, and blocks are not lost by
+/// Reads blocks of the same store, with shorter timeouts: a query waits for each of them, and blocks are not lost by
 /// answering that they cannot be read now.
 pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Arc<dyn RangeReader>> {
     if settings.storage.r#type == StorageType::Filesystem {
@@ -121,13 +121,13 @@ pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
 }
 
 /// Writes, reads and deletes a small object below `prefix`, as the node will do with blocks; in between writes it once
-/// more on condition that it is not there, which has to fail: of two clusters that come at once one becomes the owner of
-/// a prefix. Then lists the prefix and asks for the object that is gone, as a node does that looks for an owner: S3 refuses
-/// both to whom it does not let list.
+/// more on condition that it is not there, which has to fail: of two clusters that come at once one becomes the owner
+/// of a prefix. Then lists the prefix and asks for the object that is gone, as a node does that looks for an owner: S3
+/// refuses both without list permission.
 ///
 /// A store without room is only said: it may be read, and a node that waits for room takes up its work by itself.
 ///
-/// Errors: which of the steps failed and what to do about it, in one sentence for the operator.
+/// Errors: which of the steps failed and the remedy, in one sentence for the operator.
 pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> anyhow::Result<()> {
     let key = ObjectPath::from_iter(prefix.parts().chain([format!("probe-{name}").into()]));
     let content = format!("vivace probe {name}");
@@ -150,7 +150,7 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         }
         let again = PutPayload::from(content.clone().into_bytes());
         let again = store.put_opts(&key, again, PutMode::Create.into()).await;
-        // First: also what is refused afterwards should leave nothing behind.
+        // Delete first, so that a failure of the next check leaves nothing behind.
         store
             .delete(&key)
             .await
@@ -210,7 +210,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! A folder as a store; what goes wrong in words.
+    //! Tests the error messages for a filesystem store.
 
     use std::os::unix::fs::PermissionsExt as _;
 

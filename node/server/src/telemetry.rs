@@ -1,8 +1,8 @@
-//! The node's own log lines, on stderr.
+//! Logging: the node's own log lines on stderr, rate-limited.
 //!
 //! Owns the subscriber and [`RepeatGuard`], which lets a line through only so often per minute. A node that cannot
-//! reach its bucket would otherwise write the same line thousands of times a second, and fill the disk it needs.
-//! What never is in a line: bodies, attribute values, credentials.
+//! reach its bucket would otherwise write the same line thousands of times a second, and fill the disk it needs. Lines
+//! never contain bodies, attribute values, credentials.
 
 use std::collections::HashMap;
 use std::io::IsTerminal as _;
@@ -38,7 +38,7 @@ pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
     Ok(guard)
 }
 
-/// Which lines are printed, or what is wrong with `level`; a check of settings asks the same as a start.
+/// The log filter, or why `level` is invalid; a check of settings asks the same as a start.
 pub(crate) fn levels(settings: &LogSettings) -> Result<EnvFilter, String> {
     EnvFilter::try_new(directives(&settings.level))
         .map_err(|error| format!("{:?} is neither a level nor directives: {error}", settings.level))
@@ -122,7 +122,7 @@ impl RepeatGuard {
         false
     }
 
-    /// What was dropped since the last call, for a summary line.
+    /// The lines suppressed since the last call, for a summary line.
     pub fn take_dropped(&self) -> Vec<Dropped> {
         let mut places = self.places.lock();
         let dropped = places.values_mut().filter(|place| place.dropped > 0);

@@ -1,4 +1,4 @@
-//! Whose request it is: the header `X-Scope-OrgID`, checked once, and the cap on tenants nobody configured.
+//! Multi-tenancy: the header `X-Scope-OrgID`, checked once, and the cap on unconfigured tenants.
 //!
 //! Owns [`Tenancy`]. Invariant: a [`TenantId`] that leaves this room was checked; with multitenancy off the header
 //! is not even looked at. Reads may name several tenants (`a|b`), writes exactly one.
@@ -65,7 +65,7 @@ impl Tenancy {
         parse(header(headers)?)
     }
 
-    /// What a request says of its tenants, as it stands in the header. `None`: nothing, or nobody asks without multitenancy.
+    /// The raw tenant header. `None` if it is absent or empty, or if multitenancy is off.
     pub fn named<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>, ApiError> {
         if !self.multitenancy {
             return Ok(None);

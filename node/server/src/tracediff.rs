@@ -1,4 +1,4 @@
-//! What differs between two traces: spans that came, went or changed, by what they are and not by their ids.
+//! Trace diff: spans added, removed or changed between two traces, matched by service, name and kind rather than by id.
 //!
 //! ```text
 //! Trace ─► spans in order of the tree ─┐
@@ -42,7 +42,7 @@ impl Format {
     }
 }
 
-/// A summary with what it is made of.
+/// A summary with its underlying patch.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Composed {

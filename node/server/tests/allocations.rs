@@ -1,5 +1,5 @@
-//! What a request costs that shows a known credential: no allocation. A binary of its own, because it counts those of the whole
-//! process.
+//! A request with a known credential allocates nothing. A binary of its own, because it counts the allocations of the
+//! whole process.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 #![expect(unsafe_code, reason = "counting allocations takes an allocator")]
@@ -73,7 +73,7 @@ fn a_known_credential_costs_no_allocation() {
             client: &Client::default(),
             headers: &headers,
         };
-        // The first use is logged, and threads set up what they keep.
+        // The first use is logged, and threads set up their thread-local state.
         access.writer(&tenancy, asked).now_or_never().unwrap().unwrap();
         let before = ALLOCATIONS.get();
         let writer = access.writer(&tenancy, asked).now_or_never().unwrap();

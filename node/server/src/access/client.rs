@@ -1,7 +1,7 @@
-//! Who is at the other end of a connection: an address, and the certificate that was shown there.
+//! The client of a connection: its address and its mTLS certificate.
 //!
-//! This belongs to the connection, so whatever a request shows itself goes before it. A certificate counts by the DNS names and
-//! URIs that it is for, not by its common name. Who may have signed it is decided in [`crate::net::tls`].
+//! This belongs to the connection, so a request's own credential takes precedence. A certificate counts by the DNS
+//! names and URIs that it is for, not by its common name. The trusted CAs are configured in [`crate::net::tls`].
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ pub struct Client {
     pub certificate: Option<ClientCertificate>,
 }
 
-/// What a certificate says. Its signature was checked.
+/// The names in a verified client certificate.
 #[derive(Debug)]
 pub struct ClientCertificate {
     /// SHA-256 of the whole.

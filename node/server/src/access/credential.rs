@@ -1,4 +1,5 @@
-//! What a request shows: the token in its `Authorization` header, as bearer token or as password of basic auth.
+//! Parses a request's credential: the token in its `Authorization` header, as bearer token or as password of basic
+//! auth.
 //!
 //! Pure, and without allocation: every request that needs a credential comes through here. Of a token only the digest leaves
 //! this module, except that [`jwt`] gives the whole of one that has the form of a JWT.
@@ -13,11 +14,11 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use http::header::{AUTHORIZATION, HeaderValue};
 use http::{HeaderMap, HeaderName};
 
-/// Of the header's value.
+/// Maximum length of the header's value.
 const BYTES_MAX: usize = 8 << 10;
 /// Shorter tokens could be guessed from their digest, so they are never looked up.
 pub(crate) const TOKEN_BYTES_MIN: usize = 32;
-/// What our own tokens begin with.
+/// The prefix of tokens that Vivace generates.
 pub(super) const TOKEN_PREFIX: &str = "vvt_";
 
 /// A token that was shown.
@@ -25,11 +26,11 @@ pub(super) const TOKEN_PREFIX: &str = "vvt_";
 pub(crate) struct PresentedToken {
     /// SHA-256.
     pub(super) digest: [u8; 32],
-    /// It begins as our own do, so it is random, and a part of its digest may be logged.
+    /// The token has our prefix, so it is random, and a part of its digest may be logged.
     pub(super) is_ours: bool,
     /// Browsers send basic auth by themselves, also for pages of others.
     pub(super) is_basic: bool,
-    /// It has the form of a JWT, and came as bearer token.
+    /// The token has the form of a JWT, and came as bearer token.
     pub(super) is_jwt: bool,
 }
 
@@ -65,14 +66,14 @@ pub(super) fn jwt(headers: &HeaderMap, token_headers: &[HeaderName]) -> Option<S
     token.ok().flatten().flatten()
 }
 
-/// What `take` makes of the token, and of whether it came as basic auth.
+/// Finds the token and passes it to `take`, with whether it came as basic auth.
 fn find<T>(
     headers: &HeaderMap,
     token_headers: &[HeaderName],
     take: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
 ) -> Result<Option<T>, CredentialError> {
     for name in token_headers {
-        // They are for JWTs, which have no commas.
+        // These headers are for JWTs, which have no commas.
         if let Some(value) = single(headers.get_all(name).iter(), |_| true)? {
             return match scheme(value) {
                 Some(_) => read(value, take).map(Some),
@@ -139,7 +140,7 @@ fn read<T>(value: &[u8], take: impl FnOnce(&[u8], bool) -> Result<T, CredentialE
     }
 }
 
-/// The scheme, the byte behind it (a space, or `%` if that is encoded), and what comes then.
+/// The scheme, the byte behind it (a space, or `%` if that is encoded), and the rest.
 fn scheme(value: &[u8]) -> Option<(Scheme, u8, &[u8])> {
     [(Scheme::Bearer, "bearer"), (Scheme::Basic, "basic")]
         .into_iter()
@@ -210,7 +211,7 @@ fn percent_decoded<'a>(value: &[u8], space: &'a mut [u8; BYTES_MAX]) -> Option<&
 
 #[cfg(test)]
 mod tests {
-    //! Headers in, what they show out.
+    //! Tests the parsing of credentials from headers.
 
     use base64::engine::general_purpose::STANDARD;
     use http::HeaderValue;
@@ -309,7 +310,7 @@ mod tests {
             (vec![("authorization", format!("Bearer {TOKEN}"))], Ok(false)),
             (vec![("x-id-token", JWT.to_owned())], Ok(true)),
             (vec![("x-id-token", format!("Bearer {JWT}"))], Ok(true)),
-            // It goes first, and nothing falls back from it.
+            // The token header takes precedence, with no fallback.
             (
                 vec![
                     ("authorization", "Bearer short".to_owned()),

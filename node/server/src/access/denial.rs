@@ -1,6 +1,6 @@
-//! Why a request is not covered, and what its sender is told.
+//! Why access is denied, and the response to the client.
 //!
-//! The texts do not tell what exists: an unknown credential, a revoked one and a malformed one have the same, and so do a
+//! The texts prevent enumeration: an unknown credential, a revoked one and a malformed one have the same, and so do a
 //! tenant that exists and one that does not.
 
 use std::borrow::Cow;
@@ -26,31 +26,31 @@ const INSUFFICIENT: [&str; 1] = [r#"Bearer realm="vivace", error="insufficient_s
 
 /// For clients whose credential cannot be judged now.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The reason for logs of a token that nobody knows.
+/// The logged reason for an unknown token.
 pub(super) const UNKNOWN: &str = "unknown credential";
 
 /// Why a request is not covered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Denial {
-    /// It shows no credential.
+    /// The request has no credential.
     Missing,
-    /// It shows one that no grant knows; with the reason, for logs.
+    /// The credential matches no grant; with the reason, for logs.
     Invalid(&'static str),
-    /// It shows a genuine JWT or certificate that no grant is for; with its name.
+    /// A valid JWT or certificate matches no grant; with its name.
     Unfit(String),
     /// Whether its credential is good cannot be said now; with the reason, for logs.
     Unjudged(&'static str),
-    /// It shows several.
+    /// The request has several credentials.
     Several,
-    /// Its grant has ended.
+    /// The grant has expired.
     Ended(Timestamp),
-    /// Its grant does not open this.
+    /// The grant lacks this role.
     Role(Role),
-    /// Its grant is not for this tenant.
+    /// The grant is not for this tenant.
     Tenant,
-    /// It names no tenant, and its grant is for several.
+    /// The request names no tenant, and its grant is for several.
     Unnamed,
-    /// Its header names no tenant: refused as without grants.
+    /// The tenant header is invalid; refused as it is without access control.
     Header(ApiError),
 }
 
@@ -75,7 +75,7 @@ impl Denial {
         }
     }
 
-    /// Who it is, if that is proven.
+    /// The authenticated subject, if any.
     pub(super) fn subject(&self) -> Option<&str> {
         match self {
             Self::Unfit(subject) => Some(subject),
@@ -83,7 +83,7 @@ impl Denial {
         }
     }
 
-    /// What the sender is told.
+    /// The error response for the client.
     pub(super) fn refusal(self, asked: AccessRequest<'_>) -> ApiError {
         let (kind, message, challenges): (_, Cow<'static, str>, _) = match self {
             Self::Missing => {
@@ -137,8 +137,8 @@ impl Denial {
             }
             Self::Header(refusal) => return refusal,
         };
-        // A browser would open its own prompt for what a page fetches. Over plain HTTP to another machine browsers do not say that it
-        // does, so our page says it itself.
+        // A browser would open its login prompt for a page's fetch requests. Over plain HTTP to another machine
+        // browsers do not mark them as such, so our page does.
         let mode = asked.headers.get("sec-fetch-mode");
         let is_fetched = asked.headers.contains_key("x-requested-with") || mode.is_some_and(|mode| mode != "navigate");
         let challenges = if is_fetched {
@@ -152,7 +152,7 @@ impl Denial {
 
 #[cfg(test)]
 mod tests {
-    //! Denials in, what clients are told over HTTP and gRPC out.
+    //! Tests the HTTP and gRPC responses for each denial.
 
     use http::HeaderMap;
 
@@ -219,7 +219,7 @@ mod tests {
             assert_eq!(refusal.kind.http_status(), status, "{text}");
             assert_eq!(refusal.kind.grpc_code(), code, "{text}");
             assert_eq!(refusal.challenges, challenges, "{text}");
-            // Exporters repeat what they are told to, and nothing else.
+            // Exporters retry only on retryable statuses.
             let is_repeated = status == 503;
             assert_eq!(refusal.retry_after_seconds(), is_repeated.then_some(5), "{text}");
             let call = grpc::failure(&refusal);

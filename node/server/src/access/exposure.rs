@@ -1,11 +1,11 @@
-//! What the settings leave open to other machines. Pure.
+//! Warns of ports that the settings expose to other machines. Pure.
 
 use std::fmt;
 use std::net::SocketAddr;
 
 use settings::{AccessMode, AccessSettings, NodeSettings};
 
-/// Ports that other machines reach, and what everybody can do there.
+/// Ports that other machines reach, and a warning about the access that they give.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exposure {
     addresses: String,
@@ -64,7 +64,7 @@ impl fmt::Display for Exposure {
 
 #[cfg(test)]
 mod tests {
-    //! Settings in, what is said of them out.
+    //! Tests the warnings for given settings.
 
     use super::*;
 

@@ -1,7 +1,7 @@
-//! What somebody may do who fits several grants: all that they allow together. Pure.
+//! The permissions of an identity that matches several grants: their union. Pure.
 //!
-//! Tokens of ours have one grant each. A JWT may fit more: whoever is in two teams reads the spans of both. Requests that name no
-//! tenant are those of the first grant.
+//! Tokens of ours have one grant each. A JWT may fit more: a member of two teams reads the spans of both. Requests that
+//! name no tenant are those of the first grant.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The public keys of an issuer: a JSON Web Key Set (RFC 7517). Pure.
+//! The public keys of an issuer: a JSON Web Key Set (JWKS, RFC 7517). Pure.
 //!
 //! A key says for which algorithms it is. Keys of kinds that are not known here are passed over, since issuers publish those
 //! for others beside them.
@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Of a whole set.
+/// Maximum size of a key set.
 pub(super) const BYTES_MAX: usize = 256 << 10;
 const KEYS_MAX: usize = 64;
 /// Keys that are tried for a token that does not name its own.
@@ -74,7 +74,7 @@ struct Published {
 }
 
 impl KeySet {
-    /// Errors: what is wrong with the set as a whole.
+    /// Errors: the set as a whole is invalid.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, &'static str> {
         #[derive(Deserialize)]
         struct Set {
@@ -155,7 +155,7 @@ impl PublicKey {
         Some(Self::Rsa(RsaPublicKeyComponents { n, e }))
     }
 
-    /// Of two coordinates that are `length` bytes long each.
+    /// An elliptic curve point from two coordinates that are `length` bytes long each.
     fn point(x: &[u8], y: &[u8], length: usize) -> Option<Self> {
         const UNCOMPRESSED: u8 = 4;
         let point = [&[UNCOMPRESSED], x, y].concat();
@@ -188,7 +188,7 @@ impl PublicKey {
     }
 }
 
-/// Signatures with a public key: whoever could check one by a shared secret could also make it.
+/// Asymmetric algorithms only: with a shared secret, any verifier could forge tokens.
 pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
     match name {
         // RFC 9864 names the curve.
@@ -201,7 +201,7 @@ pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
 
 #[cfg(test)]
 mod tests {
-    //! Sets of keys in, what each key is for out.
+    //! Tests which keys of a set are usable, and for which algorithms.
 
     use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! A JSON Web Token (RFC 7519): what it says, whether an issuer has signed it, and whether it is meant for us now. Pure.
+//! JSON Web Tokens (JWT, RFC 7519): parsing, signature verification, and checks of audience and validity period. Pure.
 //!
 //! Invariants:
 //! - the key decides which algorithms it is for, not the token, and keys or addresses in a token are not looked at;
@@ -15,19 +15,18 @@ use settings::{IssuerSettings, JwtProof};
 
 use super::jwks::{Algorithm, KeySet, PublicKey, algorithm};
 
-/// By which clocks may differ.
+/// The tolerated clock skew.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// A genuine token that begins later than this from now is not one of a clock that is a little wrong.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_mins(10);
 /// From its beginning to its end.
 const LIFE_MAX: SignedDuration = SignedDuration::from_hours(24);
 
-/// What a token says.
 pub(crate) type Claims = Map<String, Value>;
 
 /// A token that was read and not checked.
 pub(crate) struct UnverifiedJwt<'t> {
-    /// What is signed.
+    /// The signed part: header and payload.
     message: &'t str,
     signature: &'t str,
     algorithm: Algorithm,
@@ -47,12 +46,12 @@ impl fmt::Debug for UnverifiedJwt<'_> {
     }
 }
 
-/// What keys say of a token.
+/// The result of verifying a token's signature.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Signature {
     Genuine,
     Wrong,
-    /// It was made with a key that is not in the set.
+    /// The token was signed with a key that is not in the set.
     UnknownKey,
 }
 
@@ -60,17 +59,17 @@ pub(super) enum Signature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Audience,
-    /// It is made for longer than is taken.
+    /// The token's lifetime exceeds the maximum.
     Life,
     Ended(Timestamp),
-    /// It begins soon: one of two clocks is wrong.
+    /// The token becomes valid soon, which suggests clock skew.
     Early,
-    /// It begins later.
+    /// The token becomes valid later than skew explains.
     Future,
 }
 
 impl<'t> UnverifiedJwt<'t> {
-    /// Errors: what is wrong, for logs.
+    /// Errors: the defect, for logs.
     pub(crate) fn parse(token: &'t str) -> Result<Self, &'static str> {
         let (message, signature) = token.rsplit_once('.').ok_or("JWT: it has no signature")?;
         let (header, payload) = message.split_once('.').ok_or("JWT: it has no claims")?;
@@ -95,12 +94,12 @@ impl<'t> UnverifiedJwt<'t> {
         })
     }
 
-    /// Who is said to have signed it.
+    /// The unverified `iss` claim.
     pub(super) fn issuer(&self) -> Option<&str> {
         self.claims.get("iss").and_then(Value::as_str)
     }
 
-    /// From when on it is said to count.
+    /// The unverified start of the token's validity.
     pub(super) fn begins(&self) -> Option<Timestamp> {
         self.times.into_iter().flatten().max()
     }
@@ -164,7 +163,7 @@ impl<'t> UnverifiedJwt<'t> {
     }
 }
 
-/// Whether a token of `issuer` says what a grant asks for.
+/// Whether a token of `issuer` has the claims that a grant requires.
 pub(super) fn fits(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     let has_subject = proof.subject.as_ref().is_none_or(|wanted| {
         let subject = claims.get("sub").and_then(Value::as_str);

@@ -1,13 +1,13 @@
-//! The keys of issuers: fetches them, keeps them, and waits for new ones.
+//! Issuers' keys (OIDC discovery, JWKS): fetches them, keeps them, and waits for new ones.
 //!
 //! Owns [`IssuerKeys`], and [`keep`], the one task that fetches. Keys come from a file, from an address, or from the address
 //! that the issuer's discovery document names.
 //!
 //! Invariants:
-//! - nobody is asked but the hosts that the settings name: redirects are not followed, and a discovery document may only name
-//!   an address of its own host;
+//! - only the hosts that the settings name are contacted: redirects are not followed, and a discovery document may only
+//!   name an address of its own host;
 //! - whatever tokens say, an issuer is asked at most every [`ASK_AGAIN`];
-//! - what cannot be fetched leaves the former keys, for [`HOLD`]. They lie in the data directory, so a restart changes nothing;
+//! - a failed fetch leaves the former keys, for [`HOLD`]. They lie in the data directory, so a restart changes nothing;
 //!   a file there that cannot be read counts as none.
 
 use std::path::{Path, PathBuf};
@@ -39,8 +39,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long keys count after they were fetched.
 const HOLD: SignedDuration = SignedDuration::from_hours(24);
-/// A file may be so much older than the keys of its issuer: whoever writes it may be away. As long as a token may live, so none is
-/// refused for a key that the file has not got yet.
+/// A file may be so much older than the keys of its issuer: its writer may be down. As long as a token may live, so
+/// none is refused for a key that the file has not got yet.
 const FILE_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// Requests that wait for a key, and for how long.
 const WAITING_MAX: usize = 64;
@@ -81,7 +81,7 @@ pub(super) struct FetchedKeys {
     as_of: Timestamp,
 }
 
-/// Who is next, by the monotonic clock.
+/// The state of key refreshes; times are monotonic.
 #[derive(Debug, Default)]
 struct Turn {
     begun: Option<Duration>,
@@ -101,7 +101,7 @@ struct StoredKeys<'j> {
 }
 
 impl IssuerKeys {
-    /// With the keys that can be had without asking anybody.
+    /// Starts with the keys that are available without a network request.
     pub(super) fn new(name: &str, settings: &IssuerSettings, access: &Access) -> Self {
         let now = access.now();
         let source = [&settings.issuer, settings.jwks_url.as_ref().unwrap_or(&settings.issuer)].map(String::as_str);
@@ -125,7 +125,7 @@ impl IssuerKeys {
         issuer
     }
 
-    /// What `look` sees in the keys that count now.
+    /// Calls `look` with the keys, if they are still valid.
     pub(super) fn with_keys<T>(&self, now: Timestamp, look: impl FnOnce(&FetchedKeys) -> T) -> Option<T> {
         let known = self.known.load();
         let known = known.as_ref()?;
@@ -137,7 +137,7 @@ impl IssuerKeys {
     pub(super) fn is_settled(&self, known: &FetchedKeys, begins: Option<Timestamp>, now: Timestamp) -> bool {
         let as_of = match self.kept {
             Some(_) => known.as_of,
-            // The key may be in what cannot be read.
+            // The key may be in the file that could not be read.
             None if self.turn.lock().problem.is_some() => return false,
             None => now.saturating_sub(FILE_AGE).unwrap_or(Timestamp::MIN),
         };
@@ -245,7 +245,7 @@ impl IssuerKeys {
         Ok(tokio::fs::rename(&new, file).await?)
     }
 
-    /// What somebody should look after.
+    /// The last fetch error, as a notice for operators.
     pub(super) fn problem(&self) -> Option<String> {
         let turn = self.turn.lock();
         let problem = turn.problem.as_ref()?;
@@ -353,7 +353,7 @@ fn discovered(json: &[u8], issuer: &str, document: &Url) -> Result<Url, String> 
     })
 }
 
-/// What others have written, at a length that messages have.
+/// Quotes and truncates external text for a message.
 fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(200).collect::<String>())
 }

@@ -1,7 +1,7 @@
-//! The grants in force, made ready to be looked up, and what they say of a request. Pure.
+//! The access policy: grants indexed for lookup, and the authorization of requests. Pure.
 //!
-//! Secrets are never compared: the digest of what a request shows is looked up in a map. A credential that is wrong does not
-//! fall back to the grant for requests without one.
+//! Secrets are never compared: the digest of the presented token is looked up in a map. A credential that is wrong does
+//! not fall back to the grant for requests without one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const CERTIFICATES_MAX: usize = 1_024;
 /// Tenants that a claim may name; further ones do not count.
 const CLAIMED_TENANTS_MAX: usize = 256;
 
-/// What is remembered of a grant's use. A grant keeps it when the policy changes.
+/// A grant's usage statistics, kept when the policy changes.
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     /// Requests that it covered.
@@ -57,14 +57,15 @@ pub(crate) struct ActiveGrant {
     pub(super) roles: Vec<Role>,
     pub(super) expires: Option<Timestamp>,
     pub(super) usage: Arc<Usage>,
-    /// Of the other grants that allow this together with it.
+    /// The usage of the other grants that were combined with this one.
     pub(super) others: Vec<Arc<Usage>>,
     tenants: Tenants,
     /// A claim names the tenants, not the settings, so the rules for new tenants apply.
     is_claimed: bool,
-    /// Of several grants together: the tenants that the settings name for one of them, sorted. Those are not new.
+    /// For combined grants: the tenants that the settings name for any of them, sorted. These do not count as new
+    /// tenants.
     configured: Box<[TenantId]>,
-    /// Whose requests are that name no tenant; `None` where there are several to choose from.
+    /// The tenant of requests that name none; `None` where there are several to choose from.
     only_tenant: Option<OnlyTenant>,
 }
 
@@ -72,7 +73,7 @@ pub(crate) struct ActiveGrant {
 #[derive(Debug)]
 pub(super) struct Policy {
     pub(super) settings: AccessSettings,
-    /// Of the settings.
+    /// The hash of the settings.
     pub(super) hash: String,
     pub(super) grants: Vec<Arc<ActiveGrant>>,
     by_digest: HashMap<[u8; 32], Arc<ActiveGrant>>,
@@ -88,7 +89,7 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    /// `usage` gives what is remembered of a grant by its name; `issuers` are those of the settings.
+    /// `usage` gives a grant's statistics by its name; `issuers` are those of the settings.
     pub(super) fn new(
         settings: &AccessSettings,
         is_multitenant: bool,
@@ -136,7 +137,7 @@ impl Policy {
         policy
     }
 
-    /// The grant for what a request shows.
+    /// The grant for the presented token, or for its absence.
     pub(super) fn grant(
         &self,
         shown: Result<Option<PresentedToken>, CredentialError>,
@@ -154,7 +155,7 @@ impl Policy {
         client.certificate.as_ref().filter(|_| !self.by_certificate.is_empty())
     }
 
-    /// What a certificate allows.
+    /// The identity and permissions of a client certificate.
     pub(super) fn of_certificate(
         &self,
         certificate: &ClientCertificate,
@@ -207,7 +208,7 @@ impl ActiveGrant {
         }
     }
 
-    /// The same for the tenants that a claim names; `None` if it names none.
+    /// This grant for the tenants that a claim names; `None` if it names none.
     fn claimed<'c>(&self, names: impl Iterator<Item = &'c str>) -> Option<Self> {
         let tenants = named(names.take(CLAIMED_TENANTS_MAX));
         let names_any = matches!(&tenants, Tenants::Named(tenants) if !tenants.is_empty());
@@ -219,8 +220,8 @@ impl ActiveGrant {
         })
     }
 
-    /// What several grants allow of one role; `None` without a grant. Requests that name no tenant are the first grant's, so that
-    /// nobody who fits a further one has to change his clients.
+    /// The union of several grants for one role; `None` without a grant. Requests that name no tenant are the first
+    /// grant's, so that matching a further grant never forces a change of clients.
     pub(super) fn together(role: Role, grants: &[&Arc<Self>]) -> Option<Arc<Self>> {
         let (first, others) = grants.split_first()?;
         if others.is_empty() {
@@ -235,7 +236,7 @@ impl ActiveGrant {
         configured.dedup();
         Some(Arc::new(Self {
             roles: vec![role],
-            // Whoever puts them together looks when the first of them ends.
+            // The caller tracks the earliest expiry of the combined grants.
             expires: None,
             others: others.iter().map(|grant| Arc::clone(&grant.usage)).collect(),
             only_tenant: first.only_tenant.clone().or_else(|| tenants.only()),
@@ -261,7 +262,7 @@ impl ActiveGrant {
         }
     }
 
-    /// The tenant that a request writes for; `named` is what its header says.
+    /// The tenant that a request writes for; `named` comes from its header.
     pub(super) fn writer(&self, named: Option<&str>) -> Result<TenantId, Denial> {
         match (&self.tenants, named) {
             (Tenants::Single(tenant), _) => Ok(tenant.clone()),
@@ -296,7 +297,7 @@ impl ActiveGrant {
         }
     }
 
-    /// The header for a query that names no tenant. `None`: without multitenancy nobody looks at it.
+    /// The header for a query that names no tenant. `None`: without multitenancy the header is ignored.
     pub(super) fn reader(&self) -> Result<Option<HeaderValue>, Denial> {
         match (&self.tenants, &self.only_tenant) {
             (Tenants::Single(_), _) => Ok(None),
@@ -306,12 +307,12 @@ impl ActiveGrant {
         }
     }
 
-    /// Whose requests are that name no tenant.
+    /// The tenant of requests that name none.
     pub(super) fn only_tenant(&self) -> Option<&TenantId> {
         self.only_tenant.as_ref().map(|(tenant, _)| tenant)
     }
 
-    /// For people: the tenants as the settings have them.
+    /// The tenants as configured, for display.
     pub(super) fn tenant_names(&self) -> Vec<&str> {
         match &self.tenants {
             Tenants::Single(_) => Vec::new(),
@@ -339,7 +340,7 @@ impl Tenants {
         }
     }
 
-    /// Those of both.
+    /// The union of both sets.
     fn with(self, other: &Self) -> Self {
         match (&self, other) {
             (Self::Named(some), Self::Named(more)) => named(some.iter().chain(more).map(TenantId::as_str)),

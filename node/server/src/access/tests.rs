@@ -1,4 +1,4 @@
-//! Settings and headers in, who may write or read and what is counted out.
+//! Tests authorization and its counters for given settings and headers.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn settings(mode: &str, more: &str) -> NodeSettings {
     .unwrap()
 }
 
-/// Settings with grants for whoever shows `JWT`.
+/// Settings with grants for the bearer of `JWT`.
 fn for_jwt(grants: &str) -> NodeSettings {
     settings::parse(&format!(
         "{{tenancy: {{multitenancy_enabled: true, tenants_auto: false}}, access: {{
@@ -321,7 +321,7 @@ fn a_jwt_that_was_good_ends() {
     for _ in 0..2 {
         assert_eq!(node.write(JWT, ""), Ok("shop".to_owned()));
     }
-    // Its hour, and a minute of grace.
+    // The token's hour, and a minute of grace.
     node.clock.advance(Duration::from_secs(3_660));
     let ended = "credential ended at 2023-11-14T23:13:20Z".to_owned();
     assert_eq!(node.write(JWT, ""), Err((Kind::Unauthenticated, ended)));
@@ -364,7 +364,7 @@ fn refusals_say_which_credential_would_do() {
     for (name, value, expected) in [
         ("sec-fetch-mode", "cors", 1),
         ("sec-fetch-mode", "navigate", 2),
-        // What the page sends itself.
+        // The header that our page sends.
         ("x-requested-with", "fetch", 1),
     ] {
         let mut asked = headers("", "");

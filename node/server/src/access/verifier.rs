@@ -1,9 +1,9 @@
-//! Checks JWTs, and remembers those that were good.
+//! Verifies JWTs and caches the valid ones.
 //!
-//! Owns [`Verifier`], one for each policy: what was remembered goes with it. Only successes are remembered, by the digest of the
-//! token, until the token or a grant ends or the issuer's keys change.
+//! Owns [`Verifier`], one for each policy: the cache is dropped with it. Only successes are cached, by the digest of
+//! the token, until the token or a grant ends or the issuer's keys change.
 //!
-//! What cannot be judged now is not refused for good: exporters throw spans away on 401.
+//! A token that cannot be verified now gets a retryable error, because exporters drop spans on 401.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Verifier {
         }
     }
 
-    /// Who has shown this token before, if it still counts.
+    /// The cached identity for this token, if still valid.
     pub(super) fn remembered(&self, digest: &[u8; 32], now: Timestamp) -> Option<Arc<Identity>> {
         let good = self.good.get(digest)?;
         let has_same_keys = good.issuer.with_keys(now, |known| Arc::ptr_eq(&known.keys, &good.keys));

@@ -1,6 +1,6 @@
-//! Bodies of answers, compressed for whoever wants that.
+//! Compression of response bodies for clients that accept it.
 //!
-//! A large one goes out piece by piece: what is done is on its way, and read, while the rest is compressed.
+//! A large body is streamed, so the client reads the first pieces while the rest is compressed.
 
 use std::io::Write as _;
 
@@ -21,10 +21,10 @@ use crate::cpu::CpuPool;
 pub(super) const BYTES_MIN: usize = 1024;
 /// Bodies above this are compressed on the CPU pool.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// What is compressed before some of it is sent: half a millisecond of work.
+/// Input bytes compressed per piece: half a millisecond of work.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// The body as gzip. Whoever reads it can tell by its end that all of it came.
+/// The body as gzip. Its trailer lets the client detect truncation.
 pub(super) fn gzip(body: Vec<u8>, pool: &CpuPool) -> ApiBody {
     if body.len() <= INLINE_BYTES_MAX {
         let mut whole = Vec::with_capacity(body.len() / 4);
@@ -34,7 +34,7 @@ pub(super) fn gzip(body: Vec<u8>, pool: &CpuPool) -> ApiBody {
         });
         return full(whole);
     }
-    // What it can hold is bounded by the body.
+    // The body's size bounds this channel.
     let (sender, pieces) = mpsc::unbounded();
     let pool = pool.clone();
     tokio::spawn(async move {
@@ -46,7 +46,7 @@ pub(super) fn gzip(body: Vec<u8>, pool: &CpuPool) -> ApiBody {
     StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync()
 }
 
-/// Hands over one piece after the other, until `send` says that nobody reads them.
+/// Passes each compressed piece to `send`, until that returns false.
 fn compress(body: &[u8], mut send: impl FnMut(Vec<u8>) -> bool) {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     for piece in body.chunks(PIECE_BYTES) {

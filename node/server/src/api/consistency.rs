@@ -1,9 +1,9 @@
-//! How exact a client wants its answer: the header `X-Vivace-Consistency`, or metadata of that name over gRPC.
+//! Read consistency levels: the header `X-Vivace-Consistency`, or metadata of that name over gRPC.
 //!
-//! `strict`, which needs not be said: everything acknowledged before the query, confirmed by majorities. `recent`: the
-//! cluster's map and catalog as this node knew them a moment ago, which saves a round to their leader. `stale`: what the
-//! nearest copy has, without asking anybody to confirm it. An answer that may be less than strict because it was asked for
-//! says so in the same header; one that lacks more than that is partial as always.
+//! `strict`, the default: everything acknowledged before the query, confirmed by majorities. `recent`: the cluster's
+//! map and catalog as this node knew them a moment ago, which saves a round to their leader. `stale`: the nearest
+//! replica's data, unconfirmed. An answer that may be less than strict because it was asked for says so in the same
+//! header; one that lacks more than that is partial as always.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -19,7 +19,7 @@ const WORDS: [(&str, Consistency); 3] = [
     ("stale", Consistency::Stale),
 ];
 
-/// What the headers ask for.
+/// The consistency level that the headers request.
 pub(super) fn of(headers: &HeaderMap) -> Result<Consistency, ApiError> {
     let mut values = headers.get_all(HEADER).iter();
     let Some(value) = values.next() else {
@@ -34,7 +34,7 @@ pub(super) fn of(headers: &HeaderMap) -> Result<Consistency, ApiError> {
     }
 }
 
-/// What an answer to these headers says about itself. `None`: it is strict.
+/// The response header for the requested level; `None` for strict.
 pub(super) fn mark(headers: &HeaderMap) -> Option<HeaderValue> {
     let asked = of(headers).ok().filter(|asked| *asked != Consistency::Strict)?;
     let (word, _) = WORDS.iter().find(|(_, consistency)| *consistency == asked)?;

@@ -71,7 +71,7 @@ impl Api {
         let (base, compared) = (query.base.checked("base")?, query.compare.checked("compare")?);
         let fetch = |(id, params)| self.whole_trace(&caller, id, params);
         let (base, compared) = futures::try_join!(fetch(base), fetch(compared))?;
-        // Both are held at once, so they share what one trace may take.
+        // Both are held at once, so they share one trace's size limit.
         let bytes_max = caller.limits.trace_bytes_max.bytes();
         if (base.len() + compared.len()) as u64 > bytes_max {
             let message = format!("the two traces together exceed max size (max bytes: {bytes_max})");
@@ -99,7 +99,7 @@ impl Api {
     /// A trace of which nothing is missing.
     async fn whole_trace(&self, caller: &Caller, id: TraceId, params: TraceParams) -> Result<bytes::Bytes, ApiError> {
         let found = self.run_trace(caller, id, params).await?;
-        // Before it is said to be absent: it may be in what was not read.
+        // Checked before reporting the trace as absent: it may be in the unread data.
         if !found.stats.missing.is_empty() {
             let missing = found.stats.missing.join("; ");
             let message = format!("trace {id} could not be read whole, and partial traces are not compared: {missing}");

@@ -1,7 +1,7 @@
-//! Why a query is slow: its plan, and what answering took.
+//! Why a query is slow: its plan, and its execution statistics.
 //!
-//! `explain=true` on a search or metrics query runs it and answers with this page instead of what was found; the bodies
-//! of those answers have no place for more.
+//! `explain=true` on a search or metrics query runs it and answers with this page instead of the results; the bodies of
+//! those answers have no place for more.
 
 use std::fmt::Write as _;
 use std::time::Duration;

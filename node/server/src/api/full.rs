@@ -1,5 +1,4 @@
-//! Whether a trace has as much as a trace may have, which whoever opens it should know: what came later was refused, and
-//! only its sender was told.
+//! Warns the reader of a trace that reached its size limit: later spans were refused, and only their sender was told.
 //!
 //! Nothing is remembered about refused spans. A trace that had to refuse one holds `trace_spans_max` spans, or so many bytes
 //! that another span as large as its largest does not fit, wherever they are stored by now.
@@ -8,7 +7,7 @@ use model::otlp;
 use model::{Limit, TraceId};
 use settings::Limits;
 
-/// What is said about `trace`, an OTLP `TracesData`, if it reached a limit.
+/// The warning for `trace`, an OTLP `TracesData`, if it reached a limit.
 pub(super) fn reached(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Option<String> {
     let (mut spans, mut largest) = (0, 0);
     for span in otlp::spans(trace).map_while(Result::ok) {
@@ -27,7 +26,7 @@ pub(super) fn reached(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Optio
     ))
 }
 
-/// What is said about a trace that is too large to be answered whole: Tempo's words, and the setting.
+/// The message for a trace that is too large to be answered whole: Tempo's words, and the setting.
 pub(super) fn too_large(bytes_max: u64) -> String {
     let limit = Limit::new("trace_bytes_max", bytes_max);
     format!("trace exceeds max size (max bytes: {bytes_max}), {limit}")

@@ -1,6 +1,6 @@
 //! `/api/status/ingest`: whether spans arrive, for the tenant that asks, and why some do not.
 //!
-//! Of this node only, which is named: each node of a cluster knows what was sent to it.
+//! Covers only this node, which the answer names: each node knows only the requests that it received.
 
 use ::http::HeaderMap;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ impl Api {
     }
 }
 
-/// What was refused last comes first.
+/// The refusals, most recent first.
 fn refused(arrived: &ServiceIngest) -> Vec<Value> {
     let mut refused: Vec<_> = arrived.refused.iter().collect();
     refused.sort_by_key(|(_, refused)| std::cmp::Reverse(refused.last_unix_ms));

@@ -1,10 +1,10 @@
-//! The Model Context Protocol: the same queries for programs that talk in tools. Off unless `query.mcp_enabled`.
+//! The Model Context Protocol (MCP) server: the query API as tools for agents. Off unless `query.mcp_enabled`.
 //!
 //! Streamable HTTP without streams: each POST is one JSON-RPC message and each answer one JSON body, which the protocol
 //! allows; nothing is remembered between them, so there are no sessions. Tools are in [`tools`].
 //!
-//! Invariants: a tool that fails is an answer that says why (`isError`), so that whoever asked can ask better;
-//! only what is not the protocol is an error of the protocol. A web page speaks to it only if its [`origin`] may.
+//! Invariants: a tool that fails is an answer that says why (`isError`), so that the caller can correct its call; only
+//! protocol violations are protocol errors. A web page speaks to it only if its [`origin`] may.
 
 pub(super) mod origin;
 mod tools;
@@ -74,7 +74,7 @@ of queries), memory (budgets), log.";
 impl Api {
     /// Refuses a request that a browser sends for a page that has no business here.
     pub(super) fn check_mcp_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        // What is not there is not there for anybody.
+        // With MCP disabled, every origin gets the same answer.
         let query = &self.settings.query;
         if !query.mcp_enabled || origin::is_let_in(uri, headers, &query.mcp_origins) {
             return Ok(());
@@ -134,7 +134,7 @@ impl Api {
     }
 }
 
-/// What a page of another origin is told.
+/// The error for a page of a foreign origin.
 pub(super) fn foreign_page() -> ApiError {
     let message = "pages of this origin may not ask: name it in query.mcp_origins";
     ApiError::new(Kind::Forbidden, message)
@@ -198,7 +198,7 @@ fn page(uri: &str) -> Option<&'static str> {
     PAGES.iter().find(|(known, ..)| *known == uri).map(|(.., text)| *text)
 }
 
-/// As much of what a client sent as an answer repeats.
+/// Truncates client input that an answer echoes.
 fn clipped(text: &str) -> String {
     text.chars().take(64).collect()
 }

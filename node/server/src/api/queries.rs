@@ -35,7 +35,7 @@ pub(super) enum TraceApi {
     Second,
 }
 
-/// A trace, and what was done to it on its way out.
+/// A trace, with the size limit and pruning applied to it.
 #[derive(Debug)]
 pub(super) struct FoundTrace {
     pub(super) answer: TraceAnswer,
@@ -44,7 +44,7 @@ pub(super) struct FoundTrace {
     pub(super) pruned: Pruned,
 }
 
-/// Whose query it is, what they may, and how exact they want the answer.
+/// A query's tenants, limits and consistency level.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) tenants: Tenants,
@@ -71,7 +71,7 @@ impl From<query::Error> for ApiError {
 }
 
 impl Api {
-    /// Who asks, by the headers of a request or the metadata of a call.
+    /// Identifies the caller from the headers of a request or the metadata of a call.
     pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
         let first = tenants.first().map_or("", |tenant| tenant.as_str());
@@ -120,7 +120,7 @@ impl Api {
         }
     }
 
-    /// Folds what is left of the trace after everything else was asked of it: a filter sees spans, not summaries.
+    /// Prunes the trace last, so that filters see spans and not summaries.
     async fn prune(&self, mut found: FoundTrace, pruning: Pruning) -> Result<FoundTrace, ApiError> {
         let bytes = std::mem::take(&mut found.answer.trace);
         let prune = move || {
@@ -347,7 +347,7 @@ impl Api {
             .await
     }
 
-    /// The shorter of what this kind of query and what this tenant is given, with the name of that limit.
+    /// The shorter of the query kind's and the tenant's timeouts, with the name of that limit.
     pub(super) fn time(&self, name: &'static str, given: Period, limits: &Limits) -> TimeMax {
         let (given, tenant) = (given.duration(), limits.query_time_max.duration());
         if tenant < given {

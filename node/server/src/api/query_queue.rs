@@ -1,8 +1,8 @@
-//! How many queries run at once, by tenant and in all.
+//! The query concurrency limit and fair queue, per tenant and per node.
 //!
-//! Owns [`QueryQueue`]. A permit goes to the waiting tenant that has the fewest queries running, and among those to the one that
-//! got a permit longest ago; within a tenant to who came first. So one tenant's queue never stands before another's, at its
-//! own limit or at the node's. Who would make a tenant's queue too long is told to come back later.
+//! Owns [`QueryQueue`]. A permit goes to the waiting tenant that has the fewest queries running, and among those to the
+//! one that got a permit longest ago; within a tenant to the earliest waiter. So one tenant's queue never stands before
+//! another's, at its own limit or at the node's. A query that finds its tenant's queue full is told to retry later.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ struct State {
     running: usize,
     /// Only tenants that have a query running or waiting.
     queues: HashMap<TenantId, TenantQueue>,
-    /// Counts permits, to know who got one longest ago; also names who waits.
+    /// A logical clock that orders permits and identifies waiters.
     clock: u64,
 }
 
@@ -58,7 +58,7 @@ impl Drop for QueryPermit {
     }
 }
 
-/// One who waits, until dropped, also when the client goes away meanwhile.
+/// A place in the queue; released on drop, also if the client disconnects.
 struct Waiting<'a> {
     gate: &'a QueryQueue,
     tenant: &'a TenantId,
@@ -135,7 +135,7 @@ impl QueryQueue {
             (granted, name)
         };
         self.admit();
-        // What was granted while nobody looked any more gives itself back.
+        // A permit granted after cancellation is released when it is dropped.
         let _waiting = Waiting {
             gate: self,
             tenant,
@@ -168,7 +168,7 @@ impl QueryQueue {
                 };
                 (turn, grant)
             };
-            // Whoever went away leaves the permit to the next; it comes back and gives itself back when dropped.
+            // If the waiter is gone, `send` returns the permit, and dropping it passes it on.
             drop(grant.send(turn));
         }
     }

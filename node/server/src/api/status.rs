@@ -1,4 +1,4 @@
-//! Pages for operators: ready, metrics, status.
+//! Health and status endpoints: readiness, metrics, status pages.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
@@ -37,8 +37,8 @@ pub(super) fn text(body: &str) -> EncodedAnswer {
 /// The version of Tempo whose API is spoken here, see CONFORMANCE.md.
 const API_VERSION: &str = "3.1.0";
 
-/// What Grafana reads to learn what the server can do: by a version below 2.2.0 it takes it that there is no streaming.
-/// Our own version is the branch.
+/// Grafana detects features from this answer: below version 2.2.0 it assumes no streaming. Our own version is the
+/// branch.
 pub(super) fn build_info() -> EncodedAnswer {
     let body = json!({
         "version": API_VERSION,
@@ -128,8 +128,8 @@ pub(super) fn config(settings: &NodeSettings, query: Option<&str>) -> Result<Enc
     Ok(text(&body))
 }
 
-/// The sections of the settings that are read again while the node runs, as they are in effect; `mode=diff` what differs from
-/// the defaults.
+/// The sections of the settings that are read again while the node runs, as they are in effect; `mode=diff` shows only
+/// differences from the defaults.
 pub(super) fn runtime_config(
     limits: &LimitSettings,
     span_metrics: &SpanMetricsSettings,

@@ -13,7 +13,7 @@ use super::{Screen, counted, time};
 /// Columns of one cell at most, but for the last.
 const CELL_MAX: usize = 36;
 
-/// Rows under a heading, each column as wide as its widest cell; the last column takes what is left of the line.
+/// Rows under a heading, each column as wide as its widest cell; the last column takes the rest of the line.
 fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
     let last = headings.len() - 1;
     let widths: Vec<usize> = headings

@@ -1,4 +1,4 @@
-//! A trace as a tree: who called whom, how long it took, and when within the trace.
+//! Renders a trace as a call tree with durations and a timeline.
 //!
 //! Parents before children, siblings by start. Spans whose parent is not there stand at the left like roots, marked.
 
@@ -182,7 +182,7 @@ fn bar(span: &Span, start: u64, end: u64, columns: usize) -> String {
     bar
 }
 
-/// Characters, which is what columns are for the names that occur.
+/// Counts characters, which equals display columns for typical names.
 pub(super) fn width(text: &str) -> usize {
     text.chars().count()
 }

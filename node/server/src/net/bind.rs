@@ -1,4 +1,4 @@
-//! Taking an address. `[::]` is every address of both families; on a machine without IPv6 it means `0.0.0.0`.
+//! Dual-stack binding. `[::]` is every address of both families; on a machine without IPv6 it means `0.0.0.0`.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -36,13 +36,13 @@ async fn or_ipv4<L>(
 
 #[cfg(test)]
 mod tests {
-    //! What a machine says to an address in, what is listened on out.
+    //! Tests the IPv4 fallback for each bind error.
 
     use super::*;
 
     #[tokio::test]
     async fn without_ipv6_every_address_is_every_address_of_ipv4() {
-        // What Linux says where IPv6 is switched off: address family not supported.
+        // Linux's error when IPv6 is switched off: address family not supported.
         let off = || io::Error::from_raw_os_error(97);
         let in_use = || io::Error::from(io::ErrorKind::AddrInUse);
         for (written, refusal, wanted) in [

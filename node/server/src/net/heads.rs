@@ -1,11 +1,13 @@
-//! Heads of requests that begin and do not end, seen from the socket: every one of a connection, not only its first.
+//! Header read timeout (slowloris protection) at the socket, for every request of a connection.
 //!
-//! hyper measures the head of an HTTP/1 request together with the silence before it, and the heads of HTTP/2 not at all.
-//! [`HeaderTimeoutSocket`] stands between hyper and the socket, knows whether what has come so far is half a head ([`Heads`],
-//! pure), and closes the connection when it stays so for longer than the header timeout. An idle connection has nothing half.
+//! hyper measures the head of an HTTP/1 request together with the silence before it, and the heads of HTTP/2 not at
+//! all. [`HeaderTimeoutSocket`] stands between hyper and the socket, knows whether the bytes so far end inside a head
+//! ([`Heads`], pure), and closes the connection when it stays so for longer than the header timeout. An idle connection
+//! is not affected.
 //!
-//! It also gives hyper's own refusals of HTTP/1 (400, 414 and 431, before there is a request to answer) the sentence that
-//! all other errors have; hyper writes them without. For HTTP/2 there is [`too_large`], which answers before hyper would.
+//! The socket also gives hyper's own refusals of HTTP/1 (400, 414 and 431, before there is a request to answer) the
+//! sentence that all other errors have; hyper writes them without. For HTTP/2 there is [`too_large`], which answers
+//! before hyper would.
 //!
 //! Out of scope: how long a connection may be idle, bodies that trickle and bodies that nobody reads ([`super`], [`crate::body`],
 //! [`super::lingering`]).
@@ -30,7 +32,7 @@ use super::lingering::Lingering;
 use crate::access::client::Client;
 use crate::api_error::{ApiError, Kind};
 
-/// What RFC 9113 counts for a field beside its name and its value.
+/// The overhead that RFC 9113 counts per header field.
 const FIELD_BYTES: usize = 32;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEAD_BYTES: usize = 9;
@@ -39,14 +41,13 @@ const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
 
-/// What the service tells the socket: heads that arrived whole, requests that are not answered, and how much of the last one's
-/// body nobody read.
+/// State that the service shares with the socket: heads that arrived whole, requests that are not answered, and how
+/// much of the last one's body nobody read.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     heads: AtomicU64,
     open: AtomicUsize,
     has_unread: AtomicBool,
-    /// Who sends them.
     client: Arc<Client>,
 }
 
@@ -62,7 +63,7 @@ impl Requests {
         &self.client
     }
 
-    /// A head is whole; its request is open until what is returned is dropped.
+    /// A head is complete; its request is open until the returned guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> OpenRequest {
         self.heads.fetch_add(1, Ordering::Relaxed);
         self.open.fetch_add(1, Ordering::Relaxed);
@@ -74,7 +75,7 @@ impl Requests {
         self.has_unread.store(has_unread, Ordering::Relaxed);
     }
 
-    /// Whether nobody has read the last request to its end.
+    /// Whether part of the last request's body is unread.
     fn has_unread(&self) -> bool {
         self.has_unread.load(Ordering::Relaxed)
     }
@@ -118,10 +119,10 @@ impl<B: Body + Unpin> Body for ResponseBody<B> {
     }
 }
 
-/// Whether what has arrived ends within a head.
+/// Tracks whether the received bytes end inside a request head.
 #[derive(Debug)]
 enum Heads {
-    /// So many bytes as the preface of HTTP/2 has them.
+    /// The protocol is undecided: this many bytes have matched HTTP/2's preface.
     Unknown(usize),
     /// The number of the head whose first bytes are there.
     Http1 {
@@ -228,7 +229,7 @@ pub(super) struct HeaderTimeoutSocket<S> {
     header_timeout: Duration,
     /// The head that is waited for, and until when.
     waiting: Option<(u64, Pin<Box<Sleep>>)>,
-    /// What is being written in the place of a refusal of hyper's, and how much of it is.
+    /// The response that replaces hyper's refusal, and the number of its bytes written.
     refusal: Option<(Vec<u8>, usize)>,
     /// All is written, and the client still sends.
     lingering: Option<Lingering>,
@@ -350,7 +351,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for HeaderTimeoutSocket<S> {
         let Some((text, written)) = &mut this.refusal else {
             return Pin::new(&mut this.socket).poll_write(cx, bytes);
         };
-        // Whoever was told "not yet" comes again with the same bytes.
+        // After `Pending` the caller retries with the same bytes.
         while *written < text.len() {
             match ready!(Pin::new(&mut this.socket).poll_write(cx, &text[*written..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

@@ -1,16 +1,16 @@
-//! What a client still sends when its request has been answered without reading all of it.
+//! Lingering close: drains the rest of a request that was answered before it was fully read.
 //!
 //! **A small rest** is read before the answer goes out ([`is_read_to_its_end`]). The connection can then be used again, by a proxy
 //! also for another client's request; and clients of HTTP/2 that take a stream's early end for a failure see the answer.
 //!
 //! **A large one** ends a connection of HTTP/1.
 //!
-//! When a socket is closed with bytes that were not read, the kernel resets the connection, and the client's kernel throws
-//! away the answer that it has not handed over yet. Clients that send their whole body before they look for an answer then
-//! see "broken pipe" instead of the 413, and send it all again. So the answer ends the writing side alone, and what still
-//! comes is read and thrown away, within [`BYTES_MAX`], [`TIME_MAX`] and [`SILENCE_MAX`] (RFC 9112, 9.6).
+//! When a socket is closed with bytes that were not read, the kernel resets the connection, and the client's kernel
+//! throws away the answer that it has not handed over yet. Clients that send their whole body before they look for an
+//! answer then see "broken pipe" instead of the 413, and send it all again. So the answer ends the writing side alone,
+//! and further input is read and thrown away, within [`BYTES_MAX`], [`TIME_MAX`] and [`SILENCE_MAX`] (RFC 9112, 9.6).
 //!
-//! The answer also says that the connection is closed, so that nobody sends the next request over it.
+//! The answer also says that the connection is closed, so that the client sends no further request over it.
 //!
 //! In HTTP/2 a stream ends without the connection.
 
@@ -34,7 +34,7 @@ use crate::access::client::Client;
 /// Four times the largest request that is taken by default.
 const BYTES_MAX: usize = 256 << 20;
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// Who has read the answer and stopped sending may keep the connection without looking at it.
+/// A client that has read the answer and stopped sending may keep the connection without looking at it.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const CHUNK_BYTES: usize = 16 << 10;
 /// The largest rest that is read before the answer. A connection of HTTP/1 that is closed instead costs its client little; in
@@ -66,7 +66,6 @@ impl Received {
         }
     }
 
-    /// Who sends it.
     pub fn client(&self) -> Arc<Client> {
         Arc::clone(self.requests.client())
     }
@@ -104,7 +103,7 @@ impl Drop for Received {
     }
 }
 
-/// Reads what is left of a request and throws it away, if that is little and comes soon.
+/// Reads the rest of a request and throws it away, if that is little and comes soon.
 pub(super) async fn is_read_to_its_end(mut body: Incoming, is_http2: bool) -> bool {
     let mut left = if is_http2 { REST_BYTES_MAX_HTTP2 } else { REST_BYTES_MAX };
     if body.size_hint().lower() > left {
@@ -124,7 +123,7 @@ pub(super) async fn is_read_to_its_end(mut body: Incoming, is_http2: bool) -> bo
     tokio::time::timeout(REST_TIME_MAX, read).await.unwrap_or(false)
 }
 
-/// Throws away what a client still sends.
+/// Discards a client's remaining input.
 #[derive(Debug)]
 pub(super) struct Lingering {
     left: usize,

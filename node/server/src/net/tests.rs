@@ -34,7 +34,7 @@ fn connected_as(accept: impl FnOnce(DuplexStream) -> Accepted<DuplexStream>) -> 
     client
 }
 
-/// Reads until what has come ends with `end`.
+/// Reads until the input ends with `end`.
 async fn read_until(client: &mut DuplexStream, end: &[u8]) {
     let mut bytes = Vec::new();
     while !bytes.ends_with(end) {
@@ -111,7 +111,7 @@ async fn a_head_of_http2_that_does_not_end_closes_the_connection() {
     assert_eq!(dribble(client, &continuation, Duration::from_secs(1)).await, 10);
 }
 
-/// Whoever has shown a certificate connects again after an hour, or when others are believed.
+/// A client with a certificate must reconnect after an hour, or when the trusted CAs change.
 #[tokio::test(start_paused = true)]
 async fn a_certificate_counts_for_an_hour() {
     let certificate = rcgen::generate_simple_self_signed(vec!["gateway.example.com".to_owned()]).unwrap();
@@ -163,7 +163,7 @@ async fn a_certificate_does_not_count_for_ever_where_its_client_stays() {
     assert!((most..=most + pause).contains(&stayed), "{stayed:?}");
 }
 
-/// Who is answered before his body was read may send on for a while.
+/// A client that is answered before its body was read may keep sending for a while.
 #[tokio::test(start_paused = true)]
 async fn a_client_that_still_sends_is_listened_to_for_a_while() {
     let head = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n";

@@ -1,14 +1,14 @@
-//! TLS on the ports of clients, and plain text beside it where the settings allow that.
+//! TLS termination on the ports of clients, and plain text beside it where the settings allow that.
 //!
-//! Owns [`ClientTls`]. TLS 1.2 and 1.3; what a client offers by ALPN is answered on every port with HTTP/2 first, which gRPC
-//! insists on. The first byte tells a TLS handshake from plain HTTP. Where that is refused, the client is told so in HTTP: the
+//! Owns [`ClientTls`]. TLS 1.2 and 1.3; ALPN is answered on every port with HTTP/2 first, which gRPC insists on. The
+//! first byte tells a TLS handshake from plain HTTP. Where that is refused, the client is told so in HTTP: the
 //! handshake that it did not begin cannot tell it.
 //!
-//! Where the settings name authorities of clients, a client may show a certificate. Sessions are not resumed there: a client that
-//! resumes one shows nothing, and what it has shown before would count for ever.
+//! Where the settings name authorities of clients, a client may show a certificate. Sessions are not resumed there: a
+//! client that resumes one shows nothing, and its earlier certificate would count for ever.
 //!
-//! Invariants: files that cannot be used leave what was loaded before in effect; connections keep the certificate they began
-//! with. Out of scope: certificates between nodes ([`crate::peer::tls`]).
+//! Invariants: files that cannot be used leave the previous certificates in effect; connections keep the certificate
+//! they began with. Out of scope: certificates between nodes ([`crate::peer::tls`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ pub(super) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 /// A client that has shaken hands, or needs not.
 pub(super) struct Accepted<S> {
     pub(super) socket: S,
-    /// Its requests are refused, because they are plain text.
+    /// The connection's requests are refused, because they are plain text.
     pub(super) is_refused: bool,
     pub(super) certificate: Option<ClientCertificate>,
     /// Told when other authorities are in effect than those that the certificate was checked with.
@@ -51,7 +51,7 @@ pub(super) struct Accepted<S> {
 }
 
 impl<S> Accepted<S> {
-    /// Somebody where there is no TLS.
+    /// A connection on a port without TLS.
     pub(super) fn plain(socket: S) -> Self {
         Self {
             socket,
@@ -115,7 +115,7 @@ impl ClientTls {
                     ..Accepted::plain(Either::Left(stream))
                 });
             }
-            // First: what changes during the handshake is then not missed.
+            // Subscribe first, so that a change during the handshake is not missed.
             let authorities = self.authorities.subscribe();
             let acceptor = TlsAcceptor::from(Arc::clone(&self.config.current().value));
             let stream = acceptor.accept(stream).await?;
@@ -163,8 +163,8 @@ fn build(settings: &ClientTlsSettings, [certificate, key, ca]: &[Vec<u8>; 3]) ->
     Ok(Arc::new(config))
 }
 
-/// The answer to a request that came as plain text and may not. Over gRPC it may be repeated: whoever corrects the address in
-/// time loses nothing.
+/// The answer to a request that came as plain text and may not. Over gRPC it is retryable, so a user who corrects the
+/// address in time loses nothing.
 pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
     let message = "this port speaks TLS: use https";
     if grpc::is_call(request.headers()) {

@@ -1,18 +1,18 @@
-//! The admin API: what people and the operator ask of the cluster and tell it, on a port of its own.
+//! The admin API: cluster status and commands for administrators and the operator, on a separate port.
 //!
-//! Owns [`Admin`]. `GET /admin/v1/status` says what this node knows ([`status`]), `POST /admin/v1/command` does something
-//! ([`command`]); both speak the JSON that the operator has types for. `GET /admin/v1/join` has the settings for a new node.
+//! Owns [`Admin`]. `GET /admin/v1/status` returns this node's view ([`status`]), `POST /admin/v1/command` runs a
+//! command ([`command`]); both speak the JSON that the operator has types for. `GET /admin/v1/join` has the settings
+//! for a new node.
 //!
-//! Invariants: a command names the node it means by its id in the ring, so that one that comes late finds nothing to
-//! do harm to; it may be repeated; one that would lose data is refused with what to do instead; every command is said in the
-//! log with its outcome.
+//! Invariants: a command names its node by ring id, so a late command is harmless; commands are idempotent; one that
+//! would lose data is refused with an alternative; every command is logged with its outcome.
 //!
 //! | answer | means |
 //! |---|---|
 //! | 200 | done, or it was done before |
 //! | 400 | not understood |
 //! | 409, and why | refused |
-//! | 421, and who | to be asked of the ring's leader |
+//! | 421, with the leader | send the command to the ring's leader |
 //! | 503, and why | not known whether it happened; ask again |
 
 mod command;
@@ -48,7 +48,7 @@ use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::span_metrics::remote_write::RemoteWrite;
 
-/// What the admin API can see and do.
+/// The components that the admin API reads and controls.
 pub(super) struct Admin {
     pub(super) common: NodeContext,
     pub(super) ring: Arc<RingClient>,
@@ -61,7 +61,7 @@ pub(super) struct Admin {
     pub(super) is_restarting: AtomicBool,
     pub(super) peers: Option<PeerTransport>,
     pub(super) scheduler: Arc<FairScheduler>,
-    /// What rates count from.
+    /// Earlier counter samples, from which rates are computed.
     pub(super) looks: Mutex<load_signals::LoadSamples>,
     pub(super) remote_write: Arc<RemoteWrite>,
 }
@@ -107,7 +107,7 @@ impl Admin {
         self.ring.node()
     }
 
-    /// Who is about to be restarted, as the ring has it.
+    /// The nodes that hold a restart lease in the ring.
     fn restarts(&self) -> Restarts {
         Restarts::of(&self.ring.ring_view())
     }
@@ -116,11 +116,11 @@ impl Admin {
 /// Why a command was not carried out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CommandError {
-    /// It will not be, and this is what to do instead.
+    /// The command is refused; the message gives an alternative.
     Refused(String),
-    /// Somebody else has to be asked.
+    /// The command must be sent to another node.
     Elsewhere(Option<NodeId>),
-    /// Nobody knows.
+    /// The command may or may not have taken effect.
     Unknown(String),
 }
 

@@ -1,4 +1,4 @@
-//! The cluster: which nodes belong to it, who votes in the ring, and which node has which shard.
+//! Cluster membership: the nodes, the ring's voters, and shard placement.
 //!
 //! Owns [`Membership`]: this node's Raft groups, its view of the ring, and its connections to the other nodes.
 

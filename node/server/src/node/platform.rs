@@ -1,4 +1,4 @@
-//! What a node stands on: the disk of its log, the wires to the others, and who writes the log.
+//! The I/O that a simulation replaces: the log's disk, the peer network, and the log's writer.
 //!
 //! A process stands on its machine ([`Platform::machine`]); a simulation puts its nodes on a platform of its own and takes
 //! it away. The node id, the spool and the caches are files of the machine in both.
@@ -17,7 +17,7 @@ pub struct Platform {
     pub vfs: Arc<dyn Vfs>,
     /// To the other nodes.
     pub wires: Arc<dyn StreamNetwork>,
-    /// Who writes the log. `None`: threads of its own, and a log that cannot be written ends the process.
+    /// Drives the log's writes. `None`: threads of its own, and a log that cannot be written ends the process.
     pub wal_driver: Option<Arc<dyn WalDriver>>,
     /// See [`consensus::GroupsOptions::applying_waits`].
     pub applying_waits: Option<watch::Receiver<bool>>,
@@ -27,7 +27,7 @@ pub struct Platform {
 pub trait WalDriver: Send + Sync + 'static {
     /// The log is open: from now on [`Wal::drive`] is to be called.
     fn keep(&self, wal: Wal);
-    /// The log cannot be written any more: the node must end now, before anybody is told otherwise.
+    /// The log cannot be written any more: the node must end now, before anything more is acknowledged.
     fn failed(&self, error: &WalError);
 }
 
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Platform {
     }
 }
 
-/// Ends the process, or says to whoever plays it that it has ended.
+/// Aborts the process, or reports the failure to the simulation's driver.
 pub(super) fn end(wal_driver: Option<&dyn WalDriver>, error: &WalError) {
     match wal_driver {
         Some(wal_driver) => wal_driver.failed(error),

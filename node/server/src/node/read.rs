@@ -1,4 +1,4 @@
-//! Queries: which shards and blocks are read, where, and how the answer is put together.
+//! The read path: which shards and blocks are read, where, and how the answer is put together.
 
 mod answers;
 mod compare;
@@ -24,7 +24,7 @@ use super::storage::Storage;
 use super::write::router::Router;
 use crate::app::NodeContext;
 
-/// What answers queries, of clients and of other nodes.
+/// The components that answer queries from clients and peers.
 pub(crate) struct ReadPath {
     pub(crate) scheduler: Arc<FairScheduler>,
     pub(crate) tails: Arc<LiveTails>,
@@ -48,7 +48,7 @@ impl ReadPath {
             clock: Arc::clone(&common.clock),
             spool_dir: storage.spool_dir.clone(),
             new_block_id: Arc::clone(&storage.new_block_id),
-            // Half as much again as what is led here.
+            // Mirrors may use half as much memory as the local heads.
             bytes_max: storage.heads_max / 2,
             slots: Mutex::default(),
             losses: Default::default(),

@@ -1,4 +1,4 @@
-//! What this node keeps: replicas of shards, their flushes, and the maintenance of stored blocks.
+//! The node's storage: replicas of shards, their flushes, and the maintenance of stored blocks.
 
 mod clock_watch;
 pub(crate) mod disk;
@@ -44,7 +44,7 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Comes back when the shards of this node have read back their log.
+    /// Returns once the node's shards have replayed their logs.
     pub(crate) async fn open(
         common: &NodeContext,
         membership: &Membership,
@@ -92,7 +92,7 @@ impl Storage {
         })
     }
 
-    /// Starts what looks after the log and the stored blocks, and shows both on `/metrics`.
+    /// Starts the maintenance tasks for the log and the stored blocks, and shows both on `/metrics`.
     pub(crate) fn maintain(
         &self,
         common: &NodeContext,

@@ -1,4 +1,4 @@
-//! Spans on their way in: from a request's bytes to committed log entries.
+//! The write path: from a request's bytes to committed log entries.
 
 pub(crate) mod importer;
 pub(crate) mod proposal_batcher;
@@ -17,7 +17,7 @@ use super::membership::Membership;
 use super::storage::Storage;
 use crate::app::NodeContext;
 
-/// What takes spans, from receivers and from other nodes.
+/// The components that accept spans from receivers and from other nodes.
 pub(crate) struct WritePath {
     pub(crate) router: Arc<Router>,
     pub(crate) writer: Arc<Writer>,

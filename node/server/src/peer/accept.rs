@@ -1,4 +1,4 @@
-//! The listener for peers: accepts, checks who it is, answers.
+//! The listener for peers: accepts, authenticates and serves connections.
 //!
 //! | task | owns | born | dies |
 //! |---|---|---|---|
@@ -44,12 +44,12 @@ use crate::certificates::TlsError;
 pub const CONNECTIONS_MAX: usize = 4_000;
 /// Calls of one connection at once: every group of a node may stream, and requests come on top.
 const STREAMS_MAX: u32 = 4_096;
-/// Calls that their callers gave up before this node saw them. One that stood still for as long as a connection may be silent
-/// finds as many as its peers made meanwhile, and must not lose the connection for it: a thousand groups, whose heartbeats come
-/// twice a second and are given up as often, in ten seconds, three times over. What they hold is bounded by the window and by
-/// [`HEADERS_BYTES_MAX`].
+/// Calls that their callers gave up before this node saw them. A node that stalled for as long as a connection may be
+/// silent finds as many as its peers made meanwhile, and must not lose the connection for it: a thousand groups, whose
+/// heartbeats come twice a second and are given up as often, in ten seconds, three times over. Their memory is bounded
+/// by the window and by [`HEADERS_BYTES_MAX`].
 const GIVEN_UP_MAX: usize = 65_536;
-/// Of one call. Peers send a path and what gRPC asks for.
+/// Header limit per call. Peers send only a path and gRPC's required headers.
 const HEADERS_BYTES_MAX: u32 = 4 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -57,7 +57,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub trait RequestHandler: Send + Sync + 'static {
     /// Answers `request`, which `caller` asks. Bytes both ways, see [`super::request`].
     ///
-    /// Errors: what the caller's transport makes a refusal of.
+    /// Errors: a status that the caller's transport turns into a refusal.
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>>;
 }
 
@@ -78,7 +78,7 @@ impl std::fmt::Debug for PeerListener {
     }
 }
 
-/// Why somebody was not let in.
+/// Why a connection was refused.
 #[derive(Debug, thiserror::Error)]
 enum Turned {
     #[error(transparent)]
@@ -149,7 +149,8 @@ impl PeerListener {
             .max_concurrent_streams(STREAMS_MAX)
             .max_pending_accept_reset_streams(GIVEN_UP_MAX)
             .max_header_list_size(HEADERS_BYTES_MAX)
-            // It counts for as long as the connection lives, and what is late after a call has ended is no fault of a peer.
+            // No limit: h2 counts these resets over the connection's whole life, and frames that arrive after a call
+            // has ended are not a peer's fault.
             .max_local_error_reset_streams(None)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
@@ -161,7 +162,7 @@ impl PeerListener {
             _ = served.as_mut() => return,
             () = stop.cancelled() => {}
         }
-        // Streams of entries have no end of their own: what is under way is answered or not, as in a crash.
+        // Streams of entries have no end of their own: in-flight appends may go unanswered, as in a crash.
         served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(Duration::from_secs(1), served).await;
     }
@@ -231,7 +232,7 @@ impl PeerListener {
     }
 }
 
-/// Answers a stream of appends to one group. What cannot be read ends it and is said as its last answer.
+/// Answers a stream of appends to one group. An undecodable message ends it and is reported as its last answer.
 async fn append(
     groups: Groups,
     mut envelopes: Streaming<Envelope>,

@@ -1,6 +1,6 @@
-//! Where nodes live, as far as this one knows.
+//! The address book of peers.
 //!
-//! Two sources: what the ring records, and what a peer said of itself when it called. The later word counts: a node that
+//! Two sources: the ring's records, and the address that a peer gave when it called. The later update wins: a node that
 //! moved calls before the ring has agreed on its new address.
 
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ const ENTRIES_MAX: usize = 2_000;
 #[derive(Debug, Default)]
 struct Entry {
     address: Arc<str>,
-    /// What the ring said last; only a change of it counts as a new word.
+    /// The ring's last recorded address; only a change of it counts as an update.
     recorded: Option<Arc<str>>,
 }
 
@@ -48,7 +48,7 @@ impl AddressBook {
         self.insert(node, entry);
     }
 
-    /// It says itself that it is there.
+    /// Records the address that a node reports for itself.
     pub fn hear(&self, node: NodeId, address: &Arc<str>) {
         if address.is_empty() || self.address_of(node).as_ref() == Some(address) {
             return;
@@ -87,7 +87,7 @@ mod tests {
         book.record(node, &a);
         book.hear(node, &b);
         assert_eq!(book.address_of(node), Some(b.clone()));
-        // The ring repeats what it said before.
+        // The ring repeats its old address.
         book.record(node, &a);
         assert_eq!(book.address_of(node), Some(b));
         book.record(node, &c);

@@ -1,12 +1,12 @@
-//! What travels between nodes inside a gRPC message.
+//! The encoding of peer messages inside gRPC messages.
 //!
 //! ```text
 //! format:u8 group: kind u8, shard u32, generation u64   head: length u32   parts: count u32, lengths u32…
 //! bytes of the head, bytes of the parts   crc32c:u32 of everything before
 //! ```
-//! Invariants: lengths are checked against what has arrived before anything is allocated; no entry above
-//! [`ENTRY_BYTES_MAX`] passes; what does not add up or has a wrong checksum ends the call and is never handed on. Decoding
-//! does not copy: head and parts are slices of one buffer.
+//! Invariants: lengths are checked against the received bytes before anything is allocated; no entry above
+//! [`ENTRY_BYTES_MAX`] passes; a message that is inconsistent or has a wrong checksum ends the call and is never handed
+//! on. Decoding does not copy: head and parts are slices of one buffer.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use consensus::{ENTRY_BYTES_MAX, GroupId, PeerMessage};

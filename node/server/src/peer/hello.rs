@@ -1,4 +1,4 @@
-//! The first bytes of every connection between nodes: who calls, whom, and of which cluster.
+//! The handshake of every connection between nodes: caller, callee and cluster.
 //!
 //! ```text
 //! caller    "VIVP" version:u8 kind:u8 cluster:u128 from:u64 to:u64 feature_level:u32 address: length u16, text
@@ -6,11 +6,11 @@
 //! ```
 //! All numbers little-endian. HTTP/2 begins after a verdict of 0; any other verdict is the last byte of the connection.
 //!
-//! Invariants: nothing else is read from a caller whose cluster is another one, who means another node (a disk
-//! that came back empty behind the same address is one), or who is too old for what the cluster has switched on. Reading
-//! takes at most [`HELLO_BYTES_MAX`] bytes.
+//! Invariants: nothing else is read from a caller whose cluster is another one, that means another node (a disk that
+//! came back empty behind the same address is one), or that is too old for the cluster's feature level. Reading takes
+//! at most [`HELLO_BYTES_MAX`] bytes.
 //!
-//! Out of scope: certificates ([`super::tls`]); who is a member (the ring: a member may know more of it than we do).
+//! Out of scope: certificates ([`super::tls`]); membership (the ring: a member may know more of it than we do).
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const ANSWER_BYTES: usize = 4 + 1 + 1 + 16 + 8 + 4;
 /// Longest hello.
 pub(super) const HELLO_BYTES_MAX: usize = HEAD_BYTES + ADDRESS_BYTES_MAX;
 
-/// What a connection is for. Control is kept apart so that no large message is in front of a heartbeat.
+/// A connection's purpose. Control is kept apart so that no large message is in front of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionKind {
     /// Votes, heartbeats, transfers.
@@ -36,14 +36,14 @@ pub enum ConnectionKind {
     Data,
 }
 
-/// What a caller says.
+/// The caller's handshake message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     pub kind: ConnectionKind,
     /// 0: an empty disk that looks for a cluster.
     pub cluster: u128,
     pub from: NodeId,
-    /// 0: whoever answers.
+    /// 0 accepts any node.
     pub to: NodeId,
     /// The newest feature level the caller's program understands.
     pub feature_level: u32,
@@ -51,32 +51,32 @@ pub struct Hello {
     pub address: Arc<str>,
 }
 
-/// Who answers.
+/// The callee's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HelloResponder {
     /// 0: an empty disk.
     pub cluster: u128,
     pub node: NodeId,
-    /// What the cluster has switched on.
+    /// The cluster's feature level.
     pub feature_level: u32,
 }
 
 /// Why a connection was closed before it began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HelloRefusal {
-    /// It belongs to another cluster; never try again.
+    /// The peer belongs to another cluster; never try again.
     #[error("it belongs to cluster {cluster:032x}")]
     OtherCluster { cluster: u128 },
     /// Another node has this address now.
     #[error("node {node} lives there now")]
     OtherNode { node: NodeId },
-    /// The caller's program is older than what the cluster has switched on.
+    /// The caller's version does not support the cluster's feature level.
     #[error("the cluster has switched on feature level {level}, which this program does not know")]
     TooOld { level: u32 },
     /// Not our protocol, or a version of it that is not spoken.
     #[error("it does not speak this protocol")]
     NotUnderstood,
-    /// It has not joined any cluster yet.
+    /// The callee has not joined any cluster yet.
     #[error("it has not joined a cluster yet")]
     NotJoined,
 }
@@ -98,7 +98,7 @@ impl HelloRefusal {
 pub enum HelloError {
     #[error("connection broke")]
     Io(#[from] io::Error),
-    /// The one who answers refused us, or we him.
+    /// One side refused the handshake.
     #[error("refused: {0}")]
     Refused(#[from] HelloRefusal),
 }
@@ -177,7 +177,7 @@ pub(super) fn judge(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusa
     Ok(())
 }
 
-/// Takes a call: reads what the caller says and answers. After a refusal nothing more must be read.
+/// Takes a call: reads the caller's hello and answers. After a refusal nothing more must be read.
 pub(super) async fn answer(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     us: HelloResponder,
@@ -249,7 +249,7 @@ pub(super) async fn call(
 
 #[cfg(test)]
 mod tests {
-    //! Who calls whom, and what comes of it.
+    //! Tests the handshake for each kind of caller and callee.
 
     use super::*;
 

@@ -1,9 +1,9 @@
-//! What one node asks of another beyond Raft, and the answers; as bytes.
+//! Peer requests and responses other than Raft's, with their encoding.
 //!
 //! Every message opens with a format byte and a kind byte; numbers are little-endian, texts have a 16-bit length in front.
 //! Like all that comes over the wire it is decoded completely or refused.
 //!
-//! Out of scope: what answering does (`crate::node`).
+//! Out of scope: handling them (`crate::node`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use crate::querier::{Consistency, HeldMemory, ScanStats, TraceAnswer, TraceQuery
 
 const FORMAT: u8 = 1;
 
-/// What is asked. The caller is known from its connection.
+/// A request to a peer. The caller is known from its connection.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PeerRequest {
     /// To the ring's leader: the caller wants to be a member; also said after each start, since addresses change.
     Join {
-        /// What people call it.
+        /// The node's human-readable name.
         name: Arc<str>,
         zone: Arc<str>,
         /// Where peers reach it.
@@ -44,7 +44,7 @@ pub enum PeerRequest {
         after: LogIndex,
         upto: Option<LogIndex>,
     },
-    /// To any member of a generation that nobody leads: entries above `after` that it knows to be committed.
+    /// To any member of a generation without a leader: entries above `after` that it knows to be committed.
     Copy { group: GroupKey, after: LogIndex },
     /// To any member: which copies of shards are not complete, as far as it knows.
     Behind,
@@ -52,20 +52,20 @@ pub enum PeerRequest {
     Look(Bytes),
     /// To the leader of a generation: make this sub-batch durable, whole. Of nodes that do not know [`Self::StoreLimited`].
     Store { group: GroupKey, frame: Bytes },
-    /// To the leader of a generation: make durable what of this sub-batch fits into its traces, and say what does not.
+    /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
     StoreLimited { group: GroupKey, frame: Bytes },
 }
 
-/// What is answered.
+/// A peer's response.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PeerResponse {
     /// Done: the caller is a member, the sub-batch is committed.
     Done,
     /// The sub-batch is committed except for this. Answers [`PeerRequest::StoreLimited`] alone.
     Stored(TraceExcess),
-    /// The command is committed at this position, and what it did is found by applying it; or the position asked for.
+    /// The command is committed at this position, and its result is found by applying it; or the position asked for.
     At(LogIndex),
-    /// A trace, and what could not be read of it.
+    /// A trace, with a list of its unreadable parts.
     Trace(TraceAnswer),
     /// Committed entries, how far they reach, and how far the log goes.
     Tail {
@@ -73,11 +73,11 @@ pub enum PeerResponse {
         reached: LogIndex,
         upto: LogIndex,
     },
-    /// What was found in row groups ([`search::remote_scan::RemoteScanResponse`]).
+    /// The result of a remote scan ([`search::remote_scan::RemoteScanResponse`]).
     ScanStats(Bytes),
     /// How many copies of shards are not complete, by node.
     Behind(Vec<(NodeId, u32)>),
-    /// Somebody else leads, perhaps `leader`, who may live at `address`.
+    /// The callee is not the leader; `leader` and `address` are hints.
     NotLeader {
         leader: Option<NodeId>,
         address: Option<Arc<str>>,
@@ -397,7 +397,7 @@ fn put_trace_limit(out: &mut BytesMut, reached: Option<(TraceId, Limit)>) {
     }
 }
 
-/// Reads one message. What has no length of its own is a slice of `whole`, not a copy.
+/// Reads one message. A trailing field without a length is a slice of `whole`, not a copy.
 struct Reader<'a> {
     whole: &'a Bytes,
     bytes: ByteReader<'a>,
@@ -421,7 +421,7 @@ impl<'a> Reader<'a> {
         };
         Some(TraceQuery {
             tenants: tenants.into(),
-            // Who would take less asks nobody.
+            // Only strict lookups are sent to peers.
             consistency: Consistency::Strict,
             trace_id,
             window: has_window.then_some(window),
@@ -566,7 +566,7 @@ mod tests {
                 upto: LogIndex(4),
             },
         ];
-        // Its last part has no length of its own, so cutting it is not noticed here but by the transport.
+        // The message's last part has no length of its own, so cutting it is not noticed here but by the transport.
         let answer = TraceAnswer {
             is_cut: true,
             stats: ScanStats {

@@ -1,4 +1,4 @@
-//! What connections between nodes run over: TCP, or what a simulation gives instead.
+//! The byte streams under peer connections: TCP, or a simulated network.
 //!
 //! Everything above it (certificates, hello, HTTP/2) is the same whichever it is.
 
@@ -14,14 +14,14 @@ use super::Duplex;
 
 /// Opens byte streams to other nodes and takes theirs.
 pub trait StreamNetwork: Send + Sync + 'static {
-    /// A stream to whoever lives at `address`.
+    /// Opens a stream to `address`.
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;
 
     /// From now on streams to `address` are taken.
     fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>>;
 }
 
-/// A stream, and who it is from as far as that is known.
+/// A stream and its remote address, if known.
 pub type IncomingStream = (Box<dyn Duplex>, Option<SocketAddr>);
 
 /// Where streams of others arrive. Two implementations: a TCP listener and the one of the simulation.
@@ -62,7 +62,7 @@ impl StreamListener for TcpListener {
 }
 
 fn prompt(socket: TcpStream) -> Box<dyn Duplex> {
-    // Votes and acks are small and somebody waits for each of them.
+    // Votes and acks are small and latency-sensitive.
     let _ = socket.set_nodelay(true);
     Box::new(socket)
 }

@@ -47,7 +47,7 @@ impl Machine for Total {
     }
 }
 
-/// Gives every request back with the id of who asked.
+/// Echoes every request with the caller's id.
 struct Echo;
 
 impl RequestHandler for Echo {
@@ -72,7 +72,7 @@ impl RequestHandler for Sleeper {
     }
 }
 
-/// An authority and what it signs.
+/// A test CA and the folder of its certificates.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
@@ -216,7 +216,7 @@ async fn leader(groups: &[Group<Total>]) -> &Group<Total> {
 async fn replicate(nodes: Vec<TestNode>) {
     let groups = open_ring(&nodes).await;
     let leader = leader(&groups).await;
-    // It has to hear from a majority before it takes anything.
+    // The leader has to hear from a majority before it takes anything.
     let confirmed = async {
         while leader.read_index().await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -271,7 +271,7 @@ async fn questions_are_answered_and_the_asker_is_known() {
     let nodes = trio(|_| Security::Plaintext).await;
     let answer = ask(&nodes[0], &nodes[1], "how are you").await.unwrap();
     assert_eq!(answer, [&1_u64.to_le_bytes()[..], b"how are you"].concat());
-    // Whoever called is found without the ring.
+    // The caller's address is known without the ring.
     assert_eq!(
         nodes[1].transport.book().address_of(NodeId(1)),
         Some(nodes[0].address())
@@ -392,7 +392,7 @@ async fn certificates_change_without_a_restart() {
     }
     assert!(loaded.reload().unwrap());
     assert!(ask(&b, &a, "hello").await.is_ok());
-    // What cannot be used changes nothing.
+    // An invalid file changes nothing.
     std::fs::write(&settings.key_file, "nonsense").unwrap();
     assert!(loaded.reload().is_err());
     b.transport.retain(|_| false);

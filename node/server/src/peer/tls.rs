@@ -1,4 +1,5 @@
-//! Certificates between nodes: TLS 1.3, both sides show one, and it must be for the name that all peers share.
+//! Mutual TLS (mTLS) between nodes: TLS 1.3, both sides present a certificate, and it must be for the name that all
+//! peers share.
 //!
 //! Invariants: a certificate that no known authority signed, or that is for another name, never gets as far as the
 //! first byte of [`super::hello`]. Connections keep the certificate they began with.
@@ -28,7 +29,7 @@ pub struct PeerTls {
 struct Loaded {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    /// The same without [`ALPN`].
+    /// The admin port's configuration, without [`ALPN`].
     admin: Arc<ServerConfig>,
 }
 
@@ -40,7 +41,7 @@ impl std::fmt::Debug for PeerTls {
     }
 }
 
-/// By which whoever renews certificates sees what is in effect.
+/// Hashes by which a certificate manager can tell which files are in effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileHashes {
     pub(crate) certificate: String,
@@ -65,7 +66,7 @@ impl PeerTls {
         self.loaded.reload(|files| build(&self.settings, files))
     }
 
-    /// Of the files in effect, as they are.
+    /// The hashes of the loaded files' raw contents.
     pub(crate) fn hashes(&self) -> FileHashes {
         let loaded = self.loaded.current();
         let [certificate, _, authorities] = &loaded.files;
@@ -101,7 +102,7 @@ impl PeerTls {
     ) -> Result<Box<dyn Duplex>, TlsError> {
         let stream = TlsAcceptor::from(config).accept(socket).await;
         let stream = stream.map_err(TlsError::Handshake)?;
-        // The verifier checks who signed a client's certificate, not its name.
+        // The verifier checks a client certificate's issuer, not its name.
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let is_peer = certificates.first().is_some_and(|leaf| {
             webpki::EndEntityCert::try_from(leaf)

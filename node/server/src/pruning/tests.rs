@@ -1,4 +1,4 @@
-//! What folding keeps, whatever the spans look like.
+//! Tests the invariants of pruning for arbitrary spans.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ fn count(span: &Span) -> Option<i64> {
     }
 }
 
-/// The tree as text: names, how many spans a summary stands for, what is below in brackets.
+/// The tree as text: names, how many spans a summary stands for, children in brackets.
 fn told(trace: &Trace) -> String {
     let mut below: BTreeMap<&[u8], Vec<&Span>> = BTreeMap::new();
     for span in spans(trace) {
@@ -280,7 +280,7 @@ proptest! {
         let counted: i64 = super::spans(&folded).map(|span| count(span).unwrap_or(1)).sum();
         prop_assert_eq!(counted as usize, spans.len());
         prop_assert_eq!(pruned == Pruned::Here, super::spans(&folded).any(|span| count(span).is_some()));
-        // What a span hung below before, it or its summary hangs below now.
+        // A span's parent is now its former parent or that parent's summary.
         let ids = |trace: &Trace| super::spans(trace).map(|span| span.span_id.clone()).collect::<HashSet<_>>();
         let (before, after) = (ids(&trace(spans)), ids(&folded));
         for span in super::spans(&folded) {

@@ -1,13 +1,14 @@
-//! Web pages that send spans: what browsers want to hear before they let them (CORS).
+//! CORS for web pages that send spans.
 //!
-//! A browser asks first (`OPTIONS`, the preflight) whether a page of this origin may send such a request, and afterwards shows
-//! the page the answer only if that says so again, refusals too. `listen.allowed_origins` names the origins, with patterns as
-//! the Collector has them. Any request header is allowed, as exporters send what they are set to.
+//! A browser asks first (`OPTIONS`, the preflight) whether a page of this origin may send such a request, and
+//! afterwards shows the page the answer only if that says so again, refusals too. `listen.allowed_origins` names the
+//! origins, with patterns as the Collector has them. Any request header is allowed, as exporters send arbitrary
+//! configured headers.
 //!
-//! Credentials are allowed: browsers send spans by `sendBeacon`, which always carries them, and nothing here looks at cookies.
-//! What is no browser sends no `Origin` or does not care about the answer's headers, so nobody is refused for his origin
-//! except by his own browser. With one exception: who is let in by a password or certificate that browsers send by themselves
-//! must not come from a page that only `*` allows, or every page could write with those of its visitors.
+//! Credentials are allowed: browsers send spans by `sendBeacon`, which always carries them, and nothing here looks at
+//! cookies. Other clients send no `Origin` or ignore these headers, so only browsers enforce the origin. With one
+//! exception: a request authenticated by a password or certificate that browsers send by themselves must not come from
+//! a page that only `*` allows, or every page could write with those of its visitors.
 
 use bytes::Bytes;
 use http::header::{
@@ -116,7 +117,7 @@ impl Cors {
         self.allows_by(origin, |_| true)
     }
 
-    /// The same by those patterns alone that count.
+    /// Matches `origin` against only the patterns that `counts` selects.
     fn allows_by(&self, origin: &HeaderValue, counts: impl Fn(&str) -> bool) -> bool {
         let origin = origin.as_bytes().to_ascii_lowercase();
         let mut patterns = self.patterns.iter().filter(|pattern| counts(pattern));

@@ -114,7 +114,7 @@ async fn export(
     Ok(outcome.into())
 }
 
-/// Whether somebody speaks gRPC, in whatever encoding. Browsers' gRPC-Web is another protocol.
+/// Whether the request is gRPC, in any encoding. Browsers' gRPC-Web is another protocol.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|value| {
         let rest = value.as_bytes().strip_prefix(GRPC.as_bytes());

@@ -1,9 +1,9 @@
-//! Metrics and logs, which nobody takes here. SDKs that are given only an address send them too, and log the refusal every
-//! minute: so it says how to end that.
+//! Rejects OTLP metrics and logs. SDKs that are given only an address send them too, and log the refusal every minute:
+//! so it says how to end that.
 
 use super::{ApiError, Kind};
 
-/// What a request for this path is told, of HTTP or of gRPC; `None` if it is for neither metrics nor logs.
+/// The error for this HTTP or gRPC path; `None` if it is for neither metrics nor logs.
 pub(super) fn refusal(path: &str) -> Option<ApiError> {
     let is = |signal: &str, service: &str| {
         let call = path.strip_prefix("/opentelemetry.proto.collector.");

@@ -1,7 +1,8 @@
-//! What this node counts: the spans that it proposed, by tenant.
+//! The node's span metrics counters, by tenant, for the spans that it proposed.
 //!
-//! Owns [`SpanCounters`]. Rows come from the shards ([`shard::span_counter`]): when somebody asks for the series, when spans
-//! become a block, and when another node takes over. Settings are looked at each time, so a change is in effect at once.
+//! Owns [`SpanCounters`]. Rows come from the shards ([`shard::span_counter`]): when the series are read, when spans
+//! become a block, and when another node takes over. Settings are looked at each time, so a change is in effect at
+//! once.
 //!
 //! Locks are taken in one order: a shard's, a table's, a tenant's counters.
 
@@ -36,7 +37,8 @@ pub struct SpanCounters {
     shards: Mutex<Vec<Weak<Shard>>>,
 }
 
-/// For whom anything is counted. Asked for each batch of spans, so it is worked out once per change of the settings.
+/// Which tenants have span metrics enabled. Asked for each batch of spans, so it is worked out once per change of the
+/// settings.
 struct Switches {
     settings: Arc<SpanMetricsSettings>,
     by_default: bool,
@@ -67,7 +69,7 @@ impl Switches {
     }
 }
 
-/// What is counted for one tenant, and by which settings.
+/// One tenant's counters, and the settings that they follow.
 struct Counted {
     counters: TenantCounters,
     settings: Arc<SpanMetricsSettings>,
@@ -134,7 +136,7 @@ impl SpanCounters {
         .sum()
     }
 
-    /// Who counts the spans of a shard.
+    /// The span counter for one shard.
     pub(crate) fn of_shard(self: &Arc<Self>, key: GroupKey) -> Arc<dyn SpanCounter> {
         Arc::new(ShardCounter {
             counters: Arc::clone(self),
@@ -142,7 +144,7 @@ impl SpanCounters {
         })
     }
 
-    /// Takes note of a shard whose spans are to be counted when somebody asks.
+    /// Registers a shard whose spans are counted when the series are read.
     pub(crate) fn watch(&self, shard: &Arc<Shard>) {
         let mut shards = self.shards.lock();
         shards.retain(|known| known.strong_count() > 0);
@@ -161,7 +163,7 @@ impl SpanCounters {
         all.into_iter().filter_map(series).collect()
     }
 
-    /// The series of one tenant for who reads its page; `None` if nothing is counted for it.
+    /// The series of one tenant for a scrape; `None` if nothing is counted for it.
     pub fn collect_of(&self, tenant: &TenantId) -> Option<Vec<Series>> {
         if !self.is_on(tenant) {
             return None;
@@ -187,7 +189,7 @@ impl SpanCounters {
         self.settings.load().of(tenant.as_str()).exemplar_label
     }
 
-    /// Whether anything is counted for anybody.
+    /// Whether span metrics are enabled for any tenant.
     pub(crate) fn is_used(&self) -> bool {
         self.refreshed().is_used()
     }
@@ -205,7 +207,7 @@ impl SpanCounters {
         all.map(|(tenant, counted)| (tenant, counts(&counted))).collect()
     }
 
-    /// The node is about to stop: what is new shows its values in the next [`Self::collect`], which is the last.
+    /// The node is about to stop: new series show their values in the next [`Self::collect`], which is the last.
     pub fn end(&self) {
         for (_, counted) in self.all() {
             let mut counted = counted.lock();
@@ -219,7 +221,7 @@ impl SpanCounters {
         shards.iter().for_each(|shard| shard.count_spans());
     }
 
-    /// Looks at what is counted for a tenant by the newest settings; `None` if nothing is.
+    /// Calls `look` with a tenant's counters, updated to the newest settings; `None` if it has none.
     fn look_at<T>(&self, tenant: &TenantId, look: impl FnOnce(&mut Counted) -> T) -> Option<T> {
         let counted = Arc::clone(self.tenants.read().get(tenant)?);
         let mut counted = counted.lock();

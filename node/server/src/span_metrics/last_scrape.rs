@@ -1,9 +1,9 @@
-//! The last values for who reads `/metrics/spans`: a node that stops shows them before it goes.
+//! Lets scrapers of `/metrics/spans` read the final values before a node exits.
 //!
 //! Owns [`LastScrape`]. It takes over the query port when the node begins to stop, so that no scraper finds it closed, and
 //! answers that page alone. It is there only if the page was read lately: other nodes stop at once.
 //!
-//! The wait comes after everything else is closed. Whoever kills the node meanwhile costs it these values and nothing else.
+//! The wait comes after everything else is closed. Killing the node meanwhile loses these values and nothing else.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -34,7 +34,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct LastScrape {
     counters: Arc<SpanCounters>,
-    /// Whose pages were read before the node began to stop.
+    /// The tenants that were scraped before the node began to stop.
     tenants: HashSet<TenantId>,
     wait_max: Duration,
     stop: CancellationToken,

@@ -6,11 +6,11 @@
 //!                                           └──────── answer ◄─────────┘
 //! ```
 //!
-//! Owns [`RemoteWrite`]: once an interval it asks for all series and hands them to the receivers of their tenants. Samples are
-//! totals, so there is no log of them on disk: what is lost in an outage is resolution. The decisions are in [`queue`] and
-//! [`round`], which do no I/O; [`client`] sends one request.
+//! Owns [`RemoteWrite`]: once an interval it asks for all series and hands them to the receivers of their tenants.
+//! Samples are totals, so there is no log of them on disk: an outage costs only resolution. The decisions are in
+//! [`queue`] and [`round`], which do no I/O; [`client`] sends one request.
 //!
-//! Out of scope: what is counted.
+//! Out of scope: counting.
 
 mod answer;
 mod client;
@@ -57,7 +57,7 @@ const FINISH_WITHIN: Duration = Duration::from_secs(5);
 const INSTANCE_LABEL: &str = "__metrics_gen_instance";
 const SUBJECT: &str = "remote write";
 
-/// Gives all series as they are now. It computes, so it is called where that holds up nobody.
+/// Collects all current series. CPU-bound, so it is called off the async threads.
 pub type Collect = Arc<dyn Fn() -> Vec<(TenantId, Vec<Series>)> + Send + Sync>;
 
 /// A receiver: the tenant whose own it is, or none, and its name.
@@ -78,7 +78,7 @@ pub struct SpanMetricsStatus {
     label_sets: u64,
     overflowed: u64,
     receivers: Vec<ReceiverStatus>,
-    /// Those of which anything was counted.
+    /// The tenants for which anything was counted.
     tenants: BTreeMap<TenantId, TenantStatus>,
 }
 
@@ -158,7 +158,7 @@ impl RemoteWrite {
             .collect()
     }
 
-    /// What the admin API shows.
+    /// The status for the admin API.
     pub fn status(&self) -> SpanMetricsStatus {
         let receivers = self.targets().into_iter().map(|((tenant, name), target)| {
             let queue = target.queue.lock();
@@ -256,13 +256,13 @@ impl RemoteWrite {
             }
             let target = Arc::new(Target::new(one.clone(), Arc::clone(&self.common.clock), ANSWER_WITHIN));
             let stop = CancellationToken::new();
-            // Ends with its token; what it had under way is sent again by `finish`.
+            // Ends with its token; an in-flight request is sent again by `finish`.
             tokio::spawn(Arc::clone(&target).run(stop.clone()));
             targets.insert(key, Running { target, stop });
         }
     }
 
-    /// Says at `/status` and in the log what is wrong with a receiver.
+    /// Reports a receiver's problem at `/status` and in the log.
     fn tell(&self, key: &TargetKey, target: &Target) {
         let notice = target.queue.lock().notice(target.now());
         let notice = notice.map(|notice| format!("{}: {notice}", shown(key)));
@@ -356,15 +356,15 @@ impl Labelling {
     }
 }
 
-/// What is known of the receivers, for `/metrics`.
+/// The receivers' state, for `/metrics`.
 #[derive(Debug)]
 struct TargetMetrics(Arc<RemoteWrite>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct TargetOutcome {
-    /// Its name in the settings.
+    /// The receiver's name in the settings.
     target: String,
-    /// Whose own it is; empty for those of all tenants.
+    /// The tenant that owns the receiver; empty if it serves all tenants.
     tenant: String,
     outcome: &'static str,
 }

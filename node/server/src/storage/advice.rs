@@ -1,7 +1,7 @@
-//! What to do about a store that refuses or does not answer, in one sentence for the operator.
+//! The remedy for an object store that refuses or does not answer, in one sentence for the operator.
 //!
-//! Invariant: only what the store or the network said decides, that is the status, the code in the body and the kind
-//! of the failure. Names, ports and durations stand in the same text and are shown, but never looked at.
+//! Invariant: only the response of the store or the network decides, that is the status, the code in the body and the
+//! kind of the failure. Names, ports and durations stand in the same text and are shown, but never looked at.
 
 use std::error::Error;
 
@@ -28,11 +28,12 @@ const OTHER: &str = "it answered with an error";
 /// for at the beginning of one cause only, where nothing of ours can stand.
 const STATUS_WORDS: &str = "Server returned non-2xx status code: ";
 const REDIRECT_WORDS: &str = "Received redirect without LOCATION";
-/// How it words where it asked, and whom it asks for credentials when nobody gave it any.
+/// Markers in the client's errors: the words before the request, and the metadata service that it asks if it has no
+/// credentials.
 const REQUEST_WORDS: &str = "Error performing ";
 const METADATA: [&str; 2] = ["http://169.254.169.254/", "http://metadata.google.internal/"];
 
-/// What a node asked of the store, as the sentence names it.
+/// A store operation, as messages name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Read,
@@ -41,7 +42,7 @@ pub(super) enum Step {
     WriteOnCondition,
     Delete,
     List,
-    /// Of an object that is not there.
+    /// A read of an object that does not exist.
     ReadMissing,
 }
 
@@ -73,7 +74,7 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     ![UNREACHABLE, OTHER].contains(&of(error))
 }
 
-/// What is wrong, as the operator calls it, where this advice is in a text.
+/// The operator's name for the problem whose advice appears in `text`.
 pub(super) fn problem(text: &str) -> &'static str {
     let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
     if has(&[NO_BUCKET]) {
@@ -85,7 +86,7 @@ pub(super) fn problem(text: &str) -> &'static str {
     }
 }
 
-/// What to do about a failure of this step.
+/// The remedy for a failure of this step.
 pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
     match of(error) {
         // Stores answer with the same code whatever they lack; conditional writes are one such thing.
@@ -106,7 +107,7 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
             return of_code(code(body)).unwrap_or_else(|| of_status(status, body));
         }
     }
-    // Whom the client asked is the first thing after the method.
+    // The request's URL follows the method.
     let asked_metadata = causes().any(|cause| {
         let said = cause.to_string();
         let asked = said.strip_prefix(REQUEST_WORDS).and_then(|rest| rest.split(' ').nth(1));
@@ -125,7 +126,7 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
     }
 }
 
-/// "403 Forbidden: what the store wrote".
+/// Splits text of the form "403 Forbidden: body".
 fn status_and_body(said: &str) -> Option<(u16, &str)> {
     let (status, rest) = said.split_at_checked(3)?;
     let body = rest.split_once(": ").map_or("", |(_, body)| body);

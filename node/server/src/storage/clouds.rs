@@ -1,9 +1,9 @@
 //! The clients of S3, Google Cloud Storage and Azure, from settings and environment.
 //!
-//! The platform puts what the chain of credentials needs (IRSA, ECS, workload identity) into the environment, so it is
-//! read. Invariant: settings beat the environment, and where settings name keys, no part of a credential comes from
-//! the environment: half of each makes a signature that is refused with words about the keys. The environment is handed
-//! in; a variable that is empty is as good as none.
+//! The platform puts the inputs of the credential chain (IRSA, ECS, workload identity) into the environment, so it is
+//! read. Invariant: settings beat the environment, and where settings name keys, no part of a credential comes from the
+//! environment: half of each makes a signature that is refused with words about the keys. The environment is handed in;
+//! a variable that is empty is as good as none.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::read_secret;
 /// Connections kept open to one host.
 const IDLE_CONNECTIONS: usize = 32;
 
-/// Names and values; what is not text means nothing to us.
+/// Environment variables; those that are not UTF-8 are ignored.
 pub(super) type Environment = [(String, String)];
 
 pub(super) fn environment() -> Vec<(String, String)> {
@@ -67,7 +67,7 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
         builder = builder.with_region(region);
     }
     if let Some(endpoint) = endpoint {
-        // It beats all others.
+        // This key overrides all other endpoint settings.
         builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
     }
     if let Some(files) = key_files {
@@ -79,8 +79,8 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
     Ok(builder.build()?)
 }
 
-/// The endpoint as the client wants it, and whether the bucket is asked for by the name of the host. Then the client expects
-/// the bucket in the endpoint already; whoever knows that has written it so.
+/// The endpoint as the client wants it, and whether the bucket is asked for by the name of the host. Then the client
+/// expects the bucket in the endpoint already; some users have already written it that way.
 fn addressed(s3: &S3Settings, endpoint: Option<String>) -> (Option<String>, bool) {
     let bucket = &s3.bucket;
     // A certificate for all names below a host covers none with one more dot.

@@ -1,4 +1,4 @@
-//! Keys of S3 from files, read again while the node runs.
+//! Rotation of S3 credentials: keys are read from files and reloaded while the node runs.
 //!
 //! A mounted Secret changes under the node's feet, and temporary keys end: keys that were read once would have to be
 //! followed by a restart. Invariant: files that cannot be read leave the keys that were; a key is in no log line.

@@ -1,6 +1,6 @@
-//! Unfinished uploads of the stores where somebody has to look for them.
+//! Lists incomplete multipart uploads in stores that do not clean them up themselves.
 //!
-//! | store | what a crash leaves | who removes it |
+//! | store | left by a crash | removed by |
 //! |---|---|---|
 //! | S3 | parts, which no listing shows | the collector, through [`Bucket`]; or a lifecycle rule |
 //! | a folder | files whose names end in `#` and a number | the collector, through [`Folder`] |

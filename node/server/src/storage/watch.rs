@@ -1,11 +1,7 @@
-//! Whether the object store goes on answering, also where nobody writes or asks: keys are revoked and buckets deleted while a
-//! node
-//! is idle.
+//! Health check of the object store, also without traffic: keys are revoked and buckets deleted while a node is idle.
 //!
-//! Owns the notices about it. [`watch`] reads a small object now and then; whoever fails to write says so with [`refused`].
-//! **Invariant:** a notice changes only when what to do about it does, so that whoever compares two looks sees no
-//! difference where
-//! there is none.
+//! Owns the notices about it. [`watch`] reads a small object now and then; writers report failures with [`refused`].
+//! **Invariant:** a notice changes only when its remedy does, so that pollers see no spurious changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +20,14 @@ use crate::notice::Notices;
 const SUBJECT: &str = "storage";
 /// The part of it that is about reading; writers have other parts.
 const READS: u64 = 0;
-/// How often the store is asked. Whoever looks after clusters wants to know within a minute.
+/// The probe interval. Administrators should learn of a failure within a minute.
 const EVERY: Duration = Duration::from_secs(10);
 /// Looks without an answer, one after the other, that make a store count as away; a refusal counts at once.
 const SILENT_MAX: u32 = 2;
-/// Time that one look may take, its retries included.
+/// Timeout of one probe, including its retries.
 const WITHIN: Duration = Duration::from_secs(8);
 
-/// Asks until stopped. A folder of this machine is not asked: who writes there notices.
+/// Probes until stopped. A filesystem store is not probed: its writers notice failures.
 pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: CancellationToken) {
     if settings.storage.r#type == StorageType::Filesystem {
         return;
@@ -66,7 +62,7 @@ async fn look(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, sile
         })
     });
     match answer {
-        // That the object is not there is an answer; that its bucket is not is another.
+        // A missing object is a healthy answer; a missing bucket is not.
         Err(error) if !matches!(error, StoreError::NotFound { .. }) || advice::is_refusal(&error) => {
             *silent += 1;
             if *silent >= SILENT_MAX || advice::is_refusal(&error) {
@@ -100,7 +96,7 @@ pub(crate) fn refused(notices: &Notices, part: u64, error: Option<&anyhow::Error
     }
 }
 
-/// What is wrong with the store now, as the operator calls it, and in words.
+/// The store's current problem: the operator's name for it, and the message.
 pub(crate) fn trouble(notices: &Notices) -> Option<(&'static str, String)> {
     let said = notices.first_of(SUBJECT)?;
     Some((advice::problem(&said), said))
@@ -108,7 +104,7 @@ pub(crate) fn trouble(notices: &Notices) -> Option<(&'static str, String)> {
 
 #[cfg(test)]
 mod tests {
-    //! What a store answers in, what is said of it out.
+    //! Tests the notice for each response of the store.
 
     use object_store::memory::InMemory;
 

@@ -1,4 +1,4 @@
-//! A trace as a list of spans in the order of its tree, each with its place and what it is.
+//! A trace as a list of spans in the order of its tree, each with its position and identity.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,7 +11,7 @@ use wire::tempopb::trace::v1::Span;
 
 use super::Warning;
 
-/// What makes two spans of two traces the same: not their ids, which differ always.
+/// The key that matches spans across two traces, whose span ids always differ.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Identity {
     pub(super) service: String,
@@ -59,7 +59,7 @@ impl FlatTrace {
     }
 }
 
-/// `side` is what warnings call the trace.
+/// `side` names the trace in warnings.
 pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
     let mut spans: Vec<(&str, &Span)> = Vec::new();
     for resource in &trace.resource_spans {
@@ -105,7 +105,7 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
     let mut seen = vec![false; spans.len()];
     let mut top = 0;
     let roots = (0..spans.len()).filter(|at| parents[*at].is_none());
-    // What hangs in a cycle hangs below nothing and comes last.
+    // Spans in a cycle have no root and come last.
     for root in roots.chain(0..spans.len()) {
         if seen[root] {
             continue;

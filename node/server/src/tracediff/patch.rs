@@ -64,7 +64,7 @@ pub(super) struct Modified {
     changes: Vec<Change>,
 }
 
-/// Where a span stands and what it is.
+/// A span's position in the tree, and its identity.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Place {
     path: Vec<usize>,
@@ -151,7 +151,7 @@ impl FlatSpan {
     }
 }
 
-/// What has to be done to `base` to get `compared`.
+/// The patch that turns `base` into `compared`.
 pub(super) fn compare(base: &FlatTrace, compared: &FlatTrace) -> Patch {
     let partners = pair_up(base, compared);
     let mut is_matched = vec![false; base.spans.len()];

@@ -91,7 +91,7 @@ struct Service {
     resolved_errors: u32,
 }
 
-/// What is known of a trace as a whole, in nanoseconds until differences are taken.
+/// A trace's totals, in nanoseconds until differences are taken.
 struct TraceTotals {
     latency: i64,
     by_service: BTreeMap<String, i64>,

@@ -1,4 +1,4 @@
-//! Credentials at the ports of a node: who is let in, what others are told, and that no secret is ever repeated.
+//! Credentials at the ports of a node: accepted requests, error responses, and that no secret is ever repeated.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ async fn exporters_are_told_why_in_their_own_form() {
         assert_eq!((said.code, &*said.message), (code, text));
     }
     assert!(server.taken().is_empty());
-    // Who names a tenant without being allowed to leaves nothing on its page.
+    // A request that names a tenant without being allowed to leaves nothing on its page.
     let read = [("authorization", &*read), ("x-scope-orgid", "shop")];
     let page = server.get("/api/status/ingest", &read).await.text().await.unwrap();
     assert!(page.contains("\"refused\":[]"), "{page}");
@@ -133,12 +133,12 @@ async fn refusals_stand_on_the_page_of_the_tenant_whose_they_are() {
         let answer = server.get("/api/status/ingest", &[("authorization", &*read)]).await;
         answer.text().await.unwrap()
     };
-    // Refused before anybody looks at who it is.
+    // Refused before authentication.
     let stranger = [("x-scope-orgid", "shop"), ("content-type", "text/plain")];
     assert_eq!(server.post(&stranger, "x").await.status(), 415);
     let shown = page().await;
     assert!(shown.contains("\"refused\":[]"), "{shown}");
-    // Whoever has a token need not name his tenant.
+    // A request with a token need not name its tenant.
     server.answer(Err(ApiError::new(Kind::Throttled, "come back later")));
     let known = [("authorization", &*write), ("content-type", "application/x-protobuf")];
     assert_eq!(server.post(&known, "x").await.status(), 429);
@@ -323,7 +323,7 @@ fn settings_that_open_a_running_node_are_warned_of_once() {
     assert_eq!(log.text().matches("without authentication").count(), 1);
 }
 
-/// What the node logs from now on, in tests on one thread.
+/// Captures the node's log from now on, in tests on one thread.
 pub(crate) struct Log {
     written: Arc<Mutex<Vec<u8>>>,
     _logging: tracing::subscriber::DefaultGuard,

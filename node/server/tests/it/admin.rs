@@ -1,5 +1,5 @@
 //! The admin API of one node: its status is the document that the operator understands, its commands are those that the
-//! operator gives, and what would lose data is refused with what to do instead.
+//! operator gives, and a command that would lose data is refused with an alternative.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Open {
         (answer.status().as_u16(), answer.text().await.unwrap())
     }
 
-    /// What `vivace admin` prints, or what it fails with.
+    /// The output or error of `vivace admin`.
     async fn type_in(&self, action: Action) -> Result<String, String> {
         let args = AdminArgs {
             url: format!("http://{}", self.at),

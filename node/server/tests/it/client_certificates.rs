@@ -1,4 +1,5 @@
-//! Certificates of clients: whom they let in, and that a connection never knows somebody by an earlier one.
+//! Client certificates: which requests they authorize, and that a connection never inherits an earlier certificate's
+//! identity.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -106,7 +107,7 @@ async fn a_certificate_counts_by_its_names_where_no_token_is_shown() {
         (Some(&other), vec![for_shop], Some(401)),
         (Some(&stranger), vec![for_shop], None),
         (None, vec![for_shop], Some(401)),
-        // What a request shows itself goes first, also if it is wrong.
+        // A request's own credential takes precedence, even if it is invalid.
         (Some(&gateway), vec![("authorization", &*token)], Some(200)),
         (Some(&gateway), vec![("authorization", &*wrong), for_shop], Some(401)),
         (None, vec![("authorization", &*token)], Some(200)),

@@ -47,7 +47,7 @@ async fn start(folder: TempDir, bucket: &Path, join: &[Arc<str>], peer: &str) ->
     start_with(folder, bucket, join, peer, shape).await
 }
 
-/// What clusters differ in.
+/// The settings that vary between test clusters.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) tail_age: &'static str,
@@ -61,7 +61,7 @@ pub(crate) struct Shape {
     pub(crate) limits: &'static str,
 }
 
-/// Nothing becomes a block: what is found was live.
+/// Nothing is flushed, so every result comes from live spans.
 pub(crate) const LIVE: Shape = Shape {
     tail_age: "1h",
     replicas: 3,
@@ -154,7 +154,7 @@ impl Member {
         page.text().await.unwrap()
     }
 
-    /// What `vivace admin` prints, or what it fails with.
+    /// The output or error of `vivace admin`.
     pub(crate) async fn admin(&self, action: Action) -> Result<String, String> {
         let args = AdminArgs {
             url: format!("http://{}", self.admin),
@@ -310,7 +310,7 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
         })
     })
     .await;
-    // What the next one would be told.
+    // The join settings for a further node.
     let told = members[2].admin(Action::Join).await.unwrap();
     assert!(members.iter().all(|member| told.contains(&*member.peer)), "{told}");
     // Two of them could not keep three copies.
@@ -327,7 +327,7 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     write(&members[1], &new, new.spans()).await;
     // And any node finds them at once, wherever they are live.
     check(&members, &expected(&new)).await;
-    // Also when it has to look at all of them; twice, since what was read from another node is kept for the next time.
+    // Also when it has to look at all of them; twice, since a tail read from another node is kept for the next time.
     check_search(&members, &expected(&new)).await;
     let more = Arc::new(Templates::new(10));
     write(&members[2], &more, more.spans()).await;
@@ -355,7 +355,7 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     }
 }
 
-/// Who is left without a majority shows the live spans of its own copy, and says that there may be more.
+/// A node left without a majority shows the live spans of its own copy, and says that there may be more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_majority_shows_its_copy_and_says_so() {
     let bucket = tempfile::tempdir().unwrap();
@@ -399,7 +399,7 @@ async fn a_node_without_a_majority_shows_its_copy_and_says_so() {
         .await;
     });
     futures::future::join_all(asking).await;
-    // Who asks for no more than a copy is not told that it is one: this is all that was asked for.
+    // A stale read is not marked as partial: the client asked for no more than one replica's data.
     for (id, spans) in expected.iter().take(16) {
         assert_eq!(left.spans_so_far(*id, "stale").await, Some((*spans, true)));
         assert_eq!(left.spans_so_far(*id, "recent").await, Some((*spans, false)));
@@ -418,7 +418,7 @@ async fn a_node_without_a_majority_shows_its_copy_and_says_so() {
     left.stop().await;
 }
 
-/// Whose copies are damaged on most nodes: what is intact on each is brought over, and the cluster goes on without them.
+/// With most replicas damaged, each one's intact entries are salvaged, and the cluster goes on without them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     let bucket = tempfile::tempdir().unwrap();
@@ -450,7 +450,7 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     }
     let expected: HashMap<_, _> = (1..=12_u128).map(|trace| (TraceId(trace.to_be_bytes()), 1)).collect();
 
-    // What the ring writes at a start tells that the damage is none of its own.
+    // The ring's writes at startup prove that the damage is not in its own entries.
     let before = members.iter().map(|member| member.observer.ring().applied).max();
     let stopped = futures::future::join_all(members.into_iter().map(Member::stop)).await;
     let members = futures::future::join_all(stopped.into_iter().map(|place| start(place, &[]))).await;
@@ -513,7 +513,8 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     }
 }
 
-/// Two of three voters of the ring are away, and a shard that has its only copy here goes on: what is sent is taken and found.
+/// Two of three voters of the ring are away, and a shard that has its only copy here goes on: spans are accepted and
+/// found.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ring_without_a_majority_stops_neither_writes_nor_questions() {
     let bucket = tempfile::tempdir().unwrap();

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::test_server::{TestServer, framed, open};
 
-/// Reads until the peer closes; what came and how long it took.
+/// Reads until the peer closes; returns the text and how long it took.
 async fn read_to_end(stream: &mut TcpStream) -> (String, Duration) {
     let begun = Instant::now();
     let mut text = Vec::new();
@@ -201,7 +201,7 @@ async fn heads_that_are_too_large_are_refused() {
 async fn heads_of_http2_that_are_too_large_are_refused() {
     let server = open("").await;
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
-    // The last is beyond what is read at all.
+    // The last size exceeds even the limit for reading a head.
     for (kib, status, text) in [
         (60, 200, "echo"),
         (70, 431, "the head of the request is too large: more than 65536 bytes"),

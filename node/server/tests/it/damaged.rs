@@ -1,4 +1,5 @@
-//! A log that was damaged while its node was down: what is intact is found, what is not is said, and life goes on.
+//! A log that was damaged while its node was down: intact spans are found, losses are reported, and the node keeps
+//! working.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ async fn send(node: &Running, traces: std::ops::Range<u32>) {
     }
 }
 
-/// Sends a trace of one span, and gives what is answered.
+/// Sends a trace of one span, and returns the response.
 pub(crate) async fn send_one(otlp_http: SocketAddr, trace: u128) -> String {
     let now = crate::live_limits::now_unix_nanos().to_string();
     let span = json!({
@@ -94,7 +95,7 @@ async fn a_lone_node_loses_what_was_damaged_and_nothing_else() {
     }
 }
 
-/// What only an old disk has comes to another cluster, however often it is brought.
+/// Salvage moves spans from an old disk to another cluster, and may be repeated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_only_a_log_has_is_brought_to_another_cluster() {
     let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -1,4 +1,4 @@
-//! An issuer of JWTs on this machine: answers what it is told to and remembers what it was asked.
+//! A local JWT issuer that gives scripted answers and records its requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -127,7 +127,7 @@ impl Issuer {
         std::mem::take(&mut self.asked.lock())
     }
 
-    /// Claims of somebody who was let in at `seconds` of a server's clock.
+    /// Claims of a token issued at `seconds` of a server's clock.
     pub(crate) fn claims(&self, seconds: i64) -> Value {
         let begins = NOW + seconds;
         json!({"iss": self.url, "aud": "vivace", "sub": "ann", "iat": begins, "exp": begins + 86_400, "teams": ["shop"]})

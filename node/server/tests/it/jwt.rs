@@ -1,4 +1,5 @@
-//! JWTs at the ports of a node, with an issuer on this machine: whose are taken, and what happens while it is away.
+//! JWTs at the ports of a node, with an issuer on this machine: which tokens are accepted, and behaviour during an
+//! issuer outage.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ async fn an_issuer_that_is_away_costs_no_span() {
     assert_eq!(server.taken()[0].0, "shop");
     assert_eq!(issuer.asked(), ["/.well-known/openid-configuration", "/keys"]);
 
-    // A new key while the issuer is away: whoever knows the old one goes on, others shall come again.
+    // A new key while the issuer is away: tokens of the old key still work; the others get a retryable error.
     issuer.go_away();
     server.clock.advance(Duration::from_secs(100));
     let new = two.sign(&issuer.claims(100));
@@ -60,7 +61,7 @@ async fn an_issuer_that_is_away_costs_no_span() {
         server.notices.lines()
     );
 
-    // It is asked again after half a minute at the earliest.
+    // The issuer is asked again after half a minute at the earliest.
     issuer.publish(&[&two]);
     assert_eq!(send(&server, &new).await, 503);
     assert!(issuer.asked().is_empty());
@@ -228,7 +229,8 @@ async fn pods_show_the_token_of_their_service_account() {
         (json!({}), "", 200),
         (json!({}), "shop", 200),
         (json!({}), "bank", 403),
-        // Who fits two grants may name the tenant of either; the first one's is that of requests that name none.
+        // A token that fits two grants may name the tenant of either; the first one's is that of requests that name
+        // none.
         (gateway.clone(), "shop", 200),
         (gateway.clone(), "bank", 200),
         (gateway.clone(), "", 200),

@@ -1,4 +1,4 @@
-//! Limits on what is live, through a whole node: what is over them is refused by name, and nothing else is.
+//! Limits on live spans, through a whole node: only the excess is refused, and the refusal names the limit.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ async fn a_trace_has_so_many_live_spans() {
     assert_eq!((status, rejected), (200, 1), "{text}");
     let limit = format!("trace {} is too large, limit trace_spans_max 5", "01".repeat(16));
     assert!(text.contains(&limit), "{text}");
-    // Whoever opens it is told too, by either API; of one that is not full nothing is said.
+    // Readers of the full trace are warned too, by either API; other traces get no warning.
     let path = |version: &str, trace: &str| format!("{version}/traces/{}", trace.repeat(16));
     let opened = node.json(&path("/api/v2", "01")).await;
     assert_eq!(opened["status"], "PARTIAL", "{opened}");
@@ -122,7 +122,7 @@ async fn a_tenant_has_so_many_live_traces() {
     node.stop().await;
 }
 
-/// Its parts are stored side by side, and see each other all the same.
+/// The request's parts are stored concurrently, yet count against one limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trace_in_one_large_request_has_as_many_spans_as_it_may() {
     let folder = tempfile::tempdir().unwrap();
@@ -197,7 +197,7 @@ async fn limits_hold_through_every_node_of_a_cluster() {
     }
 }
 
-/// Blocks cannot be built, so what is live stays live.
+/// Blocks cannot be built, so spans stay live.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_spans_have_a_budget() {
     let folder = tempfile::tempdir().unwrap();

@@ -22,7 +22,7 @@ async fn call(server: &TestServer, method: &str, params: Value) -> Value {
     answer
 }
 
-/// What a tool says, and whether it is a complaint.
+/// A tool's output, and whether it is an error.
 async fn tool(server: &TestServer, name: &str, arguments: Value) -> (String, bool) {
     let answer = call(server, "tools/call", json!({"name": name, "arguments": arguments})).await;
     let content = &answer["result"]["content"][0];
@@ -281,7 +281,7 @@ async fn a_trace_is_told_in_few_words() {
     });
     let (found, _) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);
-    // The same over HTTP for whoever asks for that form.
+    // The same format is available over HTTP by content negotiation.
     let answer = server
         .get("/api/v2/traces/abc", &[("accept", "application/vnd.grafana.llm")])
         .await;

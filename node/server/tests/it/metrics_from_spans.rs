@@ -38,8 +38,8 @@ async fn calls(http: SocketAddr) -> BTreeMap<String, f64> {
 /// Seconds between the samples of a query. A power of two, so that a rate times it is the count again, to the last bit.
 const STEP: u32 = 64;
 
-/// What a TraceQL query counts by service: the sum of its rates, each times the step. `extrapolated`: sampled spans count for
-/// those that were left out, too.
+/// A TraceQL query's span counts by service: the sum of its rates, each times the step. `extrapolated`: sampled spans
+/// count for those that were left out, too.
 async fn counted(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> {
     let hint = if extrapolated { "with(extrapolate=true)" } else { "" };
     let query = format!("%7B%7D%7Crate()by(resource.service.name){hint}");

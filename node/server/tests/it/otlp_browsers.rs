@@ -1,4 +1,4 @@
-//! Web pages that send spans: what their browsers are told, before and after.
+//! CORS for web pages that send spans: preflight and actual responses.
 
 use std::time::Duration;
 

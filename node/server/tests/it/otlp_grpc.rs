@@ -1,4 +1,4 @@
-//! OTLP over gRPC: what is taken, what is refused and how.
+//! OTLP over gRPC: accepted requests and the form of refusals.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! OTLP over HTTP: what is taken, what is refused and how.
+//! OTLP over HTTP: accepted requests and the form of refusals.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -96,7 +96,7 @@ async fn partial_success_is_told_in_the_encoding_of_the_request() {
     }
 }
 
-/// Success, because OTLP forbids to send again what was refused, with a warning.
+/// Success with a warning, because OTLP forbids retrying a refused request.
 #[tokio::test]
 async fn json_of_another_shape_is_told() {
     let server = open("").await;
@@ -231,7 +231,7 @@ async fn a_bomb_is_413_and_costs_no_memory() {
 #[tokio::test]
 async fn the_in_flight_budget_counts_decompressed_bytes() {
     let server = open("memory: {in_flight: 1MiB, in_flight_per_shard: 1MiB}").await;
-    // What one request can never have is not asked to come back.
+    // A request that can never fit gets a non-retryable error.
     for (length, status) in [((1 << 20) - 1, 200), (1 << 20, 200), ((1 << 20) + 1, 413)] {
         assert_eq!(
             server.post(&[PROTOBUF], noise(length)).await.status(),
@@ -274,7 +274,7 @@ async fn the_rate_of_a_tenant_is_429_with_the_time_to_come_back() {
     );
 }
 
-/// Three nodes together take what one alone would, and each of them as much at once.
+/// Three nodes share one rate, and each allows the full burst.
 #[tokio::test]
 async fn the_rate_of_a_tenant_is_shared_by_the_nodes() {
     let server = open("limits: {defaults: {ingest_rate: 3000B, ingest_burst: 5000B}}").await;

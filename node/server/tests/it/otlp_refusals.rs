@@ -1,5 +1,5 @@
-//! The exact words that senders see when they are refused, over HTTP and over gRPC: what was too much, by how much, and the
-//! setting that says so.
+//! The exact words that senders see when they are refused, over HTTP and over gRPC: which quantity was exceeded, by how
+//! much, and the setting that says so.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn told(server: &TestServer, encoding: &str, body: &[u8]) -> ((u16, String
 async fn sizes_are_named_with_their_limits() {
     let zeros = compressed("gzip", &vec![0; 60 << 20]);
     let many = compressed("gzip", &vec![b'a'; 70_000]);
-    // What was set, what is sent, the status, the words.
+    // Each row: settings, encoding, body, expected message.
     for (settings, encoding, body, words) in [
         (
             "listen: {request_wire_bytes_max: 32KiB}",
@@ -176,7 +176,7 @@ async fn what_is_told_to_come_again_says_when() {
     );
 }
 
-/// Python's exporter prints what stands beside the status, not the body.
+/// Python's exporter prints the reason phrase, not the body.
 #[tokio::test]
 async fn the_words_stand_beside_the_status_too() {
     let server = open("listen: {request_wire_bytes_max: 1KiB}").await;

@@ -10,7 +10,7 @@ use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, open};
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const SEARCH: &str = "/tempopb.StreamingQuerier/Search";
 
-/// What OTLP over HTTP is told there: status and words.
+/// The status and message for an OTLP/HTTP export to `address`.
 async fn export(address: SocketAddr, is_http2: bool, content_type: &str) -> (u16, String) {
     let client = reqwest::Client::builder();
     let client = if is_http2 {
@@ -32,7 +32,7 @@ async fn export(address: SocketAddr, is_http2: bool, content_type: &str) -> (u16
     (status, text.unwrap_or_default())
 }
 
-/// What gRPC is told there: code and words.
+/// The code and message for a gRPC call to `address`.
 async fn call(address: SocketAddr, path: &str) -> (String, String) {
     let answer = grpc_call(address, path, &[], framed(false, b"x")).await;
     assert_eq!(answer.status, 200);
@@ -107,7 +107,7 @@ async fn http_at_the_query_port_and_queries_at_the_http_port() {
     }
 }
 
-/// SDKs that are given only an address send all three signals, and log what they are told.
+/// SDKs that are given only an address send all three signals, and log the errors.
 #[tokio::test]
 async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
     let server = open("").await;
@@ -134,7 +134,7 @@ async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
     assert!(server.taken().is_empty());
 }
 
-/// What a proxy makes of a call when it speaks HTTP/1.1 to what is behind it.
+/// A gRPC call as it arrives through a proxy that speaks HTTP/1.1 to its backend.
 #[tokio::test]
 async fn grpc_over_http1_is_told_what_it_lacks() {
     let server = open("").await;

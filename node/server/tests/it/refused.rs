@@ -1,4 +1,4 @@
-//! Commands that cannot do what they are told: the sentence alone, and exit status 1.
+//! Failing commands print only their error message and exit with status 1.
 
 use std::process::Command;
 

@@ -52,7 +52,7 @@ async fn a_second_cluster_begins_with_the_blocks_of_the_first_and_leaves_them_al
     let node = start_with(first.path(), &one).await;
     node.load(1).await;
     let counted = node.counted().await;
-    // The first one goes on, and gets what the second one never sees.
+    // The first cluster continues and receives spans that the second never sees.
     let drill = start_with(second.path(), &two).await;
     assert_eq!(drill.counted().await, counted);
     node.load(2).await;
@@ -63,7 +63,7 @@ async fn a_second_cluster_begins_with_the_blocks_of_the_first_and_leaves_them_al
     drill.stop().await;
     node.stop().await;
     std::fs::remove_dir_all(store.path().join("one")).unwrap();
-    // What it has is its own.
+    // The restored cluster has its own copies of the blocks.
     let drill = start_with(second.path(), &two).await;
     assert_eq!(drill.counted().await, both);
     drill.stop().await;

@@ -1,4 +1,4 @@
-//! From which revision the program says it was built: the build script, asked about working copies and what is none.
+//! Tests the revision that the build script reports, inside and outside a git working copy.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ mod build;
 
 use build::checked_out;
 
-/// What git prints when told this in `folder`; it has to succeed.
+/// Runs git in `folder`, requires success, and returns its output.
 fn git(folder: &Path, words: &[&str]) -> String {
     let who = ["-c", "user.name=Nobody", "-c", "user.email=nobody@example.org"];
     let output = Command::new("git").arg("-C").arg(folder).args(who).args(words).output();

@@ -1,4 +1,4 @@
-//! Queries that several nodes work on: the answer is what one of them says alone.
+//! Distributed queries must give the same answer as a single node.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -9,7 +9,7 @@ use server::load::template::Templates;
 use crate::cluster::{LIVE, Member, Shape, start_with, until, write};
 use crate::strict;
 
-/// Of each of three rounds: enough for some spans in every shard.
+/// Spans in each of three rounds: enough for some spans in every shard.
 const SPANS: u64 = 10_000;
 /// Each of these looks at every block.
 const SEARCHES: [&str; 4] = [
@@ -26,7 +26,7 @@ const MEASURES: [&str; 4] = [
 ];
 
 impl Member {
-    /// An answer without what it took; `None` while it lacks something.
+    /// An answer without its statistics; `None` while it is partial.
     async fn says(&self, path: &str, query: &str, more: &str) -> Option<Value> {
         let url = reqwest::Url::parse_with_params(&format!("http://{}{path}?{more}", self.http), [("q", query)]);
         let answer = strict::get(url.unwrap()).await.unwrap();

@@ -35,7 +35,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::strict;
 
-/// Remembers what it was given and answers what it was told to.
+/// A fake that records ingested requests and gives a scripted answer.
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) taken: Mutex<Vec<(String, Bytes)>>,
@@ -74,7 +74,7 @@ pub(crate) fn unread(part: &str) -> ScanStats {
     }
 }
 
-/// Answers what it was told to, and remembers what it was asked.
+/// A fake that records queries and gives scripted answers.
 #[derive(Default)]
 pub(crate) struct Script {
     pub(crate) traces: Mutex<Vec<TraceQuery>>,
@@ -85,7 +85,7 @@ pub(crate) struct Script {
     pub(crate) trace: Mutex<TraceAnswer>,
     pub(crate) search: Mutex<SearchAnswer>,
     pub(crate) metrics: Mutex<MetricsAnswer>,
-    /// Shown to whoever watches, one after the other, before the answer.
+    /// Previews published in order before the answer.
     pub(crate) search_previews: Mutex<Vec<SearchAnswer>>,
     pub(crate) metrics_previews: Mutex<Vec<MetricsAnswer>>,
     pub(crate) tag_names: Mutex<TagsAnswer>,
@@ -269,7 +269,7 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
 }
 
 impl TestServer {
-    /// What the recorder was given, tenant and body.
+    /// The recorded requests, as tenant and body.
     pub(crate) fn taken(&self) -> Vec<(String, Bytes)> {
         self.recorder.taken.lock().clone()
     }
@@ -291,7 +291,7 @@ impl TestServer {
 
     /// `GET` on the query port.
     pub(crate) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> reqwest::Response {
-        // What is compressed on the wire must look so here.
+        // No automatic decompression, so that tests see the bytes on the wire.
         let client = reqwest::Client::builder().no_gzip().build().unwrap();
         let mut request = client.get(format!("http://{}{path}", self.api));
         for (name, value) in headers {
@@ -324,10 +324,10 @@ impl TestServer {
     }
 }
 
-/// What came back from a call.
+/// The response to a gRPC call.
 #[derive(Debug)]
 pub(crate) struct GrpcAnswer {
-    /// Of HTTP.
+    /// The HTTP status.
     pub(crate) status: u16,
     pub(crate) code: String,
     pub(crate) message: String,

@@ -1,4 +1,4 @@
-//! TLS on the ports of clients, and what becomes of plain text there.
+//! TLS on the ports of clients, and the handling of plaintext there.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -56,7 +56,7 @@ async fn ask(server: &TestServer, folder: &Path) -> Result<u16, ()> {
     Ok(answer.status().as_u16())
 }
 
-/// What is spoken after a handshake with a client that offers one protocol.
+/// The ALPN protocol negotiated with a client that offers one protocol.
 async fn agreed(server: &TestServer, folder: &Path, offered: &str) -> Option<Vec<u8>> {
     let Encryption { config, name } = believing(folder).encryption("localhost", offered).unwrap();
     let socket = TcpStream::connect(server.grpc).await.unwrap();
@@ -89,7 +89,7 @@ async fn clients_speak_tls_and_others_are_told_to() {
     assert!(server.taken().is_empty());
 }
 
-/// What Grafana's data source does where it is told `https`.
+/// Mimics Grafana's data source with an `https` URL.
 #[tokio::test]
 async fn queries_are_streamed_to_who_has_a_token_as_password() {
     let grant = format!("{{name: people, token_sha256: [{READ_SHA256}], roles: [read]}}");

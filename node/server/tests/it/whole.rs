@@ -1,4 +1,4 @@
-//! A whole node in this process: what is acknowledged is found, live, flushed, and after a restart.
+//! A whole node in this process: acknowledged spans are found, live, flushed, and after a restart.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -136,7 +136,8 @@ pub(crate) fn count_by_trace(body: &[u8]) -> HashMap<model::TraceId, usize> {
     counts
 }
 
-/// Everything below the folder that is for its owner alone, which is everything but what is within the local object store.
+/// Everything below the folder that is for its owner alone, which is everything but the contents of the local object
+/// store.
 fn owner_only(folder: &Path) -> Vec<PathBuf> {
     let mut seen = vec![folder.to_owned()];
     let mut next = 0;
@@ -394,7 +395,7 @@ async fn a_data_directory_restored_from_an_older_copy_is_told_from_one_that_was_
     assert!(!node.page("/metrics").await.contains("vivace_unknown_objects 0\n"));
     assert_eq!(objects(store.path()), before);
     node.stop().await;
-    // The newest copy was found again: it has everything, and only what the older one added would be new to it.
+    // The newest copy was found again: it has everything, and only the older one's additions would be new to it.
     let node = start_with(data.path(), &settings).await;
     node.says("/metrics", "vivace_unknown_objects 0\n").await;
     node.stop().await;
@@ -469,7 +470,7 @@ async fn a_folder_of_objects_that_is_gone_is_not_made_anew() {
     let node = start_with(data.path(), &settings).await;
     node.says("/status", "owner.json is gone").await;
     assert_eq!(files_below(&mounted), Vec::<PathBuf>::new());
-    // It is back.
+    // The volume is mounted again.
     std::fs::remove_dir(&mounted).unwrap();
     std::fs::rename(&elsewhere, &mounted).unwrap();
     node.is_flushed().await;
@@ -486,7 +487,7 @@ async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
     let settings = "flush: {tail_age: 1h}\nwal: {segment_bytes: 8MiB, quota_bytes: 512MiB, scrub_interval: 1s}\n\
                     limits: {defaults: {ingest_rate: 1GB, ingest_burst: 1GB}}\n";
     let node = start_with(data.path(), settings).await;
-    // More than one segment, less than what makes a shard cut: 20 requests of half a megabyte once compressed.
+    // More than one segment, less than a shard's flush threshold: 20 requests of half a megabyte once compressed.
     let (mut random, now) = (1_u64, now_unix_nanos().to_string());
     for _ in 0..20 {
         let mut text = |digits: usize| -> String {

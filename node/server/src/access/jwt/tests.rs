@@ -1,4 +1,4 @@
-//! Headers and claims in, signed by a key that is made here; what becomes of the token out.
+//! Tests the verdict on tokens with given headers and claims, signed by a generated key.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;

@@ -12,7 +12,7 @@ use wire::tempopb::common::v1::{AnyValue, KeyValue};
 
 use super::llm::plain;
 
-/// What a column can hold.
+/// The type of a table column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Column {
     Text,
@@ -21,7 +21,7 @@ enum Column {
 }
 
 impl Column {
-    /// `None` for what no column can hold as it is.
+    /// `None` for a value that no column can hold as it is.
     fn of(value: &AnyValue) -> Option<Self> {
         match value.value.as_ref()? {
             Value::StringValue(_) => Some(Self::Text),

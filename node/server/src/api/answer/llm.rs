@@ -1,4 +1,4 @@
-//! Answers for programs that read as people do: few words, nothing twice, no nesting that says nothing.
+//! Compact answers for language models (LLMs): no repetition and no needless nesting.
 //!
 //! Tempo has this form for traces and values and promises nothing of its shape; ours is one object per span.
 
@@ -16,7 +16,7 @@ use super::intrinsic_tags;
 use crate::api_error::{ApiError, Kind};
 use crate::querier::{TagsAnswer, TraceAnswer};
 
-/// One object per span, by start; what a span does not have is left out.
+/// One object per span, by start; absent fields are omitted.
 pub(crate) fn trace(answer: &TraceAnswer) -> Result<Vec<u8>, ApiError> {
     let trace = Trace::decode(&answer.trace[..])
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;

@@ -1,4 +1,4 @@
-//! Metrics answers in Tempo's words.
+//! Metrics answers in Tempo's format.
 //!
 //! Labels keep the type of the value they are grouped by, but for lists, which no client shows. An answer that lacks
 //! something says PARTIAL and why; its body has a place for that.

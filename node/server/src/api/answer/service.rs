@@ -1,12 +1,13 @@
 //! A service for every span of an answer.
 //!
-//! Grafana groups the spans of a trace by `service.name` and shows none of a resource without attributes, so a resource whose
-//! sender gave it no name has [`UNKNOWN_SERVICE`] in answers. What is stored, and what queries see, stays as it was sent.
+//! Grafana groups the spans of a trace by `service.name` and shows none of a resource without attributes, so a resource
+//! whose sender gave it no name has [`UNKNOWN_SERVICE`] in answers. Storage and queries see the resource as it was
+//! sent.
 
 use bytes::Bytes;
 use model::proto::{Field, Fields, Malformed, write_bytes};
 
-/// OpenTelemetry's word for a service that nobody named.
+/// OpenTelemetry's default name for an unnamed service.
 pub(crate) const UNKNOWN_SERVICE: &str = "unknown_service";
 
 const KEY: &[u8] = b"service.name";
@@ -69,7 +70,7 @@ fn is_named(resource_spans: &[u8]) -> Result<bool, Malformed> {
     Ok(false)
 }
 
-/// Of the attribute `service.name` whether it says something; `None` for other attributes.
+/// Whether a `service.name` attribute has a usable value; `None` for other attributes.
 fn name_of(attribute: &[u8]) -> Result<Option<bool>, Malformed> {
     let (mut key, mut value) = (&[][..], &[][..]);
     let mut fields = Fields::new(attribute);
@@ -168,7 +169,7 @@ mod tests {
             (vec![text("service.name", "shop")], vec![text("service.name", "shop")]),
             (vec![number()], vec![number()]),
         ] {
-            // One that has a name stands beside it, untouched.
+            // A second resource, which has a name, must stay unchanged.
             let other = Some(vec![text("a", "b"), text("service.name", "other")]);
             let sent = trace(&[Some(sent), other.clone()]).encode_to_vec();
             let found = Trace::decode(named(sent.into()).unwrap()).unwrap();

@@ -122,7 +122,7 @@ mod tests {
             assert!(lets_in(&[&format!("http://{host}")], host, &[]), "{host}");
             assert!(lets_in(&[&format!("https://{host}")], host, &[]), "{host}");
         }
-        // What a rebound name looks like: the browser takes it for the same host.
+        // DNS rebinding: the browser takes it for the same host.
         for host in [
             "evil.example:3200",
             "localhost.evil.example:3200",

@@ -1,4 +1,4 @@
-//! The tools: names and arguments as Tempo's server has them, so that what was written for it works here.
+//! The tools: names and arguments as Tempo's server has them, so that its clients work here.
 
 use ::http::HeaderMap;
 use model::TraceId;
@@ -12,13 +12,13 @@ use crate::api::params::{self, Params, Shape, refuse};
 use crate::api::{Api, field_v2, ids};
 use crate::api_error::ApiError;
 
-/// A tool's call: its name, which is known, and what it was given.
+/// A call of a known tool, with its arguments.
 pub(super) struct Arguments<'a> {
     tool: &'static str,
     given: Option<&'a Map<String, Value>>,
 }
 
-/// Name, what it does, and its arguments: name, whether it must be given, what it is.
+/// Name, description, and arguments as (name, required, description).
 type Tool = (
     &'static str,
     &'static str,
@@ -318,7 +318,7 @@ impl Api {
     }
 }
 
-/// A body as text, with what it lacks.
+/// A body as text, with a note on missing data.
 fn text(body: Vec<u8>, missing: &[String]) -> Result<String, ApiError> {
     let mut text = String::from_utf8(body).map_err(|_| refuse("the answer is not text"))?;
     if !missing.is_empty() {

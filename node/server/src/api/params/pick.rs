@@ -23,7 +23,7 @@ pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<Sp
     Ok(Some(pick))
 }
 
-/// Reads `span_pruning` and what goes with it; each is checked also where it means nothing.
+/// Reads `span_pruning` and its related parameters; each is checked also where it means nothing.
 pub(crate) fn parse_pruning(params: &Params) -> Result<Option<Pruning>, ApiError> {
     let group_by = params.get("span_pruning_group_by");
     let spans_min = params.number("span_pruning_min_spans")?;

@@ -214,7 +214,7 @@ fn tags_become_a_query_that_parses() {
             "service.name=cart&start=0&end=0",
             r#"{ ."service.name" =~ "(?i).*cart.*" }"#,
         ),
-        // Whoever knows of ranges knows of `tags`.
+        // A client that sends a time range is new enough to use `tags`.
         ("service.name=cart&start=1&end=2", "{ }"),
         ("tags=a%3D%22%5C%22%5C%5C%22", r#"{ ."a" =~ "(?i).*\"\\\\.*" }"#),
     ] {

@@ -1,7 +1,7 @@
 //! A point in time as clients write it: the one reading of `start` and `end` for every route, gRPC's included.
 //!
-//! A number has no unit, so its size says which it is: today is 1.8 · 10⁹ in seconds, and a thousand times that in each finer
-//! unit. What is not 2500 yet can be told apart, from 1973 on in each unit.
+//! A number has no unit, so its size says which it is: today is 1.8 · 10⁹ in seconds, and a thousand times that in each
+//! finer unit. Times from 1973 to 2500 are unambiguous in every unit.
 
 use super::{NANOS, Params, refuse, shown};
 use crate::api_error::ApiError;

@@ -17,10 +17,10 @@ use crate::api_error::{ApiError, Kind};
 use crate::framing;
 
 const SERVICE: &str = "/tempopb.StreamingQuerier/";
-/// How much of the name of an unknown method is said back; several times the longest that there is.
+/// How much of the name of an unknown method is echoed; several times the longest that there is.
 const NAMED_CHARS_MAX: usize = 128;
 
-/// What the caller of a method must be allowed to do.
+/// The role that a method requires.
 ///
 /// Errors: there is no such method.
 pub(in crate::api) fn role(path: &str) -> Result<Role, ApiError> {
@@ -79,7 +79,7 @@ fn method(path: &str) -> Result<Decode, ApiError> {
     })
 }
 
-/// Whether `message` is what the method at `path` takes.
+/// Checks that `message` is a valid request for the method at `path`.
 pub(crate) fn check(path: &str, message: &[u8]) -> Result<(), ApiError> {
     let checked = method(path)?(message);
     checked.map_err(|error| ApiError::new(Kind::Rejected, format!("not a message of this method: {error}")))

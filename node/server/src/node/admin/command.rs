@@ -1,4 +1,4 @@
-//! What can be told to the cluster, and when it is not done.
+//! Admin commands, and the safety checks that refuse them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ use crate::node::read::live_tails::WAY_OUT;
 const TRANSFER_WITHIN: Duration = Duration::from_secs(5);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
 
-/// Why no node goes on alone, and what brings a cluster back.
+/// Explains why a single node cannot force a quorum, and how to recover the cluster.
 const RECOVER: &str = "a node that goes on alone forgets what only the others have: bring back a majority of the ring's voters. If \
     their disks are gone for good: stop all nodes, make a new data directory with `vivace catalog rebuild`, start a node on it \
     and others with empty ones, then run `vivace salvage` on each old data directory that is left: it brings over what was \
@@ -32,7 +32,7 @@ const RECOVER: &str = "a node that goes on alone forgets what only the others ha
 #[derive(Debug, Clone, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum AdminCommand {
-    /// Take a member out for good. Without `lost` it must be drained.
+    /// Remove a member permanently. Without `lost` it must be drained first.
     Remove {
         member: u64,
         #[serde(default)]
@@ -40,27 +40,27 @@ pub enum AdminCommand {
     },
     /// Lead the ring instead.
     TransferLeadership { to: u64 },
-    /// Hand over, to come back or for good.
+    /// Drain a member, for a restart or for removal.
     Drain { member: u64, mode: DrainMode },
     /// Stop handing over.
     Undrain { member: u64 },
-    /// Go on alone from this node's log.
+    /// Continue as a single node from this node's log.
     Recover { member: u64, cluster: String },
     /// Switch on a level of formats.
     Finalize { format: u32 },
     /// Put limits and retention of tenants in effect here.
     SetLimits { limits: Box<LimitSettings> },
-    /// Give up what a sealed generation still has that is in no block: all nodes that had copies of it are lost, or their
-    /// copies are damaged and what is intact was `salvaged`.
+    /// Give up the unflushed spans of a sealed generation: all nodes that had copies of it are lost, or their copies
+    /// are damaged and the intact part was `salvaged`.
     Abandon {
         shard: u32,
         generation: u64,
         #[serde(default)]
         salvaged: bool,
     },
-    /// Take a snapshot of the ring and of the shards here, and let go of the log they cover.
+    /// Take a snapshot of the ring and of the shards here, and purge the log they cover.
     Snapshot,
-    /// Put the cluster's time to what the clocks of the ring's voters show.
+    /// Reset the cluster's time to the clocks of the ring's voters.
     ResetClock,
 }
 
@@ -183,7 +183,7 @@ impl Admin {
             };
             return self.change(Body::PutNode(lost)).await;
         }
-        // Its record goes by itself once nothing names it.
+        // The node's record is removed automatically once nothing refers to it.
         Ok(())
     }
 
@@ -237,7 +237,7 @@ impl Admin {
         }
     }
 
-    /// Whether those that stay could keep as many copies as there are and shall be.
+    /// Checks that the remaining nodes can keep the replication factor.
     fn check_copies_without(&self, node: NodeId) -> Result<(), CommandError> {
         let view = self.ring.ring_view();
         let stays = |other: &&NodeRecord| other.id != node && other.state == NodeState::Active;
@@ -323,7 +323,7 @@ impl Admin {
                 "the clocks of most of the ring's voters are not known yet; they say twice a minute what they show";
             return Err(CommandError::Unknown(why.to_owned()));
         };
-        // It distrusts itself for an hour after each reset.
+        // Avoid needless resets: the ring's time is distrusted for an hour after each.
         if are_close(unix_nanos, self.ring.now().unix_nanos) {
             return Ok(());
         }
@@ -335,7 +335,7 @@ impl Admin {
         let applied = group.status().applied;
         group.snapshot_and_purge(applied, SNAPSHOT_WITHIN).await.map_err(no)?;
         for replica in self.shards.all() {
-            // Only what blocks cover may leave a shard's log.
+            // Only entries covered by blocks may be purged from a shard's log.
             let flushed = replica.shard.flushed();
             replica
                 .group

@@ -1,4 +1,4 @@
-//! What the node behind the listeners shows on `/metrics`: read from its components when somebody asks, never kept twice.
+//! The node's Prometheus gauges on `/metrics`, read from its components at scrape time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

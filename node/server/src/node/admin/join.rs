@@ -1,4 +1,4 @@
-//! What a new node is told, so that it joins this cluster.
+//! The settings that a new node needs to join this cluster.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ const BESIDE: &str = "\
 impl Admin {
     /// Settings, as YAML.
     ///
-    /// Errors: nobody can join, and what to do about it.
+    /// Errors: no node can join; the message gives the remedy.
     pub(super) fn joining(&self) -> Result<String, &'static str> {
         if self.peers.is_none() {
             return Err("no other node can reach this one: give it `listen.peer` and start it again");

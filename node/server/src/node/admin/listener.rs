@@ -25,7 +25,7 @@ use crate::peer::tls::PeerTls;
 const CONNECTIONS_MAX: usize = 64;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// What is said of a command that is not understood, and of one in the log, which may repeat what was sent.
+/// Longest text in an error response or log line about a command; both may echo client input.
 const SAID_CHARS_MAX: usize = 400;
 
 /// Serves until stopped. Requests under way then are dropped: every command may be repeated.
@@ -69,7 +69,7 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    // What ends a connection is the caller's affair.
+    // Connection errors are the client's concern.
     match tls {
         None => drop(http.serve_connection(TokioIo::new(socket), service).await),
         Some(tls) => match tokio::time::timeout(HEADER_TIMEOUT, tls.accept_admin(socket)).await {
@@ -133,7 +133,7 @@ fn clipped(text: &str) -> String {
     text.chars().take(SAID_CHARS_MAX).collect()
 }
 
-/// For people.
+/// A plain-text response.
 fn words(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(text.into()));
     *response.status_mut() = code;

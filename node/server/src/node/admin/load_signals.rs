@@ -1,4 +1,4 @@
-//! The node's load, as whoever scales it reads it.
+//! The node's load signals for autoscaling.
 //!
 //! Counters become rates over the time since an earlier look, at least [`SPAN_MIN`] ago, so that two readers do not take
 //! each other's time away. Invariant: [`rates`] is pure, and a counter that did not move is a rate of zero.
@@ -14,7 +14,7 @@ use super::Admin;
 const SPAN_MIN: Duration = Duration::from_secs(5);
 const MILLIS_PER_CPU: u64 = 1_000;
 
-/// What has been counted up to a moment on the monotonic clock.
+/// Counter values at one moment of the monotonic clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Sample {
     at: Duration,
@@ -25,7 +25,7 @@ pub(super) struct Sample {
     cpu: Duration,
 }
 
-/// The look that rates count from, and the one that takes its place.
+/// The sample that rates are computed from, and its successor.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::node) struct LoadSamples {
     from: Sample,
@@ -46,7 +46,7 @@ fn rates(from: &Sample, to: &Sample) -> Rates {
         return Rates::default();
     }
     let per_second = |from: u64, to: u64| to.saturating_sub(from).saturating_mul(1_000) / millis;
-    // What was refused was not opened: it is taken to be as large as what was taken.
+    // Shed requests were not decoded; assume that they are as large as the average accepted one.
     let spans_per_request = (to.spans / to.requests.max(1)).max(1);
     let shed = to.shed_requests.saturating_sub(from.shed_requests);
     let cpu = to.cpu.saturating_sub(from.cpu).as_millis();
@@ -58,7 +58,7 @@ fn rates(from: &Sample, to: &Sample) -> Rates {
 }
 
 impl LoadSamples {
-    /// The look to count from at `now`.
+    /// The baseline sample for rates at `now`.
     fn turn(&mut self, now: Sample) -> Sample {
         if now.at.saturating_sub(self.next.at) >= SPAN_MIN {
             (self.from, self.next) = (self.next, now);

@@ -43,12 +43,12 @@ impl Observer {
         self.ring.node()
     }
 
-    /// The ring's state as far as it has come here.
+    /// The ring's state as applied on this node.
     pub fn ring(&self) -> Arc<RingView> {
         self.ring.ring_view()
     }
 
-    /// Who leads and votes in the ring.
+    /// The ring's leader and voters.
     pub fn ring_group(&self) -> GroupStatus {
         self.ring.group().status()
     }
@@ -85,9 +85,9 @@ impl Observer {
         map.sealed.is_empty() && map.shards.values().all(|record| record.members.len() == replicas)
     }
 
-    /// Gives a node up for lost, as the admin command does that has made sure that it is.
+    /// Marks a node as lost, like the admin command but without its safety checks.
     ///
-    /// Errors: the ring did not take it, or it is not known whether it did; ask again.
+    /// Errors: the ring refused, or the outcome is unknown; retry.
     pub async fn give_up(&self, node: NodeId) -> anyhow::Result<()> {
         let known = self.ring().state.nodes.get(&node).cloned();
         match known.filter(|record| record.state != NodeState::Lost) {

@@ -1,7 +1,7 @@
-//! What a node says about itself, the bucket it sees and the ring it knows: JSON with the names the operator expects.
+//! The admin status of the node, its bucket and its view of the ring: JSON with the names the operator expects.
 //!
-//! What only the leader of the ring can know (who answers, who is behind) is said by the leader alone; other nodes leave it
-//! at what a reader must not conclude anything from.
+//! Only the ring's leader knows and reports which nodes are reachable or lagging; on other nodes those fields carry no
+//! information.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -19,9 +19,9 @@ use crate::node::membership::replica_lag;
 use crate::peer::PeerTransport;
 
 const CONFIRM_WITHIN: Duration = Duration::from_millis(800);
-/// A member that says nothing for this long is not there.
+/// A member that is silent for this long counts as unreachable.
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(3);
-/// Shards that are not well, named at once.
+/// Most unhealthy shards to list.
 const WORST_MAX: usize = 10;
 
 /// How people and the operator name a disk.
@@ -77,7 +77,7 @@ impl Admin {
         })
     }
 
-    /// By which the operator knows whether the limits it wrote are in effect: of the one way to write them as YAML.
+    /// The hash of the limits' canonical YAML, by which the operator knows that its limits are in effect.
     fn limits_hash(&self) -> String {
         let settings = NodeSettings {
             limits: LimitSettings::clone(&self.common.limits.load()),
@@ -148,7 +148,7 @@ impl Admin {
     /// Tenants that have spans. Those in blocks are named by the ring's leader alone, so that not every node sends the same long
     /// list; the others are live here.
     fn stored_tenants(&self, is_leader: bool) -> Value {
-        // Live spans come first: what becomes a block meanwhile is in the catalog then.
+        // Read live spans first: spans flushed in between are then in the catalog.
         let live = self.shards.live_tenants();
         let view = self.ring.ring_view();
         let catalog = view.state.catalog.view();
@@ -158,7 +158,7 @@ impl Admin {
         Value::Object(named.map(|tenant| (tenant.to_string(), json!({}))).collect())
     }
 
-    /// Copies that every shard shall have; one where there is nobody else to have another.
+    /// The replication factor; 1 on a standalone node.
     fn copies_wanted(&self) -> usize {
         match self.peers {
             Some(_) => self.common.settings.cluster.replicas as usize,
@@ -182,7 +182,7 @@ impl Admin {
         };
         let Held { copies, behind } = held;
         let is_me = node.id == self.me();
-        // What no generation needs any more is no loss.
+        // Log bytes that no generation needs do not count as data at risk.
         let wal_bytes = if is_me && copies > 0 { self.wal.usage().used } else { 0 };
         let uploads: usize = match is_me {
             true => self

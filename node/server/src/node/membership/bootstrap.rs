@@ -1,9 +1,9 @@
-//! Opening the ring: a disk that knows its cluster finds it again, an empty one joins the cluster that the settings name, or
-//! founds one.
+//! Cluster bootstrap: a disk that knows its cluster finds it again, an empty one joins the cluster that the settings
+//! name, or founds one.
 //!
-//! Invariants: a disk belongs to one cluster for good, written down ([`identity`]) before anything is acknowledged.
-//! A cluster whose disks are all lost is founded again under its id ([`rebuild_from_store`]): its catalog first, so that
-//! whoever is interrupted has founded nothing.
+//! Invariants: a disk belongs to one cluster for good, written down ([`identity`]) before anything is acknowledged. A
+//! cluster whose disks are all lost is founded again under its id ([`rebuild_from_store`]): its catalog first, so that
+//! an interrupted rebuild has founded nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
 
 /// The address of a node that no other one can reach; the node says where it is when it is opened with peers.
 const ALONE: &str = "alone";
-/// What to do when this node cannot take part in the ring any more.
+/// Recovery advice for when this node cannot take part in the ring any more.
 pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not vote any more. If other \
     nodes run: `vivace admin remove NAME --lost` there, and start this one with an empty data directory. If it was alone: \
     `vivace catalog rebuild` makes a new data directory of what the object store holds; start a node on it, then `vivace \
@@ -136,9 +136,9 @@ pub(crate) async fn open_ring(
     Ok(port)
 }
 
-/// Founds a cluster again on an empty disk, with what its object store was found to hold.
+/// Founds a cluster again on an empty disk, from the contents of its object store.
 ///
-/// Errors: what could not be written. Repeating it goes on where it was.
+/// Errors: a write failed. A retry resumes at that step.
 pub(crate) async fn rebuild_from_store(
     common: &NodeContext,
     groups: &Groups,

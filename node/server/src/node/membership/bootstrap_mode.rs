@@ -1,9 +1,9 @@
-//! What a node with an empty disk begins as: the founder of a cluster, one that joins, or the founder of a cluster that has lost
-//! all its disks.
+//! The bootstrap mode of a node with an empty disk: the founder of a cluster, one that joins, or the founder of a
+//! cluster that has lost all its disks.
 //!
 //! Invariants:
-//! - The last needs somebody who says so (`cluster.rebuild`), a prefix that has an owner, and no node of that owner at any of
-//!   the addresses to join. Nothing is written to the object store for it.
+//! - The last needs an explicit setting (`cluster.rebuild`), a prefix that has an owner, and no node of that owner at
+//!   any of the addresses to join. Nothing is written to the object store for it.
 //! - A new cluster may begin with the blocks of another one (`cluster.restore_from`). It becomes the owner of its own prefix
 //!   first, and only then copies; below the other prefix it writes nothing.
 
@@ -31,7 +31,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The cluster that a node founds.
 pub(crate) struct NewCluster {
     pub(crate) cluster: u128,
-    /// What its object store was found to hold, where it has lived before.
+    /// The contents of the object store, if the cluster existed before.
     pub(crate) rebuilt: Option<Rebuilt>,
 }
 
@@ -41,9 +41,9 @@ impl NewCluster {
     }
 }
 
-/// What the node founds; `None`: it joins.
+/// The cluster to found; `None`: the node joins one.
 ///
-/// Errors: in one sentence, why it can do neither.
+/// Errors: in one sentence, why the node can neither found nor join.
 pub(crate) async fn for_empty_disk(
     common: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
@@ -78,7 +78,8 @@ pub(crate) async fn for_empty_disk(
             return Ok(None);
         }
         Some(peers) => {
-            // Written down first: whoever crashes between becoming the owner and founding goes on with the same id.
+            // Persist the id first: after a crash between claiming the prefix and founding, the node resumes with the
+            // same id.
             let id = identity::founding(&settings.node.data_dir)?;
             if prefix_owner::take(objects, prefix, id, name).await? {
                 return Ok(Some(match &cluster.restore_from {
@@ -105,7 +106,7 @@ pub(crate) async fn for_empty_disk(
         "all its disks are lost: it is made again of what the object store holds"
     );
     let store = Store::new(Arc::clone(objects), prefix.clone());
-    // Its disks were lost while it was still copying what it was to begin with.
+    // The cluster lost its disks while it was still restoring.
     if let Some(source) = &cluster.restore_from
         && !has_root(&store).await?
     {
@@ -137,7 +138,7 @@ fn options(common: &NodeContext) -> RebuildOptions {
 
 /// A new cluster, or one that was never founded to its end, with copies of the blocks below `source`.
 ///
-/// Errors: in one sentence, why not. Repeating it goes on where it was.
+/// Errors: one sentence with the cause. A retry resumes the restore.
 async fn restored(
     common: &NodeContext,
     objects: &Arc<dyn ObjectStore>,

@@ -1,7 +1,7 @@
-//! The time that the ring's leader gives the ring, and what one wrong clock does to it: nothing.
+//! Clock skew tolerance: the ring's leader chooses the ring's time so that one wrong clock has no effect.
 //!
-//! Owns [`Clocks`]. Every voter sends the leader a command now and then, stamped with its own wall clock. The leader does not
-//! pass that stamp on; it remembers it, and stamps what it proposes itself.
+//! Owns [`Clocks`]. Every voter sends the leader a command now and then, stamped with its own wall clock. The leader
+//! does not pass that stamp on; it remembers it, and stamps each proposal itself.
 //!
 //! Invariants: the ring's time goes on with the leader's clock while the two are close. Further than that it moves only
 //! where the clocks of a majority of the voters have been already, so at least one that is right; until enough of them are
@@ -15,13 +15,13 @@ use consensus::ring::JUMP_NANOS;
 use model::{Clock, NodeId};
 use parking_lot::Mutex;
 
-/// How long it counts what a clock has shown. Voters say it twice a minute.
+/// How long a voter's clock report stays valid. Voters report twice a minute.
 const HEARD_FOR: Duration = Duration::from_secs(300);
 
 /// See the module's documentation.
 pub(crate) struct Clocks {
     own: Arc<dyn Clock>,
-    /// What the clocks of others showed, and when that was by our monotonic clock.
+    /// Each node's reported wall time, and its arrival on our monotonic clock.
     heard: Mutex<BTreeMap<NodeId, (u64, Duration)>>,
 }
 
@@ -64,7 +64,7 @@ impl Clocks {
         shown.get(voters.len() / 2).copied()
     }
 
-    /// What the leader stamps a command with when the ring's time is `ring_unix_nanos`.
+    /// The leader's timestamp for a command when the ring's time is `ring_unix_nanos`.
     pub(crate) fn stamp(&self, ring_unix_nanos: u64, agreed: impl FnOnce() -> Option<u64>) -> u64 {
         let own = self.own.unix_nanos();
         // The first stamp of all begins the ring's time.
@@ -82,7 +82,7 @@ pub(crate) fn are_close(a_unix_nanos: u64, b_unix_nanos: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! What the voters' clocks show in, the ring's next stamp out.
+    //! Tests the ring's next timestamp for given voter clocks.
 
     use model::ManualClock;
 

@@ -1,11 +1,11 @@
-//! A node whose disk stands still leads nothing.
+//! Disk stall detection: a node whose disk hangs gives up all leaderships.
 //!
-//! Such a node answers, and its leaderships look well: the others sync what it proposes, but it acknowledges nothing before its
-//! own log has it. So it gives everything away, and holds the lease `ailing/<id>` by which the others know that they should hand
-//! it nothing back until its disk has been well for a while. A transfer needs no write here; if the successor does not take
-//! over, the group has no leader that speaks, and elects one.
+//! Such a node answers, and its leaderships look healthy: followers sync its proposals, but it acknowledges nothing
+//! before its own log has it. So it transfers all leaderships, and holds the lease `ailing/<id>` by which the others
+//! know that they should hand it nothing back until its disk has been well for a while. A transfer needs no write here;
+//! if the successor does not take over, the group has no leader that speaks, and elects one.
 //!
-//! Invariants: leadership goes only to who keeps up with the log, so that nothing moves when all disks stand still.
+//! Invariants: leadership goes only to a member that keeps up with the log, so that nothing moves when all disks stall.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,15 +25,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Longer than a disk that is merely slow takes: the p99 of shared virtual disks is 10 to 60 ms, and bursts of others' writes
 /// hold a sync up for a second or two.
 const STALL_MAX: Duration = Duration::from_secs(5);
-/// How long a disk must have been well before the node leads again.
+/// How long a disk must have been healthy before the node leads again.
 const WELL_NANOS: u64 = 60 * 1_000_000_000;
 /// The lease is renewed well before it ends.
 const TELL_EVERY: Duration = Duration::from_secs(15);
-/// The ring's answer comes with the log, which may take nothing now.
+/// The ring's answer arrives through the log, which may be stalled.
 const TELL_WITHIN: Duration = Duration::from_secs(2);
 const AILING: &str = "ailing/";
 
-/// Nodes whose disk stood still a moment ago: nobody hands them anything to lead.
+/// Nodes whose disk stalled recently; they are given no leaderships.
 #[derive(Debug, Default)]
 pub(crate) struct StalledDisks(BTreeSet<NodeId>);
 
@@ -47,7 +47,7 @@ impl StalledDisks {
     }
 }
 
-/// Looks after the disk under the log.
+/// Watches the log's disk for stalls.
 pub(crate) async fn keep(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let mut told = None::<Instant>;
     loop {
@@ -74,7 +74,7 @@ pub(crate) async fn keep(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, s
             holder: ring.node(),
             duration_nanos: WELL_NANOS,
         });
-        // Whoever does not hear of it hands something back, which then comes again.
+        // A node that misses the lease may hand a leadership back, which is then transferred again.
         let _ = tokio::time::timeout(TELL_WITHIN, telling).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The identity of this node on this disk.
+//! The persistent node id and cluster id of this data directory.
 //!
 //! A disk that comes back empty is another node: the id is made when the data directory is first used and lives in it.
 

@@ -1,7 +1,7 @@
-//! Coming into the cluster, and what the ring's leader does for it: members, voters, the shard map.
+//! Joining the cluster, and the duties of the ring's leader: members, voters, the shard map.
 //!
-//! The duties are done by whoever leads the ring, one step per look, each step a command that the ring may refuse or a
-//! change of its members. A leader that is deposed half-way leaves a state from which the next one goes on.
+//! The ring's leader takes one step per round, each step a command that the ring may refuse or a change of its members.
+//! A leader that is deposed half-way leaves a state from which the next one goes on.
 //!
 //! Invariants: nothing is done from a view that was not confirmed by the step itself (`SetShardMap` names the epoch
 //! it is from); a node is removed from the ring's members only after its record is gone.
@@ -35,13 +35,13 @@ const READY_ENTRIES: u64 = 100;
 const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) const KEPT_UP_ENTRIES: u64 = 16;
-/// So long a disk is full before others lead in its place: a flush or a merge may make room sooner.
+/// How long the disk may be full before leaderships move away: a flush or a merge may free space sooner.
 const FULL_FOR: Duration = Duration::from_secs(2);
 
 /// How long a node may be away for a restart before the others stop sparing it.
 pub(crate) const RESTART_NANOS: u64 = 600 * 1_000_000_000;
 const RESTART: &str = "restart/";
-/// A node that is about to be restarted is rid of what it leads as fast as others take it.
+/// A node that is about to be restarted transfers its leaderships as fast as others accept them.
 const GIVE_AWAY_EVERY: Duration = Duration::from_millis(500);
 
 /// The lease by which a node is known to be about to be restarted.
@@ -49,7 +49,7 @@ pub(crate) fn restart_lease(node: NodeId) -> LeaseName {
     format!("{RESTART}{:016x}", node.0).into()
 }
 
-/// Nodes that are about to be restarted: nobody hands them anything to lead.
+/// Nodes that are about to be restarted; they are given no leaderships.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts(BTreeSet<NodeId>);
 
@@ -93,7 +93,7 @@ impl NodeInfo {
 
 /// Asks the nodes at `addresses` in turn until one of them, or the leader they name, takes this node in.
 ///
-/// Errors: it was refused for good.
+/// Errors: the join was refused permanently.
 pub(crate) async fn join(
     peers: &PeerTransport,
     addresses: &[Arc<str>],
@@ -136,7 +136,7 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, card: &NodeInfo)
         address: Arc::clone(&identity.address),
         feature_level: identity.feature_level,
     };
-    // Once to whoever answers, once to the leader it names.
+    // Two attempts: the node that answers, then the leader that it names.
     for _ in 0..2 {
         let reply = PeerResponse::decode(peers.ask(at, request.encode(), ASK_WITHIN).await?)?;
         let PeerResponse::NotLeader {
@@ -152,8 +152,8 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, card: &NodeInfo)
     anyhow::bail!("the leader is just changing")
 }
 
-/// Finds out who lives at the addresses of the settings, for a node that has restarted and knows nobody: then all nodes
-/// may have. Ends when the ring is known.
+/// Discovers the nodes at the configured addresses. A restarted node knows no peers, and all of them may have restarted
+/// too. Ends when the ring is known.
 pub(crate) async fn find(
     ring: Arc<RingClient>,
     peers: PeerTransport,
@@ -162,7 +162,7 @@ pub(crate) async fn find(
 ) {
     while !ring.ring_view().state.is_founded() {
         for address in &addresses {
-            // Who answers is remembered; who does not is asked again.
+            // A node that answers is recorded; the other addresses are retried.
             let _ = peers.who_is_at(address).await;
         }
         tokio::select! {
@@ -172,8 +172,7 @@ pub(crate) async fn find(
     }
 }
 
-/// Tells the ring where this node is, when what it records is something else: names, zones and addresses change between
-/// two starts.
+/// Updates this node's record in the ring if it is out of date: names, zones and addresses change between two starts.
 pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, card: NodeInfo, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
@@ -200,7 +199,7 @@ pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, card: 
     }
 }
 
-/// What the settings ask of whoever leads the ring.
+/// The configured targets that the ring's leader works toward.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DesiredSettings {
     /// Copies of every shard.
@@ -304,7 +303,7 @@ async fn duty(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Hands generations that are led here to whoever is preferred, once that one has kept up for a while; one at a time.
+/// Hands generations that are led here to their preferred leader, once that one has kept up for a while; one at a time.
 /// A node whose disk is full gives everything away: it can neither take nor flush spans, and others may.
 pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let (mut calm, mut full) = (0, 0);
@@ -329,7 +328,7 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
         if GIVE_AWAY_EVERY * full >= FULL_FOR {
             tracing::warn!("the disk is full: whoever can takes over what is led here");
             give_away(&ring, &shards, u64::MAX).await;
-            // The others' disks may be full too; what is led is not passed around faster than this.
+            // The others' disks may be full too; the pause limits how fast leaderships circulate.
             full = 0;
             calm = 0;
             let pause = tokio::time::sleep(HAND_OVER_AFTER);
@@ -365,14 +364,14 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
     }
 }
 
-/// Gives every leadership to whoever has kept up best and lacks at most so many entries.
+/// Transfers every leadership to the most up-to-date follower that lags by at most `lacks_max` entries.
 pub(crate) async fn give_away(ring: &RingClient, shards: &Shards, lacks_max: u64) {
     let ailing = StalledDisks::of(&ring.ring_view());
     let replicas = shards.all();
     let giving = replicas
         .iter()
         .map(|replica| give_one(&replica.group, &ailing, lacks_max));
-    // At once: each may take as long as it is waited for.
+    // Concurrently, because each transfer may take its full timeout.
     futures::future::join_all(giving).await;
     give_one(ring.group(), &ailing, lacks_max).await;
 }

@@ -1,4 +1,4 @@
-//! Answers what other nodes ask.
+//! The handler of peer RPC requests.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::peer::accept::RequestHandler;
 use crate::peer::hello::Hello;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-/// What is behind the peer service; empty while the node is being built.
+/// The components behind the peer service; empty while the node is being built.
 #[derive(Default)]
 pub(crate) struct PeerService {
     parts: RwLock<Option<Arc<PeerServiceParts>>>,
@@ -38,7 +38,7 @@ pub(crate) struct PeerServiceParts {
     pub(crate) shards: Option<ShardServices>,
 }
 
-/// What answers for the shards that are open here.
+/// The components that serve requests for local shards.
 pub(crate) struct ShardServices {
     pub(crate) router: Arc<Router>,
     pub(crate) reader: Arc<Reader>,
@@ -51,7 +51,7 @@ impl PeerService {
         *self.parts.write() = Some(Arc::new(parts));
     }
 
-    /// From now on they are not.
+    /// Stops serving requests.
     pub(crate) fn close(&self) {
         *self.parts.write() = None;
     }
@@ -103,7 +103,7 @@ impl PeerServiceParts {
                 }
             }
             PeerRequest::Propose(command) => {
-                // A command that nobody understands would stop the ring on every member.
+                // An undecodable command would stop the ring on every member.
                 let Ok(command) = RingCommand::decode(&command) else {
                     return PeerResponse::Refused(ApiError::new(
                         Kind::Rejected,
@@ -237,7 +237,7 @@ mod tests {
         tokio::time::timeout(SOON, waiting).await.unwrap();
     }
 
-    /// Who has an old map sends to a generation that takes nothing more; it is told so, and nothing of that is stored.
+    /// A node with a stale map writes to a sealed generation; the write is refused and not stored.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn what_is_sent_to_a_sealed_generation_lands_once_in_the_next() {
         let folder = tempfile::tempdir().unwrap();
@@ -295,7 +295,7 @@ mod tests {
         let next = map().shards[&ShardId(0)].key();
         assert_ne!(next, former);
         until(async || matches!(store(next, &sub_batch).await, PeerResponse::Done)).await;
-        // Its answer may have been lost.
+        // A retry, as after a lost response.
         assert!(matches!(store(next, &sub_batch).await, PeerResponse::Done));
         assert!(is_sealed(store(former, &sub_batch).await));
         let replica = node.storage.shards.get(next).unwrap();

@@ -1,7 +1,7 @@
-//! The way to the other nodes: the listener they connect to, and the connections to theirs.
+//! Peer networking: the listener that other nodes connect to, and the connections to theirs.
 //!
-//! Bound before the ring is opened, because a majority of the ring may need this node's vote; what it can be asked grows as
-//! components open ([`super::peer_service`]).
+//! Bound before the ring is opened, because a majority of the ring may need this node's vote; it serves more request
+//! types as components open ([`super::peer_service`]).
 
 use std::sync::Arc;
 

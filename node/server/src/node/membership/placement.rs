@@ -1,12 +1,13 @@
-//! Who should vote in the ring, and who should have which shard: pure, from the ring's state alone.
+//! Shard placement, rebalancing and the choice of ring voters: pure functions of the ring's state.
 //!
 //! Invariants:
 //! - the same state gives the same plan, so a new leader of the ring goes on where the old one stopped;
 //! - a plan that is carried out is empty afterwards: nothing moves to and fro;
-//! - a node that is draining, lost or gone gets nothing, and what it has goes elsewhere;
+//! - a node that is draining, lost or gone gets nothing, and its replicas move elsewhere;
 //! - copies of a shard are in as many zones as there are;
-//! - where there are too few nodes for as many copies as are asked for, what has lost a member is left alone for as long as it
-//!   has a majority, unless fewer copies could bear more: two that are both needed are safer than one;
+//! - where there are too few nodes for as many copies as are asked for, a group that has lost a member is left alone
+//!   for as long as it has a majority, unless fewer copies could bear more: two that are both needed are safer than
+//!   one;
 //! - at most [`MOVES_MAX`] generations are on their way out at once; those that have lost their majority for good are on no way.
 //!
 //! Out of scope: carrying it out ([`super::members`]).
@@ -57,21 +58,21 @@ pub(crate) fn ring_voters(
     let has_left = |node: &&NodeId| state.nodes.get(*node).is_none_or(|node| node.state == NodeState::Lost);
     let lost = voters.iter().filter(has_left).count();
     let active = candidates.iter().filter(|node| voters.contains(&node.id)).count();
-    // Who is draining takes its vote along, as somebody wants it to.
+    // A draining voter is always removed, because an administrator asked for it.
     let is_merely_lost = lost > 0 && lost + active == voters.len();
     if is_merely_lost && count < sensible(wanted, usize::MAX) && are_better(voters.len(), active, count) {
         return voters.clone();
     }
-    // Who votes already goes on if zones allow.
+    // Current voters stay if zones allow.
     spread(&candidates, count, |node| (!voters.contains(&node.id), node.id.0, 0))
 }
 
-/// What the ring's leader does next to have other voters.
+/// The ring leader's next step in changing the voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum VotersStep {
-    /// It makes these the voters.
+    /// Make these nodes the voters.
     Set(BTreeSet<NodeId>),
-    /// It is not to be one of them and lets one of these lead, who goes on.
+    /// The leader is to lose its vote: transfer leadership to one of these nodes, which continues the change.
     HandOverTo(BTreeSet<NodeId>),
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn voters_step(now: &BTreeSet<NodeId>, wanted: &BTreeSet<NodeId>, lea
     VotersStep::HandOverTo(heirs)
 }
 
-/// The shard map there should be next; `None` when all is well or enough is moving.
+/// The next shard map; `None` if no change is needed or enough shards are already moving.
 pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRecord>> {
     let active: Vec<&NodeRecord> = state
         .nodes
@@ -100,7 +101,7 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
         let is_left = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
         members.iter().filter(is_left).count()
     };
-    // What only an operator can end would otherwise keep all others from getting new copies.
+    // A generation that only an operator can end would otherwise keep all others from getting new replicas.
     let has_majority = |members: &BTreeSet<NodeId>| 2 * left(members) > members.len();
     let sealed = state.map.sealed.values();
     let moving = sealed.filter(|sealed| has_majority(&sealed.members)).count();
@@ -112,7 +113,7 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
     let mut load = Load::of(state, &active);
     let mut next: BTreeMap<ShardId, ShardRecord> = state.map.shards.clone();
     let mut has_changed = false;
-    // First those that lack copies, then those that make the load uneven.
+    // First under-replicated shards, then those that unbalance the load.
     for record in state.map.shards.values() {
         let kept = record.members.iter().filter(|member| is_active(member)).count();
         // Fewer copies than before only where nodes left; a replica count that was lowered waits for the next move.
@@ -216,7 +217,7 @@ impl Load {
     }
 }
 
-/// Members for a shard: who has it stays, the least loaded come, ties go by rendezvous.
+/// Chooses a shard's members: current ones first, then the least loaded nodes; ties by rendezvous hashing.
 fn place(record: &ShardRecord, active: &[&NodeRecord], count: usize, load: &Load) -> BTreeSet<NodeId> {
     spread(active, count, |node| {
         let is_new = !record.members.contains(&node.id);
@@ -343,7 +344,7 @@ fn rendezvous(shard: ShardId, node: NodeId) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    //! Nodes and shards in, who gets what out.
+    //! Tests placement for given nodes and shards.
 
     use std::sync::Arc;
 
@@ -382,7 +383,7 @@ mod tests {
         state
     }
 
-    /// So many shards with three copies each on nodes 1 to `nodes`, at rest.
+    /// A settled ring with `shards` shards, three replicas each, on nodes 1 to `nodes`.
     fn spread(shards: u32, nodes: u64) -> RingState {
         let mut state = founded(shards);
         for id in 2..=nodes {
@@ -398,7 +399,7 @@ mod tests {
         let step = |now: &[u64], wanted: &[u64]| voters_step(&ids(now), &ids(wanted), NodeId(1));
         assert_eq!(step(&[1], &[1, 2, 3]), VotersStep::Set(ids(&[1, 2, 3])));
         assert_eq!(step(&[1, 2, 3], &[2, 3, 4]), VotersStep::HandOverTo(ids(&[2, 3])));
-        // Nobody who stays votes yet: the new one is let in first.
+        // No remaining node votes yet, so the new one is added first.
         assert_eq!(step(&[1], &[2]), VotersStep::Set(ids(&[1, 2])));
         assert_eq!(step(&[1, 2], &[2]), VotersStep::HandOverTo(ids(&[2])));
     }
@@ -550,7 +551,7 @@ mod tests {
             settle(&mut state, 3);
             assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (3, 8)]), "{gone:?}");
             assert!(state.map.shards.values().all(|record| record.preferred != NodeId(3)));
-            // Who wants fewer copies gets them, and somebody who comes takes the place.
+            // A lower replica count is honoured, and a joining node fills the vacancy.
             let mut fewer = state.clone();
             settle(&mut fewer, 1);
             assert!(!fewer.map.uses(NodeId(3)), "{gone:?}");
@@ -558,7 +559,7 @@ mod tests {
             settle(&mut state, 3);
             assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (4, 8)]), "{gone:?}");
         }
-        // The ring's voters: one that is lost leaves a vote that nobody casts, one that drains takes it along.
+        // A lost voter keeps its seat; a draining voter gives it up.
         let mut state = spread(1, 3);
         let voters = |state: &RingState, now: &[u64]| ring_voters(state, &ids(now), &ids(&[1, 2, 3, 4]), None);
         put(&mut state, node(3, "", NodeState::Draining));
@@ -612,7 +613,7 @@ mod tests {
         ] {
             put(&mut state, node(id, "", now));
         }
-        // What only one node has left stays sealed.
+        // A generation with one remaining member stays sealed.
         while let Some(shards) = shard_map(&state, 3) {
             let epoch = state.map.epoch;
             let command = RingCommand::new(1, Body::SetShardMap { epoch, shards });
@@ -662,7 +663,7 @@ mod tests {
             three,
             "it comes to rest"
         );
-        // Who is not ready waits.
+        // A node that is not ready gets no vote yet.
         assert_eq!(ring_voters(&state, &voters, &ids(1..=2), None), voters);
         for id in 5..=9 {
             put(&mut state, node(id, "c", NodeState::Active));

@@ -1,6 +1,7 @@
-//! Which copies of shards are not complete: each leader knows it of the copies of what it leads, so all are asked.
+//! Replication lag: finds lagging shard replicas. Only a shard's leader knows its followers' progress, so all leaders
+//! are asked.
 //!
-//! Out of scope: what is concluded from it (the operator, people).
+//! Out of scope: acting on the result (the operator, administrators).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-/// Entries a copy may lack and still count as complete: what is under way.
+/// Entries that a replica may lack and still count as caught up: an allowance for entries in flight.
 const BEHIND_ENTRIES: u64 = 16;
 const ASK_WITHIN: Duration = Duration::from_millis(500);
 
-/// Copies that are not complete, by node: of generations led here, and of ours that nobody leads.
+/// Lagging replicas by node, for generations led here and for local ones without a leader.
 pub(crate) fn known_here(shards: &Shards, me: NodeId) -> BTreeMap<NodeId, u32> {
     let mut behind = BTreeMap::new();
     for replica in shards.all() {
@@ -37,7 +38,7 @@ pub(crate) fn known_here(shards: &Shards, me: NodeId) -> BTreeMap<NodeId, u32> {
     behind
 }
 
-/// The same of all nodes that answer.
+/// Lagging replicas by node, according to all nodes that answer.
 pub(crate) async fn known_anywhere(
     shards: &Shards,
     me: NodeId,

@@ -1,9 +1,9 @@
 //! The ring as the rest of the node sees it: its newest view here, changes of it wherever its leader is, and the catalog
 //! ([`CatalogClient`]).
 //!
-//! Invariants: when a change comes back, the view of this node shows it, whoever proposed it for us. A change whose
-//! fate is unknown is an error; whoever asked for it looks at the view before asking again. The ring's time is its leader's
-//! affair alone ([`super::clocks`]); as a [`Clock`] this port shows the node's wall time, or the ring's where that is another.
+//! Invariants: when a proposal returns, the local view includes it, even if it was forwarded. A change whose fate is
+//! unknown is an error; the caller checks the view before retrying. The ring's time is set by its leader alone
+//! ([`super::clocks`]); as a [`Clock`] this port shows the node's wall time, or the ring's where that is another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,15 +26,15 @@ use crate::node::View;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-/// The ring's time must move at least once a minute, or it is not trusted to delete by age. Every voter says as often what its
-/// own clock shows.
+/// The ring's time must move at least once a minute, or it is not trusted to delete by age. Every voter reports its own
+/// clock at the same interval.
 const TICK: Duration = Duration::from_secs(30);
 /// Entries of the ring's log after which its state is kept as a snapshot instead: a few megabytes to read at a start.
 const LOG_ENTRIES_MAX: u64 = 10_000;
 const SHORTEN_WITHIN: Duration = Duration::from_secs(30);
 /// For a change to be agreed on and to be seen here, over a change of the leader.
 const CHANGE_WITHIN: Duration = Duration::from_secs(10);
-/// One try of it.
+/// Timeout of one attempt.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 const LOOK_FOR_DAMAGE: Duration = Duration::from_secs(1);
@@ -105,7 +105,7 @@ impl RingClient {
         self.view().watermark(key).unwrap_or_default()
     }
 
-    /// Changes the ring. When it comes back, [`RingClient::ring_view`] shows the change.
+    /// Changes the ring. On return, [`RingClient::ring_view`] shows the change.
     pub(crate) async fn propose(&self, body: Body) -> anyhow::Result<RingChange> {
         Ok(self.command(body).await??)
     }
@@ -122,7 +122,7 @@ impl RingClient {
                         Err(error) => return Err(error.into()),
                     }
                 } else {
-                    // Whoever leads stamps it anew, and learns what our clock shows.
+                    // The leader records this as our clock's reading and restamps the command.
                     command.stamp_unix_nanos = self.clocks.own().unix_nanos();
                     let request = PeerRequest::Propose(command.encode().into());
                     match self.ask_leader(hint.take(), request).await? {
@@ -137,7 +137,7 @@ impl RingClient {
         changed.map_err(|_| RingError::Unknown)?
     }
 
-    /// Asks whoever leads, as far as is known.
+    /// Sends the request to the last known leader.
     async fn ask_leader(&self, hint: Option<NodeId>, request: PeerRequest) -> Result<LeaderAnswer, RingError> {
         let peers = self.peers.as_ref().ok_or(RingError::NoLeader)?;
         let leader = hint.or_else(|| self.group.leader());
@@ -145,7 +145,7 @@ impl RingClient {
             return Ok(LeaderAnswer::Elsewhere(None));
         };
         match peers.ask(leader, request.encode(), ASK_WITHIN).await {
-            // It may have been proposed, so it must not be asked for again.
+            // The command may have been proposed, so it must not be retried.
             Err(_) if matches!(request, PeerRequest::Propose(_)) => Err(RingError::Unknown),
             Err(_) => Ok(LeaderAnswer::Elsewhere(None)),
             Ok(bytes) => match PeerResponse::decode(bytes) {
@@ -204,11 +204,11 @@ impl RingClient {
 
     async fn stamp_and_propose(&self, command: &mut RingCommand) -> Result<(LogIndex, RingResponse), ConsensusError> {
         command.stamp_unix_nanos = self.clocks.stamp(self.now().unix_nanos, || self.agreed_unix_nanos());
-        // What the ring does is what makes room in the log, so it may use the space kept for that.
+        // Ring commands free space in the log, so they may use its reserve.
         self.group.propose(Payload::control(command.encode())).await
     }
 
-    /// What the clocks of the ring's voters show, as its leader knows it; `None` while it knows too few of them.
+    /// The time on the clocks of the ring's voters, as its leader knows it; `None` while it knows too few of them.
     pub(crate) fn agreed_unix_nanos(&self) -> Option<u64> {
         self.clocks.agreed(self.node(), &self.group.status().voters)
     }
@@ -257,7 +257,7 @@ impl CatalogClient for RingClient {
     }
 }
 
-/// Moves the ring's time while nothing else does, tells its leader what the voters' clocks show, and keeps its log short.
+/// Moves the ring's time while nothing else does, reports this voter's clock to the leader, and keeps its log short.
 pub(crate) async fn keep_time(port: Arc<RingClient>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     loop {
@@ -282,9 +282,9 @@ pub(crate) async fn keep_time(port: Arc<RingClient>, stop: CancellationToken) {
     }
 }
 
-/// Ends the process when the ring's log turns out to be damaged here so that its group has stopped: a node that hears nothing
-/// of the ring any more flushes nothing and answers from an old view. Its next start says what to do. While others can lead,
-/// a copy that is damaged merely does not.
+/// Ends the process when the ring's log turns out to be damaged here so that its group has stopped: a node that hears
+/// nothing of the ring any more flushes nothing and answers from an old view. Its next start prints recovery advice.
+/// While others can lead, a copy that is damaged merely does not.
 pub(crate) async fn end_if_damaged(port: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
     let mut has_stepped_aside = false;
     loop {
@@ -311,7 +311,7 @@ pub(crate) async fn end_if_damaged(port: Arc<RingClient>, end: impl Fn(&WalError
     }
 }
 
-/// Tells those who wait for a newer catalog.
+/// Notifies the tasks that wait for a newer catalog.
 pub(crate) async fn forward_views(port: Arc<RingClient>, stop: CancellationToken) {
     let mut views = port.view.clone();
     loop {
@@ -331,7 +331,7 @@ pub(crate) async fn forward_views(port: Arc<RingClient>, stop: CancellationToken
 impl From<ConsensusError> for ApiError {
     fn from(error: ConsensusError) -> Self {
         use crate::api_error::Kind;
-        // In the words of who sends spans, with the names of the settings.
+        // Worded for the client that sends spans, with the names of the settings.
         match &error {
             ConsensusError::EntryTooLarge { bytes, bytes_max } => {
                 let most = ByteSize(*bytes_max as u64);
@@ -363,7 +363,7 @@ impl From<ConsensusError> for ApiError {
                     "send it again",
                 );
             }
-            // The disk is full, not the client fast: blocks must be written before it helps to come back.
+            // The cause is a full log, not a fast client: a retry helps only after blocks are written.
             ConsensusError::LogThrottled {
                 source: WalError::Full { used, quota, disk_full },
             } if !disk_full => {

@@ -1,4 +1,4 @@
-//! What searches and scans found, as the answers and refusals of the query API.
+//! Converts search and scan results into responses and errors of the query API.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl ProgressObserver<search::search::SearchAnswer> for Progress<SearchAnswer> {
 pub(super) struct MetricsWatcher {
     pub(super) preview: Arc<Progress<MetricsAnswer>>,
     pub(super) plan: Arc<MetricsPlan>,
-    /// Of one preview, which goes before the next is made.
+    /// Limits for one preview, which is dropped before the next is built.
     pub(super) limits: Limits,
     /// Series of an answer.
     pub(super) series_max: usize,
@@ -62,7 +62,7 @@ impl ProgressObserver<search::measure::MetricsAnswer> for MetricsWatcher {
 
     fn show(&self, so_far: search::measure::MetricsAnswer) {
         let unfinished_to = so_far.unfinished_to;
-        // What is shown stays in the answer. Of series that are ranked, or too many, nobody knows yet which do.
+        // A previewed series must remain in the final answer, which is not yet certain for ranked or truncated series.
         let progress = MetricsAnswer {
             unfinished_to,
             stats: so_far.stats.clone(),
@@ -71,7 +71,7 @@ impl ProgressObserver<search::measure::MetricsAnswer> for MetricsWatcher {
         if self.plan.ranks_series() {
             return self.preview.show(progress);
         }
-        // What cannot be finished now cannot be finished at the end either, and is refused there.
+        // An error here recurs for the final answer and is reported there.
         let budget = Budget::new(self.limits);
         if let Ok(answer) = finish(&so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
             self.preview.show(match answer.is_cut {

@@ -1,21 +1,22 @@
 //! The live spans a query reads, wherever their generations are led.
 //!
-//! Owns [`LiveTails`]. What is led here is read where it is, once a majority has confirmed that it still is. Of what is led
-//! elsewhere this node keeps a *mirror* for as long as queries come: the leader hands out the committed entries of its log
-//! above what the mirror has, as they stand in the log, and the mirror takes them in as a leader takes its own tail back.
-//! So a query joins traces across blocks and all tails here, in one place, and a second one costs only what has come
-//! since the first.
+//! Owns [`LiveTails`]. A locally led generation is read in place, once a majority has confirmed the leadership. For a
+//! generation led elsewhere this node keeps a *mirror* for as long as queries come: the leader hands out the committed
+//! entries of its log that the mirror lacks, as they stand in the log, and the mirror takes them in as a leader takes
+//! its own tail back. So a query joins traces across blocks and all tails here, in one place, and a second one costs
+//! only the entries added since the first.
 //!
 //! Invariants:
 //! - a mirror has exactly the committed entries above a watermark, up to a position that a majority confirmed after the
 //!   query began;
-//! - where no majority can confirm anything, an answer has what one member knows to be committed, and says that there may be
-//!   more; it waits for a majority only while there is hope ([`quorum_loss`]), and for nobody once the generation has ended
-//!   ([`ended`]);
-//! - mirrors together stay within a budget of bytes; what does not fit, or cannot be asked for in time, is named as missing;
-//! - a mirror nobody asked for in [`IDLE_MAX`] is dropped.
+//! - where no majority can confirm anything, an answer has the entries that one member knows to be committed, and says
+//!   that there may be more; it waits for a majority only while there is hope ([`quorum_loss`]), and for nobody once
+//!   the generation has ended ([`ended`]);
+//! - mirrors together stay within a budget of bytes; a tail that does not fit, or cannot be asked for in time, is named
+//!   as missing;
+//! - a mirror unused for [`IDLE_MAX`] is dropped.
 //!
-//! Out of scope: what is done with the spans (`search`).
+//! Out of scope: querying the spans (`search`).
 
 mod ended;
 mod quorum_loss;
@@ -51,7 +52,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Any member's copy is worth a little waiting too.
 const UNCONFIRMED_WITHIN: Duration = Duration::from_secs(3);
-/// One try at a member for its copy, short enough that two who hang leave time for the third.
+/// Timeout per member, short enough that two hanging members leave time for the third.
 const ASK_COPY_WITHIN: Duration = Duration::from_secs(1);
 /// Log bytes handed out at once.
 const PAGE_BYTES: usize = 2 << 20;
@@ -80,7 +81,7 @@ pub(crate) struct LiveTails {
 #[derive(Default)]
 pub(crate) struct Slot {
     mirror: tokio::sync::Mutex<Option<Mirror>>,
-    /// Of the mirror, readable while it is being filled.
+    /// The mirror's shard, readable while it is being filled.
     shard: Mutex<Option<Arc<Shard>>>,
     leader: Mutex<Option<NodeId>>,
     /// On the monotonic clock.
@@ -92,17 +93,17 @@ struct Mirror {
     reached: LogIndex,
 }
 
-/// Shards that may be read now, and what cannot.
+/// The shards that can be read now, and descriptions of the unreadable ones.
 #[derive(Default)]
 pub(crate) struct ReadableShards {
     pub(crate) shards: Vec<Arc<Shard>>,
-    /// Their lives when they were confirmed.
+    /// Each shard's `life()` at the time it was confirmed.
     lives: Vec<u64>,
     pub(crate) missing: Vec<String>,
 }
 
 impl ReadableShards {
-    /// Whether what was read of them since is whole: none of them has let go of its spans meanwhile.
+    /// Whether reads since the confirmation are complete: no shard has dropped its spans meanwhile.
     pub(crate) fn is_whole(&self) -> bool {
         let lives = self.shards.iter().map(|shard| shard.life());
         lives.zip(&self.lives).all(|(now, then)| now == Some(*then))
@@ -116,7 +117,7 @@ pub(crate) enum LogBound {
     Confirmed,
     /// As far as was confirmed when the first part was handed out.
     Known(LogIndex),
-    /// As far as it knows itself, whoever leads.
+    /// Up to the member's own commit index, leader or not.
     Unconfirmed,
 }
 
@@ -128,8 +129,8 @@ enum Miss {
 }
 
 impl LiveTails {
-    /// Everything live, as certain as `consistency` asks, and what of the map cannot be read. To be asked before the catalog
-    /// is. `hash`: only what may hold traces of this placement is asked.
+    /// All live tails at the given `consistency`, and the generations that cannot be read. Call before reading the
+    /// catalog. `hash` selects only generations whose range contains it.
     pub(crate) async fn readable(&self, hash: Option<u64>, consistency: Consistency) -> ReadableShards {
         let mut readable = ReadableShards::default();
         if consistency == Consistency::Strict && !self.is_confirmed(QuorumOf::Ring).await {
@@ -154,7 +155,7 @@ impl LiveTails {
         readable
     }
 
-    /// What the newest view of the map names, and who has it; with `hash` only what may hold traces of this placement.
+    /// The live generations of the newest map, with their members; `hash` selects only those whose range contains it.
     fn generations(&self, hash: Option<u64>) -> Vec<(GroupKey, BTreeSet<NodeId>)> {
         let view = self.ring.ring_view();
         let map = &view.state.map;
@@ -171,7 +172,7 @@ impl LiveTails {
         self.peers.is_none()
     }
 
-    /// The shard, its life, and what may be missing of it all the same.
+    /// The shard, its life, and a warning if spans may be missing.
     async fn read(
         &self,
         key: GroupKey,
@@ -210,7 +211,7 @@ impl LiveTails {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        // Of a group of one there is no other copy.
+        // A single-member group has no other replica.
         let copy = match members.len() > 1 && self.peers.is_some() {
             true => self.read_unconfirmed(key, members).await,
             false => None,
@@ -222,10 +223,10 @@ impl LiveTails {
         Ok((shard, life, Some(doubt)))
     }
 
-    /// What any member has, this node first, whoever leads: old spans are better than none, if it is said.
+    /// Reads from any member, this node first: stale spans are better than none if the answer is marked.
     async fn read_unconfirmed(&self, key: GroupKey, members: &BTreeSet<NodeId>) -> Option<(Arc<Shard>, u64, NodeId)> {
         let me = self.ring.node();
-        // Who leads, or did until just now, has read them already.
+        // A current or very recent leader already has the spans in memory.
         if let Some(replica) = self.shards.get(key)
             && let Some(life) = replica.shard.life()
         {
@@ -309,7 +310,7 @@ impl LiveTails {
         PeerResponse::decode(answer.map_err(|_| away())?).map_err(other_version)
     }
 
-    /// Brings the mirror up to what `target` has, and the catalog with it.
+    /// Catches the mirror and the catalog up with `target`.
     async fn read_there(
         &self,
         key: GroupKey,
@@ -320,12 +321,12 @@ impl LiveTails {
         let mut held = slot.mirror.lock().await;
         *slot.used.lock() = self.clock.monotonic();
         let watermark = self.ring.watermark(key);
-        // A flush seldom ends where a page did: then what is above it is read again.
+        // A flush seldom ends where a page did: in that case the log above the watermark is read again.
         let is_usable = |mirror: &Mirror| mirror.reached >= watermark && mirror.shard.head().fits(watermark);
         if !held.as_ref().is_some_and(is_usable) {
             *held = None;
         }
-        // Whoever stops waiting leaves what has been read so far to the next one.
+        // A cancelled query leaves the entries read so far to the next one.
         let mirror = held.get_or_insert_with(|| Mirror {
             shard: Arc::new(Shard::starting_after(key, watermark, self.options())),
             reached: watermark,
@@ -342,7 +343,7 @@ impl LiveTails {
                     *slot.leader.lock() = leader;
                     return Err(Miss::Yet("it is not known who leads".to_owned()));
                 }
-                // The log forgot what the catalog has: a newer catalog is on its way here.
+                // The log purged entries that are now in blocks; a newer catalog will arrive here shortly.
                 PeerResponse::Refused(refusal) => return Err(Miss::Yet(refusal.message.to_string())),
                 _ => return Err(Miss::Never(format!("node {target} is of another version"))),
             };
@@ -362,7 +363,7 @@ impl LiveTails {
                 Err(_) => return Err(Miss::Never("reading them was lost".to_owned())),
             }
             if reached <= mirror.reached && reached < applied {
-                // Less than there is must not pass for all of it.
+                // An incomplete tail must not be reported as complete.
                 return Err(Miss::Yet(format!("node {target} does not hand out all it has")));
             }
             mirror.reached = mirror.reached.max(reached);
@@ -401,7 +402,7 @@ impl LiveTails {
         bytes.sum()
     }
 
-    /// Drops mirrors that nobody asks for, and looks after generations that nobody can finish.
+    /// Drops idle mirrors and reports stuck generations.
     pub(crate) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
         let mut stuck = BTreeSet::new();
         loop {
@@ -419,9 +420,9 @@ impl LiveTails {
         }
     }
 
-    /// What another node asks of a log that is here: committed entries above `after`.
+    /// Serves a peer's request for the committed entries above `after` in a local log.
     ///
-    /// Errors: who leads instead; or why there is nothing to hand out.
+    /// Errors: the actual leader; or why there is nothing to hand out.
     pub(crate) async fn hand_out(
         &self,
         key: GroupKey,
@@ -464,7 +465,7 @@ impl LiveTails {
                     command: Bytes::clone(payload.data()),
                 })
                 .collect();
-            // Which of them are repeats is forgotten together with what the log may forget.
+            // The record of duplicate entries is dropped once their log range is flushed.
             let is_whole = replica.shard.flushed() <= after;
             Ok::<_, ConsensusError>((entries, reached, is_whole))
         });
@@ -485,7 +486,7 @@ async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64
     let Some(life) = life else {
         return Err(Miss::Yet("they are being read back from the log".to_owned()));
     };
-    // Nobody else can lead a group of one.
+    // A single-member group needs no confirmation of its leader.
     if members > 1 {
         let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
         if !matches!(confirmed, Ok(Ok(_))) {

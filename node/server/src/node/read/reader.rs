@@ -53,7 +53,8 @@ const MEMORIES_TIDY: usize = 1_000;
 /// How often a tail may have been flushed between being read and being named by the catalog; a flush takes seconds.
 const STALE_MAX: u32 = 40;
 const STALE_PAUSE: Duration = Duration::from_millis(50);
-/// What is found for another node in a few row groups. More is looked for where it is needed, within that query's memory.
+/// Largest response to a remote scan. Beyond it, the coordinating node scans the row groups itself, within the query's
+/// memory limit.
 const BROUGHT_BYTES_MAX: usize = 8 << 20;
 
 /// Answers queries.
@@ -65,7 +66,7 @@ pub(crate) struct Reader {
     pub(crate) blocks: Arc<Blocks>,
     pub(super) scheduler: Arc<FairScheduler>,
     threads: usize,
-    /// What all queries hold.
+    /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
     memories: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
     pub(crate) common: NodeContext,
@@ -92,7 +93,7 @@ fn at_once(settings: &NodeSettings) -> usize {
     settings.query.threads.map_or(cpus, |threads| threads as usize)
 }
 
-/// Who computes when.
+/// Builds the CPU scheduler for queries.
 pub(crate) fn scheduler(common: &NodeContext) -> Arc<FairScheduler> {
     FairScheduler::on(
         common.computing.clone(),
@@ -200,7 +201,8 @@ impl Reader {
         }
     }
 
-    /// What a query may use, and what stops it when it is dropped. What federated tenants hold counts for the first.
+    /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to its
+    /// first tenant.
     pub(crate) fn context(&self, tenants: &[TenantId], limits: Limits) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
         shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
@@ -216,7 +218,7 @@ impl Reader {
         (context, cancel)
     }
 
-    /// Who else looks at blocks.
+    /// The peers available for remote scans.
     fn scanners(&self) -> Option<Arc<dyn RemoteScanners>> {
         let peers = self.peers.clone()?;
         let clock = Arc::clone(&self.common.clock);
@@ -225,7 +227,7 @@ impl Reader {
         scan_peers.map(|scan_peers| Arc::new(scan_peers) as _)
     }
 
-    /// Looks at row groups for another node, within what the tenant is allowed here.
+    /// Serves a remote scan, within the tenant's limits on this node.
     pub(crate) async fn look(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
         let remote_scan =
             RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
@@ -407,7 +409,7 @@ impl Querier for Reader {
     }
 
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId> {
-        // Live spans come first: what becomes a block meanwhile is in the catalog then.
+        // Read live spans first: spans flushed in between are then in the catalog.
         let mut tenants = self.tails.shards.live_tenants();
         let view = self.ring.ring_view();
         let in_blocks = view.state.catalog.view().tenants().map(|(tenant, _)| tenant);

@@ -1,12 +1,10 @@
-//! The other nodes, as those who look at blocks for a query that was asked here.
+//! Chooses and calls the peers that scan blocks for a query coordinated here.
 //!
-//! Each block has a home: the node that the block's id and the nodes' ids choose together. Whoever is asked, the home looks at
-//! it, so that what was read of it is in one node's memory and on its disk, once. When a node comes or goes, only its share
-//! moves.
+//! Rendezvous hashing gives each block a home node. The home scans it for every coordinator, so the block is cached on
+//! one node only. When a node comes or goes, only its share moves.
 //!
-//! Invariants: who has just failed, was too slow or is of a version that does not know the query is not asked for a
-//! while; its blocks are scanned where the query is. Out of scope: what is scanned, and what is done with it
-//! ([`search::remote_scan`]).
+//! Invariants: a node that has just failed, was too slow or is of a version that does not know the query is not asked
+//! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,12 +24,12 @@ use crate::peer::request::{PeerRequest, PeerResponse};
 
 /// For one remote scan, which takes a second at most where nothing is wrong.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
-/// The same once nothing else is left to do for its query: then it is sooner done here.
+/// The timeout once the query has no other work: scanning locally is then faster than waiting.
 const WAIT_WITHIN: Duration = Duration::from_secs(1);
-/// Who failed is left alone for so long.
+/// Backoff after a peer has failed.
 const REST: Duration = Duration::from_secs(30);
 
-/// Who failed, and until when nothing is asked of them.
+/// The peers that failed, and when their backoff ends.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
 
@@ -55,7 +53,7 @@ pub(crate) struct ScanPeers {
     nodes: Vec<NodeId>,
     peers: PeerTransport,
     clock: Arc<dyn Clock>,
-    /// What is answered within this time needs nobody else: a hop, and reading the query again, cost more than they save.
+    /// A query that finishes within this time stays local: a network hop and parsing it again cost more than they save.
     patience: Duration,
     resting: PeerBackoff,
 }
@@ -67,7 +65,7 @@ impl std::fmt::Debug for ScanPeers {
 }
 
 impl ScanPeers {
-    /// Those who may be asked now; `None` when there is nobody else.
+    /// The peers available now; `None` if there are none.
     pub(crate) fn of(
         view: &RingView,
         peers: PeerTransport,
@@ -91,7 +89,7 @@ impl ScanPeers {
     }
 }
 
-/// Of these nodes the one that a block belongs to.
+/// The block's home among `nodes`, by rendezvous hashing.
 fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
     // The lower half of a name is random.
     let block = block.0 as u64;
@@ -118,7 +116,7 @@ impl RemoteScanners for ScanPeers {
             let answer = peers.ask(to, PeerRequest::Look(remote_scan).encode(), ASK_WITHIN).await;
             match answer.map(PeerResponse::decode) {
                 Ok(Ok(PeerResponse::ScanStats(response))) => Some(response),
-                // It is this query that asks too much there, not the node that is unwell.
+                // The query exceeded a limit there; the node is healthy and gets no backoff.
                 Ok(Ok(PeerResponse::Refused(_))) => None,
                 _ => {
                     resting.rests(to, clock.monotonic());

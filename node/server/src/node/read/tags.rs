@@ -1,8 +1,8 @@
-//! Which attributes there are, and which values they have.
+//! Tag name and tag value lookups, for autocompletion.
 //!
 //! Names come from the lists of keys that every live table and row group keeps, values from the dictionaries of their
-//! columns; each chunk is asked once, on threads that may wait for the object store. A lookup whose time is up answers
-//! with what it has and says so: somebody is typing.
+//! columns; each chunk is asked once, on threads that may wait for the object store. A lookup whose time is up returns
+//! a result marked as partial, because a user is typing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,8 +121,7 @@ impl Reader {
     }
 }
 
-/// Of a tag that every span has another value of that is milliseconds of sorting, which is done in turns with others as all
-/// of it.
+/// Merges the parts while holding a CPU slot: sorting a high-cardinality tag takes milliseconds.
 async fn bring_together(
     scheduler: &Arc<FairScheduler>,
     tenant: &TenantId,
@@ -141,7 +140,7 @@ async fn bring_together(
         .map_err(|_| ApiError::new(Kind::Internal, "sorting values was lost"))
 }
 
-/// Waits for a scan; when the time is up it ends at its threads' next look at the budget, with what it has.
+/// Waits for a scan. On timeout the scan ends at its threads' next budget check, with partial results.
 async fn in_time<T>(
     scan: impl Future<Output = search::Result<Scanned<T>>>,
     time_max: Duration,
@@ -183,7 +182,7 @@ fn spell_values(mut values: TagValues, bytes_max: usize) -> ValuesAnswer {
     }
 }
 
-/// Shows what was collected so far as an answer.
+/// Publishes the results so far as a preview.
 struct Watcher<A, F> {
     preview: Arc<Progress<A>>,
     spell: F,

@@ -1,6 +1,6 @@
 //! Puts the OTLP message of one trace together from the spans that were found of it.
 //!
-//! Pure and as long as the trace: [`super::trace_lookup`] runs it on the threads of queries.
+//! Pure, with a cost that grows with the trace: [`super::trace_lookup`] runs it on the threads of queries.
 
 use bytes::Bytes;
 use model::tree::{Node, ShownAs, distinct_ids};
@@ -23,7 +23,7 @@ pub(super) fn assemble(
 ) -> Result<(AssembledTrace, bool), ApiError> {
     let mut assembler = TraceAssembler::for_answer(bytes_max);
     let mut is_picked = false;
-    // By all there is of the trace, so that ids do not depend on what is picked.
+    // Computed over the whole trace, so that ids do not depend on which spans are picked.
     let shown = shown_ids(trace, tables);
     for (spans, shown) in tables.iter().zip(&shown) {
         is_picked |= push_table(spans, shown, pick, &mut assembler)?;
@@ -35,7 +35,7 @@ pub(super) fn assemble(
 pub(super) fn separate_shared_ids(trace: Bytes) -> Result<Bytes, ApiError> {
     let mut spans = Trace::decode(trace.clone())
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
-    // Else as it is, with fields that nobody here knows.
+    // Without shared ids the bytes stay unchanged, which preserves unknown fields.
     Ok(match wire::assemble::separate_shared_ids(&mut spans) {
         true => spans.encode_to_vec().into(),
         false => trace,

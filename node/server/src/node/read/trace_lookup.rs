@@ -27,10 +27,9 @@ const PAUSE: Duration = Duration::from_millis(150);
 const WRITTEN_TIMES: usize = 4;
 
 impl Reader {
-    /// Looks the trace up where all of it is known.
+    /// Looks the trace up on a node that has all its spans.
     pub(super) async fn find_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
-        // Picks stay here: they are no part of what nodes say to each other. Nor does a leader have to be asked by whom less
-        // than everything is enough for.
+        // Peer messages cannot carry a pick, and only a strict query that includes live spans needs the leader.
         let is_sent =
             query.sources != TraceSources::Blocks && query.pick.is_none() && query.consistency == Consistency::Strict;
         let Some(peers) = self.peers.as_ref().filter(|_| is_sent) else {
@@ -78,7 +77,7 @@ impl Reader {
             let asked = match there.filter(|(_, target)| *target != self.ring.node()) {
                 Some((key, target)) => tokio::select! {
                     answer = self.ask(peers, target, &query) => answer,
-                    // Who hangs is not waited for.
+                    // Stop waiting for a hanging node once another one leads.
                     _ = self.tails.shards.other_leader(key, target) => continue,
                 },
                 None => None,
@@ -113,7 +112,7 @@ impl Reader {
     async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
         let mut answer = TraceAnswer::default();
         let tenant = query.tenants.first().map_or("", |tenant| tenant.as_str());
-        // How large a trace may be is a limit of its own; here counts what it takes beside others.
+        // Trace size has its own limit; this budget only charges the memory shared with other queries.
         let limits = Limits {
             memory_max: u64::MAX,
             ..budget_limits(&self.common.limits.load().of(tenant))
@@ -157,7 +156,7 @@ impl Reader {
         Ok(answer)
     }
 
-    /// Runs what takes milliseconds for a trace of megabytes on the threads of queries.
+    /// Runs `work` on the query threads: assembling a trace of megabytes takes milliseconds.
     async fn assemble<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,

@@ -1,10 +1,10 @@
-//! What a node asks itself before it says that it is ready, so that the first who ask do not wait for it.
+//! Cache warm-up: queries that a node runs before it reports ready, so that the first user queries are fast.
 //!
-//! A program that was just started has no column of any block in memory, nor the memory to work in. So it asks what
-//! dashboards ask of the last hour, and throws the answers away: what was read stays in the caches.
+//! A program that was just started has no column of any block in memory, nor the memory to work in. So it runs typical
+//! dashboard queries over the last hour and discards the results; the columns stay cached.
 //!
 //! Invariants: it takes [`TIME_MAX`] at most and reads [`BYTES_MAX`] of blocks per query; it asks no other node, since
-//! those are asked by others at that time; what goes wrong here keeps no node from starting.
+//! those are asked by others at that time; a failure here never prevents startup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use search::snapshot::Snapshot;
 use super::reader::Reader;
 use crate::querier::budget_limits;
 
-/// Whoever waits for a node to be ready hardly notices.
+/// Short enough not to delay readiness noticeably.
 const TIME_MAX: Duration = Duration::from_secs(1);
-/// A part of what the caches hold.
+/// A fraction of the caches' capacity.
 const BYTES_MAX: u64 = 128 << 20;
-/// How far back; what Grafana shows unless told otherwise.
+/// Grafana's default time range.
 const WINDOW_NANOS: u64 = 3_600_000_000_000;
 const STEPS: u64 = 60;
 /// As many as Grafana gets.
 const EXEMPLARS: usize = 100;
 /// Services, durations and times.
 const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
-/// Names, kinds, states and who called whom. No trace has so many spans.
+/// Reads names, kinds, statuses and the span tree. No trace has so many spans.
 const CALLS: &str = "{ name =~ \".*[a-z].*\" && kind != internal } >> { status != error } | count() > 1000000000";
 
 impl Reader {
@@ -64,12 +64,12 @@ impl Reader {
         };
         let calls = Arc::new(SearchPlan::new(&query::parse(CALLS)?, calls)?);
         for tenant in self.busiest(window) {
-            // Blocks alone: live spans are in memory, or with others.
+            // Blocks alone: live spans are in memory, or on other nodes.
             let blocks = Arc::new(Snapshot::take_now(&*self.ring, &[], &tenant)?);
             let mut limits = budget_limits(&self.common.limits.load().of(tenant.as_str()));
             limits.bytes_max = limits.bytes_max.min(BYTES_MAX);
             let tenants = [tenant];
-            // One that reaches a limit has read what it may; the next reads other columns, or of another tenant.
+            // Hitting a limit is fine; the next query reads other columns or another tenant.
             let (context, _cancel) = self.context(&tenants, limits);
             let measured = search::measure::measure(&blocks, &latencies, &context, None).await;
             let (context, _cancel) = self.context(&tenants, limits);

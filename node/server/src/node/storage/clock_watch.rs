@@ -1,8 +1,8 @@
 //! Whether this machine's clock can be relied on: compares it with the ring's time.
 //!
-//! Owns [`ClockWatch`], which runs on every node: credentials are judged by the ring's time while the clock is wrong, and whoever has
-//! a wrong clock may be the next to look after the store. That nothing is deleted by its age meanwhile is the affair of
-//! [`Safeguards`].
+//! Owns [`ClockWatch`], which runs on every node: credentials are judged by the ring's time while the clock is wrong,
+//! and a node with a wrong clock may be the next to look after the store. [`Safeguards`] prevents deletion by age
+//! meanwhile.
 //!
 //! Invariant: an old time of the ring proves nothing. It is that of the ring's last command, so after a rest of the whole cluster, or
 //! without a leader, it is behind every clock until it goes on.
@@ -41,12 +41,12 @@ pub(super) struct ObservedRingTime {
     unix_nanos: u64,
     /// Since when, by the monotonic clock.
     since: Duration,
-    /// Its last step was about as long as it took, so it was no step from an old time to another.
+    /// The ring's time last advanced by about the elapsed time, so it is not being replayed from old entries.
     is_steady: bool,
 }
 
 impl ObservedRingTime {
-    /// Whether the ring's time goes on.
+    /// Whether the ring's time is advancing.
     fn goes_on(&mut self, ring_unix_nanos: u64, monotonic: Duration) -> bool {
         let took = monotonic.saturating_sub(self.since);
         if ring_unix_nanos == self.unix_nanos {
@@ -54,7 +54,7 @@ impl ObservedRingTime {
         }
         let is_steady = match ring_unix_nanos.checked_sub(self.unix_nanos) {
             Some(step) => Duration::from_nanos(step).abs_diff(took) <= STANDS_MAX,
-            // An operator has corrected it.
+            // An operator has reset the ring's time.
             None => true,
         };
         *self = Self {
@@ -80,12 +80,12 @@ impl ClockWatch {
     fn look(&mut self) {
         let (clock, now) = (&self.common.clock, self.catalog.now());
         let goes_on = self.seen.goes_on(now.unix_nanos, clock.monotonic());
-        // One that is ahead of this clock is not too old.
+        // A ring time ahead of this clock cannot be stale.
         if !goes_on && now.unix_nanos <= clock.unix_nanos() {
             return;
         }
         let fault = self.safeguards.clock_fault(now);
-        // It stands still between two commands, and without a leader.
+        // The ring's time stands still between two commands, and without a leader.
         let stood = clock.monotonic().saturating_sub(self.seen.since).as_nanos();
         let ring = now.unix_nanos.saturating_add(u64::try_from(stood).unwrap_or_default());
         self.common.access.correct_clock(fault.is_some().then_some(ring));
@@ -96,7 +96,7 @@ impl ClockWatch {
     }
 }
 
-/// What an operator should do about the clock.
+/// Advice for an operator about a clock fault.
 fn advice(fault: Safeguard) -> Option<String> {
     match fault {
         Safeguard::ClockJumped { moved } => Some(format!(
@@ -114,7 +114,7 @@ fn advice(fault: Safeguard) -> Option<String> {
     }
 }
 
-/// For people.
+/// Rounds a duration for messages.
 fn roughly(time: Duration) -> Period {
     let minutes = time.as_secs().div_ceil(60);
     Period::minutes(if minutes < 48 * 60 {
@@ -126,7 +126,7 @@ fn roughly(time: Duration) -> Period {
 
 #[cfg(test)]
 mod tests {
-    //! What the machine's clock and the ring's time show in, what is said of the clock out.
+    //! Tests the clock notice for given machine and ring times.
 
     use catalog::{Catalog, RingTime};
     use model::{Clock as _, ManualClock};
@@ -157,7 +157,7 @@ mod tests {
     }
 
     impl Machine {
-        /// Its clock shows `own`, while the last command of the ring is of `ring`.
+        /// A machine whose clock shows `own`, while the last command of the ring is of `ring`.
         fn new(own: u64, ring: u64) -> Self {
             let clock = Arc::new(ManualClock::at(own));
             let ring = Arc::new(LocalCatalog::new(Catalog::default(), ring_time(ring)));
@@ -171,7 +171,7 @@ mod tests {
             Self { clock, ring, watch }
         }
 
-        /// What is said after so many seconds, when the ring's time is `ring`.
+        /// The notice after so many seconds, when the ring's time is `ring`.
         fn look(&mut self, seconds: u64, ring: u64) -> String {
             self.clock.advance(Duration::from_secs(seconds));
             self.ring.set_now(ring_time(ring));
@@ -187,7 +187,7 @@ mod tests {
     fn a_clock_that_is_behind_is_seen_at_once() {
         let mut machine = Machine::new(NOW - HOUR, NOW);
         assert!(machine.look(0, NOW).contains("behind"));
-        // Credentials end while nobody leads, too.
+        // Credentials also expire while there is no leader.
         for minutes in 1..4 {
             assert!(machine.look(60, NOW).contains("behind"));
             assert_eq!(
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(machine.look(0, NOW), "");
         assert_eq!(machine.look(10, NOW), "");
         assert!(machine.look(10, NOW + 20 * SECOND).contains("ahead of"));
-        // Without a leader it stands.
+        // Without a leader the ring's time stands still.
         assert!(machine.look(3_600, NOW + 20 * SECOND).contains("ahead of"));
     }
 
@@ -213,13 +213,13 @@ mod tests {
     fn an_old_time_of_the_ring_is_no_fault_of_the_clock() {
         let mut machine = Machine::new(NOW, NOW - 60 * HOUR);
         assert_eq!(machine.look(0, NOW - 60 * HOUR), "");
-        // Its log is read back.
+        // The ring's log is replayed.
         assert_eq!(machine.look(10, NOW - 50 * HOUR), "");
         for seconds in [10, 30, 30] {
             let now = machine.clock.unix_nanos();
             assert_eq!(machine.look(seconds, now), "");
         }
-        // Nobody leads for an hour, then somebody does.
+        // The ring has no leader for an hour, then elects one.
         let before = machine.clock.unix_nanos();
         for seconds in [3_600, 10] {
             assert_eq!(machine.look(seconds, before), "");

@@ -1,4 +1,4 @@
-//! What a node opens on its own disk: the log, and the cache of what lies in the object store.
+//! Opens the node's local storage: the write-ahead log and the disk cache of the object store.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub(crate) fn prepare(data_dir: &Path, platform: &Platform) -> anyhow::Result<()
     made.with_context(|| format!("cannot make the folder {}", snapshot_dir.display()))
 }
 
-/// Opens the log as soon as no other process has it, and clears what is only a cache of it. After a pod was deleted by force, the
-/// next one starts while the former is still ending.
+/// Opens the log as soon as no other process has it, and clears the files derived from it. After a pod was deleted by
+/// force, the next one starts while the former is still ending.
 pub(crate) async fn take_over(common: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
     let data_dir = common.settings.node.data_dir.as_path();
     let begun = common.clock.monotonic();
@@ -60,12 +60,12 @@ pub(crate) async fn take_over(common: &NodeContext, id: NodeId, platform: &Platf
     Ok(wal)
 }
 
-/// Opens the log and says what was found in it.
+/// Opens the log and reports the outcome of its recovery.
 pub(crate) fn open_wal(common: &NodeContext, id: NodeId, platform: &Platform, dir: &Path) -> anyhow::Result<Wal> {
     let settings = &common.settings.wal;
     let clock = Arc::clone(&common.clock);
     let wal_driver = platform.wal_driver.clone();
-    // After a failed sync nobody knows what is on the disk: stop before anybody is told otherwise.
+    // After a failed fsync the disk's contents are unknown: stop before anything more is acknowledged.
     let on_fatal = move |error: &WalError| {
         tracing::error!(
             error = error as &dyn std::error::Error,

@@ -1,7 +1,7 @@
-//! One generation's flushes: when to cut, when to upload, when it is over, when the log may forget.
+//! One generation's flushes: when to cut, when to upload, when to retire it, when to purge the log.
 //!
 //! Only where the generation is led and live is anything cut, uploaded or sealed; a deposed leader that does so late is
-//! fenced by the catalog. Every member lets its own log forget what the log itself says is in blocks.
+//! fenced by the catalog. Every member purges its own log up to the flush point recorded in the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,15 +33,15 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = shard::circuit_breaker::REST_MAX;
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
-/// Blocks that wait for the last one of the shard's former generation: of two that share traces the later one says so, and two
-/// leaders that upload at the same moment would both be the earlier. Who has more than these goes on; the former one may never
-/// end.
+/// Blocks that wait for the last one of the shard's former generation: of two that share traces the later one says so,
+/// and two leaders that upload at the same moment would both be the earlier. A leader with more blocks than this goes
+/// on; the former one may never end.
 const WAIT_FOR_FORMER: usize = 3;
 const PURGE_WITHIN: Duration = Duration::from_secs(30);
 /// Length of the error in a notice; clouds answer with pages.
 const NOTICE_CHARS: usize = 800;
 
-/// What a flush needs.
+/// The components that one generation's flush task uses.
 pub(crate) struct FlushContext {
     pub(crate) flusher: Flusher,
     pub(crate) group: Group<ShardMachine>,
@@ -71,7 +71,7 @@ pub(crate) async fn run(room: FlushContext, stop: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
         }
         let outcome = tokio::select! {
-            // Dropping a round leaves the log as it was; at worst an object that nobody names.
+            // Dropping a round leaves the log as it was; at worst it leaves an orphan object.
             () = stop.cancelled() => return,
             outcome = room.round(&mut forgotten) => outcome,
         };
@@ -91,7 +91,7 @@ pub(crate) async fn run(room: FlushContext, stop: CancellationToken) {
     }
 }
 
-/// What `/status` says of one shard's flushes. Taken back when they go well again, or are another node's.
+/// The `/status` notices about one shard's flushes. Cleared when flushes succeed again or leadership moves.
 struct FlushNotices {
     notices: Arc<Notices>,
     part: u64,
@@ -126,7 +126,7 @@ impl FlushContext {
                 let turn = self.builds.acquire().await?;
                 let cut = self.flusher.cut().await;
                 drop(turn);
-                // What is spooled already can go up although nothing new can be built.
+                // Spooled blocks can be uploaded even if no new one can be built.
                 if let Err(error) = cut {
                     self.upload(forgotten).await?;
                     return Err(error.into());
@@ -164,8 +164,8 @@ impl FlushContext {
         is_due(&waiting, settings, self.heads_high, self.wal.level(), now)
     }
 
-    /// Uploads what waits, and says in the log itself what blocks cover, so that every member lets go of that part: by these
-    /// uploads, by ranges without spans, or by uploads before a failure or a restart.
+    /// Uploads the spooled blocks and records the flush point in the log, so that every member purges up to it. The
+    /// point is advanced by these uploads, by ranges without spans, or by uploads before a failure or a restart.
     async fn upload(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
         loop {
             if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) {
@@ -219,7 +219,7 @@ impl FlushContext {
         Ok(true)
     }
 
-    /// Covers what is left of a generation that is over, and retires it once blocks have all of it.
+    /// Covers the rest of a sealed generation, and retires it once blocks have all of it.
     async fn finish(&self) -> anyhow::Result<()> {
         let key = self.flusher.shard.group();
         let Some(last) = self.flusher.shard.sealed() else {
@@ -234,8 +234,9 @@ impl FlushContext {
     }
 }
 
-/// Whether a former generation that had some of its traces has blocks to come. One that is over itself does not wait for one that
-/// nobody seals: that may have lost its majority, and as long as both are there few other shards can be moved.
+/// Whether a former generation that had some of its traces has blocks to come. A sealed generation does not wait for
+/// one whose seal is still uncommitted: that may have lost its majority, and as long as both are there few other shards
+/// can be moved.
 fn has_former(map: &ShardMap, key: GroupKey, is_over: bool) -> bool {
     let Some(range) = map.range_of(key) else { return false };
     map.sealed.iter().any(|(former, sealed)| {
@@ -244,13 +245,13 @@ fn has_former(map: &ShardMap, key: GroupKey, is_over: bool) -> bool {
     })
 }
 
-/// What a shard has that is not in a block.
+/// A shard's unflushed data.
 #[derive(Debug, Clone, Copy)]
 struct Waiting {
     tail: TailSize,
     heap_bytes: usize,
     spooled_blocks: usize,
-    /// The log may not give back what is only there and in memory.
+    /// The log may be unable to replay spans whose only other copy is in memory.
     log_is_damaged: bool,
 }
 

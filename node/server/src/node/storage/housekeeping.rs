@@ -10,13 +10,13 @@
 //! | the machine's clock against the ring's time, on every node ([`super::clock_watch`]) | 10 seconds | stop token |
 //! | the catalog, folded into the store | within seconds of the cluster's first block, then each interval of retention, before anything is deleted | stop token |
 //!
-//! Merges wait for the first copy of the catalog in the store: without one nobody could tell which flushed blocks a merged
+//! Merges wait for the first copy of the catalog in the store: without one it is unknown which flushed blocks a merged
 //! one replaces, so a cluster that lost every disk could not be made again ([`shard::rebuild`]).
 //!
-//! But for its own caches and clock, only the node that leads the ring does any of it: two would do the same work, and one of
-//! them in vain, since the catalog takes a replacement once.
+//! Apart from caches and clock, only the ring's leader runs these tasks: two would do the same work, and one of them in
+//! vain, since the catalog takes a replacement once.
 //!
-//! All of them may be stopped between any two steps: what they leave is collected by the next run.
+//! Every task may be stopped between any two steps: the next run collects the leftovers.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -56,24 +56,24 @@ const MERGES_PER_MEASUREMENT: u32 = 16;
 
 /// How often a node looks for the cluster's first block, while the store has no copy of the catalog.
 const FIRST_COPY_EVERY: Duration = Duration::from_secs(1);
-/// When it tries again after the store refused that copy.
+/// Retry delay after the store refused the first checkpoint.
 const FIRST_COPY_AGAIN: Duration = Duration::from_secs(10);
 
 const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 const RETENTION_NOTICE: &str = "retention";
 
-/// What the maintenance tasks share.
+/// State shared by the maintenance tasks.
 pub(crate) struct Housekeeping {
     pub(crate) common: NodeContext,
     pub(crate) store: Store,
     pub(crate) catalog: Arc<dyn CatalogClient>,
-    /// Whose catalog it is.
+    /// The id of the cluster that owns the catalog.
     pub(crate) cluster: u128,
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     pub(crate) metrics: Arc<HousekeepingMetrics>,
-    /// Whether it is this node's turn.
+    /// Whether this node is currently responsible for maintenance.
     pub(crate) is_ours: IsOurs,
     pub(crate) caches: Caches,
     pub(crate) safeguards: Arc<Safeguards>,
@@ -102,7 +102,7 @@ impl Caches {
         }
     }
 
-    /// What the catalog forgot, whoever deleted it and wherever that was, goes from this node too.
+    /// Evicts objects that have left the catalog, whichever node deleted them.
     async fn forget(&self, view: &CatalogView, store: &Store) {
         let named = Objects::named(view, store);
         self.columns.keep_only(&named);
@@ -119,7 +119,7 @@ impl Caches {
 pub(crate) type IsOurs = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl Housekeeping {
-    /// Starts all of them.
+    /// Starts all maintenance tasks.
     pub(crate) fn start(self, data_dir: &Path, background: &Background) -> anyhow::Result<()> {
         let settings = &self.common.settings;
         let safeguards = self.safeguards;
@@ -252,7 +252,7 @@ async fn merge(
                 Duration::ZERO
             }
         };
-        // That looks at every block of every tenant.
+        // Measure only occasionally: it visits every block of every tenant.
         merges = merges.wrapping_add(1);
         if !pause.is_zero() || merges.is_multiple_of(MERGES_PER_MEASUREMENT) {
             compactor.measure_outstanding();
@@ -264,7 +264,7 @@ async fn merge(
     }
 }
 
-/// Looks at one tenant after the other. The first round brings the directories of all indexes into memory.
+/// Indexes one tenant after the other. The first round brings the directories of all indexes into memory.
 async fn index(indexer: Indexer, beat: Duration, is_ours: IsOurs, stop: CancellationToken) {
     loop {
         let view = indexer.catalog.view();
@@ -294,7 +294,7 @@ async fn index(indexer: Indexer, beat: Duration, is_ours: IsOurs, stop: Cancella
     }
 }
 
-/// Those who delete, and what they must know first.
+/// Retention and garbage collection, with the catalog checkpoint that must precede them.
 struct Deleters {
     common: NodeContext,
     retention: Retention,
@@ -307,7 +307,7 @@ struct Deleters {
 impl Deleters {
     async fn keep(self, is_ours: IsOurs, stop: CancellationToken) {
         let beat = self.common.settings.retention.interval.duration();
-        // Beats until the store is looked through. Before anything is deleted from it, too.
+        // Intervals until the next survey. Starts at 0, so that a survey precedes any deletion.
         let mut until_survey = 0;
         loop {
             tokio::select! {
@@ -348,7 +348,7 @@ impl Deleters {
             pause = FIRST_COPY_AGAIN;
             match has_root(&self.folder.store).await {
                 Ok(true) => self.has_copy.store(true, Ordering::Relaxed),
-                // What the store holds is looked at first: no copy is made of a catalog that is older than the store.
+                // Survey the store first: a catalog older than the store must not be checkpointed.
                 Ok(false) => {
                     if self.survey().await && self.retention.safeguards.check_store(self.folder.catalog.now()).is_ok() {
                         self.fold().await;
@@ -363,7 +363,7 @@ impl Deleters {
         std::future::pending().await
     }
 
-    /// Collects orphans and looks at everything; whether it came to its end.
+    /// Surveys the store and collects orphans; returns whether the run completed.
     async fn survey(&self) -> bool {
         match self.collector.run().await {
             Ok(run) => {
@@ -390,7 +390,7 @@ impl Deleters {
     async fn fold(&self) {
         let folded = self.folder.run().await;
         if folded.is_ok() {
-            // Whatever the outcome, there is a root now.
+            // A root exists now, regardless of the outcome.
             self.has_copy.store(true, Ordering::Relaxed);
         }
         let notice = match folded {
@@ -454,7 +454,7 @@ pub(crate) fn say(notices: &Notices, subject: &'static str, notice: Option<Strin
     notices.set(subject, notice);
 }
 
-/// What an operator should know before much is deleted at once.
+/// The warning that precedes a mass deletion.
 fn about_large_drops(waiting: &[LargeDrop], wait: Period) -> Option<String> {
     let largest = waiting.iter().max_by_key(|drop| drop.due)?;
     let others = match waiting.len() - 1 {
@@ -469,7 +469,7 @@ fn about_large_drops(waiting: &[LargeDrop], wait: Period) -> Option<String> {
     ))
 }
 
-/// What an operator should do about the store; `None` when it holds what the catalog says.
+/// Advice for an operator; `None` if the store matches the catalog.
 fn advice(run: &CollectorRun) -> Option<String> {
     if let Some(key) = run.an_unknown.as_ref() {
         return Some(format!(

@@ -1,17 +1,18 @@
-//! Whose prefix it is: `<prefix>/owner.json` names the cluster whose catalog names the blocks there.
+//! Ownership of the bucket prefix: `<prefix>/owner.json` names the cluster whose catalog names the blocks there.
 //!
 //! Objects that no catalog names are collected. A second catalog over the same objects, be it of another cluster or of a
 //! disk that came back empty, would therefore collect the blocks of the first. So:
-//! - Whoever founds a cluster finds the prefix without an owner and without blocks ([`vacant`]), or does not found it.
+//! - A cluster is founded only on a prefix without an owner and without blocks ([`vacant`]).
 //! - Nothing is written or deleted below a prefix before its owner was read and is this cluster ([`OwnedStore`]). The first
 //!   to ask becomes it, by a write that fails if another was faster.
-//! - A prefix without an owner is not that of a cluster whose catalog names objects there, or which was its owner a moment
-//!   ago: a volume is not mounted, or somebody emptied it. What would be written there is gone when the volume is back, so
-//!   the log keeps it. Only somebody who knows that the objects are lost for good can say so, by writing the file.
+//! - A prefix without an owner is not that of a cluster whose catalog names objects there, or which was its owner a
+//!   moment ago: a volume is not mounted, or somebody emptied it. Data written there would be gone when the volume is
+//!   back, so the log keeps it. Only an administrator who knows that the objects are lost for good can say so, by
+//!   writing the file.
 //! - A folder's volume can be unmounted while the node runs, without an error: there the owner is read before and after
 //!   each write, not once.
 //! - The owner keeps its name (`node.cluster`): a node that is set to another does not join it and does not start.
-//! - That the store cannot be asked is no reason not to start: what is acknowledged waits in the log until it can.
+//! - An unreachable store does not prevent startup: acknowledged spans wait in the log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,22 +30,22 @@ use serde::{Deserialize, Serialize};
 
 /// Where blocks, their indexes and the catalog of them are.
 const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
-/// Ours has a tenth of it.
+/// Ten times the size of the file that we write.
 const OWNER_BYTES_MAX: u64 = 4 << 10;
-/// Time a start waits to hear whose prefix of the object store it is.
+/// How long startup waits to learn the prefix's owner.
 const OWNER_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Owner {
-    /// Its id, made when it was founded.
+    /// The cluster's id, generated at founding.
     cluster: String,
-    /// What its settings call it (`node.cluster`). `None`: founded before names were kept.
+    /// The configured name (`node.cluster`). `None`: founded before names were kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
 }
 
 impl Owner {
-    /// Its id as a number; `key` is where it was read.
+    /// The cluster id as a number; `key` is where it was read.
     fn id(&self, key: &Path) -> anyhow::Result<u128> {
         u128::from_str_radix(&self.cluster, 16).with_context(|| format!("{key} does not name a cluster"))
     }
@@ -61,7 +62,7 @@ impl Owner {
 
 /// Whether a new cluster may be founded on `prefix`.
 ///
-/// Errors: in one sentence, why not and what to do; or that the store cannot be asked.
+/// Errors: the prefix is in use (with the remedy), or the store is unreachable.
 pub(crate) async fn vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
     const ADVICE: &str = "start with the data directory of that cluster, or set another storage.prefix; if all its data \
                           directories are lost, `vivace catalog rebuild` makes a new one of what the object store holds";
@@ -83,9 +84,9 @@ pub(crate) async fn vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::
     Ok(())
 }
 
-/// Whose `prefix` is.
+/// The id of the cluster that owns `prefix`.
 ///
-/// Errors: it is nobody's, or that of a cluster by another name, or the store cannot be asked.
+/// Errors: the prefix has no owner, the owner has another name, or the store is unreachable.
 pub(crate) async fn of(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<u128> {
     let key = key(prefix);
     let owner = read(objects, &key).await.context("object store")?;
@@ -96,9 +97,9 @@ pub(crate) async fn of(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> 
     owner.id(&key)
 }
 
-/// Whose `prefix` is, whatever the cluster is called: to read from it.
+/// The id of the cluster that owns `prefix`, without checking its name; for read-only use.
 ///
-/// Errors: it is nobody's, or the store cannot be asked.
+/// Errors: the prefix has no owner, or the store is unreachable.
 pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<u128> {
     let key = key(prefix);
     let owner = read(objects, &key).await.context("object store")?;
@@ -184,11 +185,11 @@ async fn read(objects: &dyn ObjectStore, key: &Path) -> Result<Option<Owner>> {
     Ok(Some(owner))
 }
 
-/// The cluster that comes to a prefix.
+/// The cluster that claims a prefix.
 pub(crate) struct PrefixClaim {
-    /// Its id, made when it was founded.
+    /// The cluster's id, generated at founding.
     pub(crate) cluster: u128,
-    /// What its settings call it (`node.cluster`).
+    /// The configured name (`node.cluster`).
     pub(crate) name: String,
     /// Whether its catalog names objects, asked when the prefix has no owner.
     pub(crate) has_objects: Box<dyn Fn() -> bool + Send + Sync>,
@@ -218,11 +219,11 @@ impl OwnedStore {
         })
     }
 
-    /// Reads whose prefix it is, and makes it this cluster's if it is nobody's and never was ours. Asked once, of a store
-    /// that may vanish each time.
+    /// Reads the prefix's owner, and claims the prefix if it has none and was never ours. Checked once, or every time
+    /// for a store that may vanish.
     ///
-    /// Errors: that another cluster owns it, see [`OwnedStore::is_foreign`]; that it was ours and nobody says so any more;
-    /// or that the store cannot be asked. The last two pass.
+    /// Errors: another cluster owns the prefix ([`OwnedStore::is_foreign`]); our owner file is gone; or the store is
+    /// unreachable. The last two are transient.
     pub(crate) async fn confirm(&self) -> Result<()> {
         let was_owner = self.is_owner.load(Ordering::Acquire);
         if was_owner && !self.claim.may_vanish {
@@ -257,8 +258,8 @@ impl OwnedStore {
         self.is_foreign.load(Ordering::Acquire)
     }
 
-    /// A write, or a removal, between two looks at whose prefix it is: where a volume may go in between, only what the second
-    /// look still finds in place is done.
+    /// Checks ownership before a write or removal. If the volume can be unmounted, the write succeeds only after a
+    /// second check.
     async fn in_place<T>(&self, write: impl Future<Output = Result<T>>) -> Result<T> {
         self.confirm().await?;
         let written = write.await?;
@@ -288,7 +289,7 @@ impl OwnedStore {
         }
     }
 
-    /// Who owns it after an attempt to be the first.
+    /// Tries to claim the prefix and returns its owner afterwards.
     async fn claim(&self) -> Result<Owner> {
         let owner = self.as_owner();
         let text = serde_json::to_vec(&owner).map_err(|error| Error::Generic {
@@ -298,7 +299,7 @@ impl OwnedStore {
         let options = PutOptions::from(PutMode::Create);
         match self.objects.put_opts(&self.key, PutPayload::from(text), options).await {
             Ok(_) => Ok(owner),
-            // Somebody was faster; or it was us, and the answer was lost.
+            // Another node claimed it first, or our own claim succeeded and the response was lost.
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
                 let owner = read(&*self.objects, &self.key).await?;
                 owner.ok_or_else(|| Error::Generic {
@@ -325,7 +326,7 @@ impl fmt::Display for OwnedStore {
     }
 }
 
-/// The same store where a stream has to own it.
+/// A shared handle to the store, for streams that must own it.
 #[derive(Debug)]
 pub(crate) struct Owned(pub(crate) Arc<OwnedStore>);
 
@@ -497,7 +498,7 @@ mod tests {
         assert!(folder.delete(&Path::from(BLOCK)).await.is_err());
         assert!(folder.copy(&Path::from(BLOCK), &Path::from("t/c")).await.is_err());
         assert_eq!(objects.list(None).count().await, 0, "nor is the prefix taken anew");
-        // Another life of the same cluster knows only what its catalog names.
+        // After a restart, only the catalog shows that the prefix was in use.
         has_objects.store(true, Ordering::Relaxed);
         for store in [come(true), come(false)] {
             let refused = put(&store, BLOCK).await.unwrap_err().to_string();
@@ -544,7 +545,7 @@ mod tests {
         assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
         assert!(!take(&objects, &prefix(), 8, "c").await.unwrap());
         assert!(take(&objects, &prefix(), 8, "d").await.is_err());
-        // Blocks without an owner are somebody's.
+        // A prefix with blocks is in use even without an owner file.
         put(&*objects, "u/l0/0-1/b.parquet").await.unwrap();
         assert!(take(&objects, &Path::from("u"), 9, "c").await.is_err());
     }

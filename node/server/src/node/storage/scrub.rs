@@ -1,14 +1,14 @@
-//! The log's sealed segments are read again every `wal.scrub_interval`, at `wal.scrub_rate`, to find bytes that rotted
-//! while their spans are still in memory.
+//! WAL scrubbing: the log's sealed segments are read again every `wal.scrub_interval`, at `wal.scrub_rate`, to find bit
+//! rot while the affected spans are still in memory.
 //!
-//! Owns [`DamagedLog`], which says what the last passes found. What follows from damage:
+//! Owns [`DamagedLog`], the findings of the latest passes. Consequences of damage:
 //! - it is logged once per place, counted (`vivace_wal_damaged_places`), and said at `/status` until a pass finds the
 //!   place sound, or the segment was freed;
-//! - every shard that is led here cuts what it has ([`DamagedLog::wants_cut`]): in memory is what the log may not give
-//!   back, and once it is in blocks the segment is freed.
+//! - every shard that is led here cuts its head ([`DamagedLog::wants_cut`]): memory holds spans that the log may not
+//!   replay, and once they are in blocks the segment is freed.
 //!
-//! Nothing stops: what is acknowledged is served from memory, and what cannot be read back after a restart is for recovery
-//! and the other nodes. Out of scope: telling damage from what is not ours to judge ([`wal::Scrub`]).
+//! The node keeps running: acknowledged spans are served from memory, and entries unreadable after a restart are left
+//! to recovery and the other nodes. Out of scope: detecting the damage ([`wal::Scrub`]).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,11 +23,11 @@ use crate::app::NodeContext;
 
 /// Read at once; the disk is left alone between two of these.
 const STEP_BYTES: u64 = 1 << 20;
-/// Places that are kept; what is beyond is damaged all the same.
+/// Most damaged locations to record; there may be more.
 const PLACES_MAX: usize = 1000;
 const NOTICE: &str = "log";
 
-/// What is known of damage in the log.
+/// The known corruption in the log.
 #[derive(Debug, Default)]
 pub(crate) struct DamagedLog {
     places: Mutex<BTreeSet<DamagedPlace>>,

@@ -1,4 +1,5 @@
-//! The generations this node is a member of: opened when the map names them, closed when it does not any more.
+//! Shard replicas: the generations this node is a member of: opened when the map names them, closed when it does not
+//! any more.
 //!
 //! Owns [`Shards`] and [`Replica`]. A replica is a shard, its group, its proposal batcher and two tasks:
 //!
@@ -12,7 +13,7 @@
 //! Invariants: a generation is forgotten only if the ring's view names a newer one of the same shard and not this
 //! one; a view older than our disk forgets nothing.
 //!
-//! Out of scope: who may read a shard ([`crate::node::read::live_tails`]).
+//! Out of scope: when a replica may be read ([`crate::node::read::live_tails`]).
 
 mod repair;
 
@@ -44,10 +45,10 @@ use crate::node::membership::ring::RingClient;
 use crate::node::write::proposal_batcher::ProposalBatcher;
 use crate::node::write::state_machine::ShardMachine;
 
-/// How often is looked even if the ring says nothing, so that what failed is tried again.
+/// Interval of reconciliation when the ring does not change, so that failed steps are retried.
 const LOOK: Duration = Duration::from_secs(1);
-/// Who is not preferred lets the preferred node found a generation, and then the others before it, each for this long. Nothing of
-/// the shard can be written or read meanwhile; but founders who stand against each other take longer.
+/// Stagger between attempts to initialize a generation: the preferred node goes first, then the others in order. The
+/// shard is unavailable meanwhile, but competing candidates would take longer.
 const FOUND_AFTER: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a log that is being read back waits for a full disk before it tries again.
@@ -65,7 +66,7 @@ pub(crate) struct Replica {
     tasks: TaskTracker,
 }
 
-/// What all replicas share.
+/// Components shared by all replicas.
 pub(crate) struct ReplicaContext {
     pub(crate) common: NodeContext,
     pub(crate) groups: Groups,
@@ -148,7 +149,7 @@ impl Shards {
             .sum()
     }
 
-    /// Opens what the map names and this node lacks, closes and forgets what is gone.
+    /// Opens the replicas that the map assigns to this node; closes and deletes the retired ones.
     pub(crate) async fn reconcile(&self) {
         let view = self.context.ring.ring_view();
         let me = self.context.ring.node();
@@ -217,7 +218,8 @@ impl Shards {
         if members.len() == 1 {
             group.found(members).await?;
         } else {
-            // Not waited for: it takes until others have opened it, who may be waiting for the next generation to be opened here.
+            // Not awaited: it finishes only when other members have opened the group, and they may be waiting for this
+            // node to open the next one.
             let me = context.ring.node();
             let before = members
                 .iter()
@@ -313,7 +315,7 @@ impl Shards {
             for replica in self.all() {
                 let view = self.context.ring.ring_view();
                 let members = view.state.map.live_generations().find(|(key, _)| *key == replica.key);
-                // One that ended while it was opened has no members any more, and never gets a leader.
+                // A generation that ended while it was opened has no members any more, and never gets a leader.
                 if members.is_none_or(|(_, members)| members.len() > 1) {
                     continue;
                 }
@@ -344,7 +346,7 @@ impl Shards {
         }
     }
 
-    /// Waits until what is in the logs now is applied here, for a moment at most.
+    /// Waits, for at most `within`, until the entries now in the logs are applied locally.
     pub(crate) async fn apply_rest(&self, within: Duration) {
         let ends: Vec<_> = self
             .all()
@@ -358,7 +360,7 @@ impl Shards {
                 }
             }
         };
-        // Without a majority it may never be.
+        // Without a majority the entries may never be applied.
         let _ = tokio::time::timeout(within, applied).await;
     }
 
@@ -376,7 +378,7 @@ impl Replica {
         self.tasks.close();
         self.tasks.wait().await;
         let shard = Arc::clone(&self.shard);
-        // What is not counted now is counted nowhere. An error is a panic, which has been reported.
+        // No other node would count these spans. An error is a panic, which has been reported.
         let _ = tokio::task::spawn_blocking(move || shard.count_spans()).await;
     }
 }
@@ -397,7 +399,7 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
             match filled {
                 Ok(true) => tracing::info!(shard = %shard.group(), term = now.term, "live spans are here"),
                 Ok(false) => {}
-                // It is replaced.
+                // A damaged replica is replaced, so stop retrying.
                 Err(_) if group.damage().is_some() => return,
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), shard = %shard.group(), "cannot read the tail back yet");
@@ -424,7 +426,7 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
     }
 }
 
-/// Reads the tail back from the log. What earlier leaders committed is applied before it begins.
+/// Reads the tail back from the log. Entries committed by earlier leaders are applied first.
 async fn fill(shard: &Arc<Shard>, group: &Group<ShardMachine>, ring: &Arc<RingClient>) -> anyhow::Result<bool> {
     group.read_index().await?;
     let (shard, group, watermark) = (Arc::clone(shard), group.clone(), ring.watermark(shard.group()));

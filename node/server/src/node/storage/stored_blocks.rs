@@ -1,4 +1,4 @@
-//! The blocks of the cluster in the object store, and what this node keeps of them in memory and on its disk.
+//! The blocks of the cluster in the object store, with this node's memory and disk caches of them.
 //!
 //! ```text
 //! blocks ─► columns (memory) ─► on_disk, where the store is not a folder ─► joined reads ─► reads (watched) ─► store
@@ -50,8 +50,8 @@ impl StoredBlocks {
         ));
         let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(Arc::clone(&reads) as _));
         let on_disk = disk::cache(settings, Arc::clone(&joining))?;
-        // Half of each: what is decoded is several times as long, but what is hot is little, and is not asked for as it is
-        // stored any more.
+        // Half for each cache: decoded columns are several times larger, but the hot set is small and no longer needs
+        // its stored form.
         let columns_max = common.budgets.column_cache.bytes();
         let (stored_max, decoded_max) = (columns_max / 2, columns_max - columns_max / 2);
         let columns = Arc::new(ColumnCache::new(

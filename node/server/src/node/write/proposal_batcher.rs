@@ -1,8 +1,8 @@
-//! One shard's way into the log: gathers sub-batches, makes an entry of them, proposes it.
+//! Batches one shard's sub-batches into Raft entries and proposes them.
 //!
-//! Owns [`ProposalBatcher`]. Gathering is what makes entries large and syncs few. It costs no latency when there is nothing to
-//! gather: while no entry is under way, what comes is proposed at once; while one is, the next gathers until it is large
-//! enough, old enough, or the way is free.
+//! Owns [`ProposalBatcher`]. Batching makes entries large and syncs few. It adds no latency when idle: with no entry in
+//! flight, a sub-batch is proposed at once; otherwise the next entry grows until it is large enough, old enough, or the
+//! previous one is done.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,19 +25,19 @@ const QUEUE: usize = 1024;
 /// Entries under way at once: enough to overlap compressing with syncing.
 const UNDER_WAY: usize = 4;
 
-/// For an entry to be committed. Without a majority it may never be; who waits tries elsewhere.
+/// Commit timeout. Without a majority an entry may never commit; the caller then retries elsewhere.
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
 
-/// One sub-batch and who waits for it.
+/// One sub-batch and the channel for its result.
 struct Submission {
     sub_batch: SubBatch,
     done: oneshot::Sender<Result<(), WriteError>>,
 }
 
-/// Why a sub-batch is not known to be stored. Sending it again is safe: it is recognised.
+/// Why a sub-batch is not known to be stored. A retry is safe, because it is deduplicated.
 #[derive(Debug, Clone)]
 pub(crate) enum WriteError {
-    /// Somebody else leads, or nobody.
+    /// This node is not the leader; carries the leader, if known.
     NotLeader(Option<NodeId>),
     /// The generation takes nothing more.
     Sealed,
@@ -57,7 +57,7 @@ impl From<ConsensusError> for WriteError {
     }
 }
 
-/// The entrance. Dropping all of them ends the task.
+/// The handle for submitting sub-batches. Dropping all handles ends the task.
 #[derive(Debug)]
 pub(crate) struct ProposalBatcher {
     queue: mpsc::Sender<Submission>,
@@ -99,7 +99,7 @@ impl ProposalBatcher {
 
     /// Resolves when the sub-batch is committed.
     ///
-    /// Cancel: it may be committed all the same.
+    /// Cancel: the sub-batch may still be committed.
     pub(crate) async fn submit(&self, sub_batch: SubBatch) -> Result<(), WriteError> {
         let (done, outcome) = oneshot::channel();
         self.queue
@@ -109,7 +109,7 @@ impl ProposalBatcher {
         outcome.await.map_err(|_| stopping())?
     }
 
-    /// Ends the task once what is in the queue is proposed.
+    /// Ends the task once the queued sub-batches are proposed.
     pub(crate) fn close(&self) {
         self.stop.cancel();
     }
@@ -148,14 +148,14 @@ impl Task {
                 let outcome = propose(&group, &*clock, &cpu, sub_batches).await;
                 drop(way);
                 for done in waiting {
-                    // Who went away does not want to know.
+                    // The caller may have gone away.
                     let _ = done.send(outcome.clone());
                 }
             });
         }
     }
 
-    /// Adds to `gathered` what comes in time and fits; gives back what does not fit.
+    /// Adds submissions to `gathered` until the deadline or the size limit; returns the one that did not fit.
     async fn gather(
         &self,
         gathered: &mut Vec<Submission>,

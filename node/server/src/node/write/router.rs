@@ -1,13 +1,13 @@
-//! From the node that received a sub-batch to the one that leads its shard.
+//! Write routing: forwards a sub-batch from the receiving node to its shard's leader, with retries.
 //!
-//! Owns [`Router`]. Any node is a gateway; one hop, never two: who is asked and does not lead says who does. A sub-batch is
-//! sent again after a change of leader or of generation, since the log recognises it.
+//! Owns [`Router`]. Any node is a gateway; one hop, never two: a node that is not the leader replies with the leader's
+//! id. A sub-batch is sent again after a change of leader or of generation, since the log recognises it.
 //!
-//! Whoever leads also decides which spans fit into their traces ([`TraceLimiter`]); the node that received them tells the
+//! The leader also decides which spans fit into their traces ([`TraceLimiter`]); the node that received them tells the
 //! sender.
 //!
-//! Invariants: success means committed; what a leader stores for others is in a byte budget of its own; nothing is
-//! tried for longer than [`STORE_WITHIN`].
+//! Invariants: success means committed; forwarded writes have their own byte budget on the leader; nothing is tried for
+//! longer than [`STORE_WITHIN`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,9 +46,9 @@ const LEADERS_MAX: usize = 16_384;
 /// Which part of an answer the asking node understands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// That some spans were left out.
+    /// The sender learns that some spans were dropped.
     LeftOut,
-    /// Only whether all of them are stored.
+    /// The sender learns only whether all spans were stored.
     Nothing,
 }
 
@@ -87,7 +87,7 @@ impl Router {
         }
     }
 
-    /// Resolves when the sub-batch is committed, with what its leader left out.
+    /// Resolves when the sub-batch is committed, with the spans that the leader dropped.
     ///
     /// Cancel: it may be committed all the same.
     /// Errors: [`Kind::Unavailable`] also when the shard does not own `range` any more: the batch has to be divided anew.
@@ -116,7 +116,7 @@ impl Router {
                 } else {
                     tokio::select! {
                         outcome = self.store_there(target, key, &sub_batch) => outcome,
-                        // Who hangs may have stored it all the same.
+                        // The hanging node may still have stored the sub-batch.
                         leader = self.shards.other_leader(key, target) => Err(WriteError::NotLeader(Some(leader))),
                     }
                 };
@@ -126,17 +126,17 @@ impl Router {
                         return Ok(left_out);
                     }
                     Err(WriteError::Refused(refusal)) => return Err(refusal),
-                    // The hint of who does not know himself would only lead back.
+                    // Ignore a hint that points back to the node that gave it.
                     Err(WriteError::NotLeader(leader)) => self.remember(key, leader.filter(|leader| *leader != target)),
                     Err(WriteError::Sealed) => {
                         let mut views = self.ring.views();
                         let newer = views.wait_for(|view| view.state.map.epoch > epoch);
-                        // Also when it is not newer: then the one who said so will be again.
+                        // Retry even if no newer view arrives; the same node is then asked again.
                         let _ = tokio::time::timeout(PAUSE_MAX, newer).await;
                     }
                 }
                 tries += 1;
-                // Straight to whoever was named, but not for ever.
+                // Follow a leader hint at once, but back off after a few tries.
                 if tries > 2 || !self.leaders.lock().contains_key(&key) {
                     let _ = tokio::time::timeout(pause, self.shards.other_leader(key, target)).await;
                     pause = (pause * 2).min(PAUSE_MAX);
@@ -147,7 +147,7 @@ impl Router {
         tokio::time::timeout(STORE_WITHIN, storing).await.map_err(late)?
     }
 
-    /// Who is asked: the leader if it is known, else the preferred one, else one after the other.
+    /// The node to try: the leader if it is known, else the preferred one, else one after the other.
     pub(crate) fn target(&self, record: &ShardRecord, tries: usize) -> NodeId {
         let key = record.key();
         if let Some(replica) = self.shards.get(key)
@@ -195,14 +195,14 @@ impl Router {
     async fn store_here(&self, key: GroupKey, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
         match self.shards.get(key) {
             Some(replica) => self.store_limited(&replica, sub_batch).await,
-            // It is being opened.
+            // The replica is still being opened.
             None => Err(WriteError::NotLeader(None)),
         }
     }
 
-    /// Stores what fits into its traces.
+    /// Stores the spans that are within the per-trace limits.
     async fn store_limited(&self, replica: &Replica, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
-        // The traces hold what was sent before already, so it would not fit a second time.
+        // A retry skips the limits: its spans are already counted in their traces and would not fit twice.
         if replica.shard.has_stored(sub_batch.header().hash.0) {
             return replica.batcher.submit(sub_batch).await.map(|()| TraceExcess::default());
         }
@@ -230,7 +230,7 @@ impl Router {
         let request = PeerRequest::StoreLimited { group, frame };
         let mut answer = peers.ask(node, request.encode(), ASK_WITHIN).await;
         if let Err(PeerError::Refused(_)) = answer {
-            // A program from before there was this request, which knows no limits for what others received.
+            // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
             let (group, frame) = (key, sub_batch.frame().clone());
             let request = PeerRequest::Store { group, frame };
             answer = peers.ask(node, request.encode(), ASK_WITHIN).await;
@@ -260,8 +260,8 @@ impl Router {
         }
     }
 
-    /// Stores what another node received. `told` says whether that node passes on what was left out: one of a former release
-    /// does not, and nothing is left out for it.
+    /// Stores a forwarded sub-batch. `told` says whether the forwarding node reports dropped spans to its client; an
+    /// older release does not, so nothing is dropped for it.
     pub(crate) async fn store_for(&self, key: GroupKey, frame: Bytes, told: Told) -> Result<TraceExcess, WriteError> {
         let refused = |refusal| Err(WriteError::Refused(refusal));
         if self.shards.heap_bytes() >= self.heads_max {
@@ -280,7 +280,7 @@ impl Router {
             Ok(sub_batch) => sub_batch,
             Err(error) => return refused(ApiError::new(Kind::Rejected, error.to_string())),
         };
-        // What cannot be read would stop the group on every member.
+        // A malformed entry would stop the group on every member.
         let is_whole = sub_batch
             .contents()
             .is_ok_and(|contents| contents.spans().all(|span| span.is_ok()));

@@ -1,4 +1,4 @@
-//! A shard as a state machine of its group: consensus calls, the shard does.
+//! Adapts a shard to the Raft state machine interface.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! How large one trace may become while it is live, and how many a tenant may have: decided by the leader of a shard, over
+//! Limits on the size of a live trace and on a tenant's number of live traces: enforced by the leader of a shard, over
 //! each sub-batch that it is about to propose, from whichever node that came.
 //!
-//! Owns [`TraceLimiter`]. A large request comes in parts, and others are under way at the same time, so what is not in memory
-//! yet has to be counted as well ([`UnderWay`]):
+//! Owns [`TraceLimiter`]. A large request comes in parts, and others are under way at the same time, so in-flight spans
+//! have to be counted as well ([`UnderWay`]):
 //!
 //! ```text
 //! unread   the largest trace and all that is under way leave room: nothing is looked into
@@ -10,7 +10,7 @@
 //! ```
 //! Counting begins anew every [`COUNTED_FOR`], since traces become smaller when they become blocks.
 //!
-//! Out of scope: which spans go and what is told about it ([`wire::ingest::TraceExcess`]).
+//! Out of scope: which spans are dropped and how that is reported ([`wire::ingest::TraceExcess`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use super::writer::{INLINE_BYTES_MAX, ingest_limits};
 use crate::api_error::{ApiError, Kind};
 use crate::app::NodeContext;
 
-/// Seldom enough to cost little: for each time, writes wait for those before them once.
+/// Rare enough to be cheap: each recount makes writes wait once for those in flight.
 const COUNTED_FOR: Duration = Duration::from_secs(1);
 /// Tenants of shards that are remembered although nothing of theirs is under way.
 const REMEMBERED_MAX: usize = 4096;
@@ -43,14 +43,14 @@ pub(crate) struct TraceLimiter {
     under_way: Mutex<HashMap<(GroupKey, TenantId), Arc<UnderWay>>>,
 }
 
-/// What of one tenant is on its way into the memory of one shard.
+/// One tenant's in-flight writes to one shard.
 #[derive(Default)]
 struct UnderWay {
     /// Held while a sub-batch is judged, so that one sees the other.
     tally: tokio::sync::Mutex<Tally>,
     /// Sub-batches.
     count: AtomicU64,
-    /// Bytes and spans of those that were not looked into.
+    /// Bytes and spans of the uninspected in-flight sub-batches.
     bytes: AtomicU64,
     spans: AtomicU64,
     is_idle: Notify,
@@ -58,16 +58,16 @@ struct UnderWay {
 
 #[derive(Default)]
 struct Tally {
-    /// Traces by what is in memory and what is under way, and since when; `None` while nothing is looked into.
+    /// Trace sizes including in-flight spans, and when counting began; `None` while sub-batches are not inspected.
     counted: Option<(Instant, HashMap<TraceId, TraceSize>)>,
-    /// Whether what was counted is lost while some of it is under way.
+    /// Whether the counts were lost while counted writes were still in flight.
     is_lost: bool,
 }
 
 /// Counts a sub-batch as under way until it is in memory or given up.
 pub(crate) struct Passage {
     under_way: Arc<UnderWay>,
-    /// What it has that was not looked into.
+    /// The size of this write's uninspected part.
     unread: TraceSize,
 }
 
@@ -109,7 +109,8 @@ impl UnderWay {
     }
 }
 
-/// What of a sub-batch may be stored now, `None` for nothing, and what may not. The passage ends when it is stored.
+/// The admitted part of a sub-batch (`None` if empty) and the dropped part. The passage ends when the sub-batch is
+/// stored.
 pub(crate) struct Admitted {
     pub(crate) sub_batch: Option<SubBatch>,
     pub(crate) left_out: TraceExcess,
@@ -141,7 +142,7 @@ impl TraceLimiter {
             under_way.idle().await;
             *tally = Tally::default();
         }
-        // In this order: what is stored between the two is counted twice and not left out.
+        // In this order, a write stored between the two reads is counted twice rather than missed.
         let unread = under_way.unread();
         let largest = self.check_live_traces(shard, &tenant)?.largest;
         if tally.counted.is_none() {
@@ -160,7 +161,7 @@ impl TraceLimiter {
             under_way.idle().await;
         }
         let (since, known) = tally.counted.take().unwrap_or_else(|| (Instant::now(), HashMap::new()));
-        // Unless this comes to its end.
+        // Stays set if this future is dropped before the counts are put back.
         tally.is_lost = true;
         // The limits only cut here, so the time does not matter.
         let ingest = ingest_limits(&limits, 0);

@@ -1,4 +1,4 @@
-//! From a request's bytes to committed sub-batches: scan, split by shard, submit, wait for all.
+//! Ingests one request: scan, split by shard, submit, wait for all.
 
 use std::sync::Arc;
 
@@ -79,7 +79,8 @@ impl Writer {
                 let range = ranges.range_of(routed.shard);
                 self.router.store(routed.shard, range, routed.sub_batch)
             });
-            // If one fails, what the others stored is recognised when the batch is sent again, by the client or by us.
+            // If one fails, the sub-batches already stored are deduplicated when the batch is sent again, by the client
+            // or by us.
             match try_join_all(submissions).await {
                 Ok(left_out) => {
                     left_out.iter().for_each(|excess| outcome.count_excess(excess));
@@ -105,7 +106,7 @@ impl Writer {
     }
 }
 
-/// What is answered while live spans have as much memory as they may.
+/// The backpressure error for when the heads have reached their memory limit.
 pub(crate) fn heads_are_full(heads_max: usize) -> ApiError {
     ApiError::over_limit(
         Kind::Throttled,
@@ -118,7 +119,7 @@ pub(crate) fn heads_are_full(heads_max: usize) -> ApiError {
 /// Which hash belongs to which shard.
 #[derive(PartialEq, Eq)]
 struct ShardRanges {
-    /// What each shard owns, ascending.
+    /// Each shard's hash range, ascending.
     ranges: Vec<(HashRange, ShardId)>,
 }
 
@@ -139,7 +140,7 @@ impl ShardRanges {
 
     fn range_of(&self, shard: ShardId) -> HashRange {
         let found = self.ranges.iter().find(|(_, id)| *id == shard);
-        // Nobody owns nothing: the router refuses it.
+        // An unknown shard gets an empty range, which the router refuses.
         found.map_or(HashRange { first: 1, last: 0 }, |(range, _)| *range)
     }
 }

@@ -1,4 +1,4 @@
-//! What a receiver's answer asks the sender to do.
+//! Interprets a remote-write response: success, retry or refusal.
 
 use std::time::Duration;
 
@@ -23,16 +23,16 @@ pub(super) enum Answer {
     },
     /// The request will never be taken.
     Refused(String),
-    /// The same of a request of 2.0: it may be the version that is refused, or what the request says.
+    /// A refused 2.0 request; the cause may be its version or its contents.
     RefusedOrOtherVersion(String),
-    /// No request will be taken until somebody does something.
+    /// No request will succeed without manual intervention.
     Rest(String),
     TooLarge,
     /// Not to be sent again; the next round has newer values.
     Dropped(String),
 }
 
-/// `body`: the beginning of it, which is for people.
+/// `body` is the start of the response body, used in messages.
 pub(super) fn read(version: Version, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Answer {
     let why = || {
         let words = String::from_utf8_lossy(body);
@@ -73,7 +73,7 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    //! Status, headers and body in, what to do out.
+    //! Tests the interpretation of status, headers and body.
 
     use http::HeaderValue;
 

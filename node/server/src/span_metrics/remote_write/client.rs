@@ -29,7 +29,7 @@ pub(super) struct Client {
     settings: RemoteWriteSettings,
     answer_within: Duration,
     files: TlsFiles,
-    /// Or why there is none.
+    /// The HTTP client, or why it could not be built.
     http: Result<reqwest::Client, String>,
     /// For Amazon's service; or why there are none.
     credentials: Option<Result<AwsCredentialProvider, String>>,
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// What the files held that the client was built from.
+/// The contents of the files from which the client was built.
 #[derive(Default, PartialEq, Eq)]
 struct TlsFiles {
     authorities: Option<Vec<u8>>,
@@ -175,7 +175,7 @@ impl Client {
             Err(why) => return Err(why.clone()),
         };
         let body = HttpRequestBody::from(batch.body.clone());
-        // Other headers are not signed: what stands between may change them.
+        // Other headers are not signed: proxies may change them.
         let mut request = http::Request::post(&self.settings.url)
             .body(body)
             .map_err(|error| error.to_string())?;

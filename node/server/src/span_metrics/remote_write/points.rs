@@ -11,7 +11,7 @@ use wire::remote_write::{
 #[derive(Debug, Clone)]
 pub(super) enum SeriesForm {
     Single(Metric),
-    /// Its bounds as text, infinity last.
+    /// The bucket bounds as text, infinity last.
     Classic(Arc<[String]>),
     /// With its schema, which may change while it goes on.
     Native(i8),
@@ -41,12 +41,12 @@ impl SeriesForm {
     }
 }
 
-/// What is to be said of a metric.
+/// The kind of sample to write for a metric.
 #[derive(Debug)]
 pub(super) enum SeriesEvent<'a> {
-    /// It was 0.
+    /// The initial zero sample.
     First,
-    /// It has ended.
+    /// The staleness marker.
     End,
     Value {
         value: &'a Value,

@@ -1,9 +1,9 @@
-//! Requests that wait for one receiver, and what its answers mean for them.
+//! The retry queue of one remote-write receiver.
 //!
-//! Owns [`Queue`], a state machine without I/O: requests come in by rounds, [`Queue::take`] hands out what is due, and
-//! [`Queue::answered`] decides what becomes of it. Invariants:
+//! Owns [`Queue`], a state machine without I/O: requests come in by rounds, [`Queue::take`] hands out due requests, and
+//! [`Queue::answered`] handles the response. Invariants:
 //! - Requests of a stream are sent one after the other, in their order.
-//! - What waits is bounded in bytes and in age. Samples are totals, so leaving some out costs resolution and no counts;
+//! - The queue is bounded in bytes and in age. Samples are totals, so leaving some out costs resolution and no counts;
 //!   first points are the last to go.
 //! - A request that was refused for good is not sent again. Its members are sent in ever smaller groups until the one that
 //!   cannot be taken is alone; that one rests.
@@ -96,14 +96,14 @@ struct PossiblySplit {
     resting: HashMap<Member, Duration>,
 }
 
-/// What somebody should know, until the receiver takes something again.
+/// Problems to report until the receiver accepts a request again.
 #[derive(Debug, Default)]
 struct Trouble {
-    /// It refuses everything.
+    /// The receiver refuses everything.
     rest: Option<String>,
     /// Since when requests fail that may succeed later.
     failing: Option<(Duration, String)>,
-    /// It refuses single metrics.
+    /// The receiver refuses single metrics.
     member: Option<String>,
 }
 
@@ -124,7 +124,7 @@ impl Queue {
         }
     }
 
-    /// The settings of the receiver have changed: what was learnt of it counts no more.
+    /// Resets the learned state after the receiver's settings have changed.
     pub(super) fn forget_receiver(&mut self, version: Version) {
         self.spoken = SpokenVersion::new(version);
         self.samples_max = SAMPLES_MAX;
@@ -190,7 +190,7 @@ impl Queue {
         }
     }
 
-    /// Takes back what was under way when its sender was stopped.
+    /// Requeues the requests that were in flight when their sender stopped.
     pub(super) fn resume(&mut self) {
         for stream in self.streams.values_mut() {
             if let Some(batch) = stream.under_way.take() {
@@ -199,7 +199,7 @@ impl Queue {
         }
     }
 
-    /// The next request that is due. [`Queue::answered`] must be called with what came of it.
+    /// The next request that is due. [`Queue::answered`] must be called with its outcome.
     pub(super) fn take(&mut self, now: Now) -> Option<WriteBatch> {
         let under_way = self.streams.values().filter(|stream| stream.under_way.is_some());
         if now.monotonic < self.rests_until || under_way.count() >= usize::from(CONNECTIONS) {
@@ -228,7 +228,7 @@ impl Queue {
         Some(batch)
     }
 
-    /// What came of the request that was taken from this stream.
+    /// Records the outcome of this stream's in-flight request.
     pub(super) fn answered(&mut self, key: &StreamKey, answer: Answer, now: Now) {
         let Some(stream) = self.streams.get_mut(key) else {
             return;
@@ -325,7 +325,7 @@ impl Queue {
         of(Some(tenant.clone())).max(of(None))
     }
 
-    /// What somebody should do something about.
+    /// The current problem, as a notice for operators.
     pub(super) fn notice(&self, now: Now) -> Option<String> {
         let Trouble { rest, failing, member } = &self.trouble;
         if let Some(why) = rest {

@@ -6,7 +6,7 @@ use wire::remote_write::{STALE, Sample, Version, WriteRequest, v2};
 
 use super::round::{WriteBatch, compress};
 
-/// What we wrote; empty if it cannot be read, which would be a bug.
+/// Decodes our own request; empty if it cannot be read, which would be a bug.
 fn read(batch: &WriteBatch) -> WriteRequest {
     let request = snap::raw::Decoder::new()
         .decompress_vec(&batch.body)

@@ -1,4 +1,4 @@
-//! One round of series as requests: what is new, what goes on, and what has ended since the round before.
+//! Turns one round of series into requests, tracking which series are new, continuing or ended.
 //!
 //! Owns [`SeriesTracker`], which remembers the series of the last round. Invariants:
 //! - A series that began since the last round gets a first point of 0, so that its first increments are in `increase()`.
@@ -28,7 +28,7 @@ pub(super) struct StreamKey {
     pub(super) lane: u8,
 }
 
-/// One metric with its labels, histograms being one: what is set apart when the receiver refuses it.
+/// One metric with its labels, histograms being one: the unit that is isolated when the receiver refuses it.
 pub(super) type Member = u64;
 
 /// A request that is ready to be sent.
@@ -45,12 +45,12 @@ pub(super) struct WriteBatch {
     pub(super) members: Arc<[Member]>,
     /// The group of suspects that it was made for.
     pub(super) group: Option<u32>,
-    /// It was refused as 2.0 and is sent as 1.0 to find out why.
+    /// The request was refused as 2.0 and is sent as 1.0 to find out why.
     pub(super) tries_v1: bool,
 }
 
 impl WriteBatch {
-    /// What it holds in memory.
+    /// The batch's memory usage.
     pub(super) fn bytes(&self) -> usize {
         self.body.len() + size_of_val(&*self.members) + size_of::<Self>()
     }
@@ -65,7 +65,7 @@ pub(super) struct Plan {
     pub(super) apart: HashMap<Member, Option<u32>>,
 }
 
-/// What is the same in all series of a tenant.
+/// Labels common to all series of a tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TenantLabels {
     /// The tenant is named by a header.
@@ -102,7 +102,7 @@ struct Known {
     round: u64,
 }
 
-/// What the receiver has been told of.
+/// The series already sent to the receiver.
 #[derive(Debug, Default)]
 pub(super) struct SeriesTracker {
     known: HashMap<Key, Known>,
@@ -121,7 +121,8 @@ type BoundsText = (Arc<[f64]>, Arc<[String]>);
 const BOUNDS_MAX: usize = 64;
 
 impl SeriesTracker {
-    /// The requests of this round, first points before samples. `interval_ms` tells what is new in the very first round.
+    /// The requests of this round, first points before samples. `interval_ms` decides which series are new in the very
+    /// first round.
     pub(super) fn round(
         &mut self,
         at_ms: u64,
@@ -299,7 +300,7 @@ impl<'a> Batches<'a> {
         let group = match self.plan.apart.get(&member) {
             None => None,
             Some(Some(group)) => Some(*group),
-            // It rests.
+            // This metric is in backoff.
             Some(None) => return,
         };
         let stream = match labels.by_header {

@@ -1,8 +1,8 @@
 //! Which version of remote write a receiver is sent.
 //!
-//! Receivers of 1.0 answer a request of 2.0 with 415 or 400, and 400 has other reasons too. So what is refused with 400 is sent
-//! once more as 1.0, as long as the receiver has not shown that it knows 2.0. Invariant: the version changes at most once, from
-//! 2.0 to 1.0, until the node starts again or the receiver's settings change.
+//! Receivers of 1.0 answer a request of 2.0 with 415 or 400, and 400 has other reasons too. So a request refused with
+//! 400 is sent once more as 1.0, as long as the receiver has not shown that it knows 2.0. Invariant: the version
+//! changes at most once, from 2.0 to 1.0, until the node starts again or the receiver's settings change.
 
 use wire::remote_write::Version;
 

@@ -1,7 +1,7 @@
 //! One receiver with everything that is known of it: its series, its requests, its client.
 //!
-//! Owns [`Target`]. A round is added by whoever collects; [`Target::run`] sends what is due. Dropping a future that sends
-//! loses nothing: what was under way is sent again, and a receiver takes the same sample twice in silence.
+//! Owns [`Target`]. The collecting task adds rounds; [`Target::run`] sends due requests. Dropping a future that sends
+//! loses nothing: an in-flight request is sent again, and a receiver takes the same sample twice in silence.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) struct Target {
     pub(super) queue: Mutex<Queue>,
     clock: ClockHandle,
     added: Notify,
-    /// Held by whoever sends.
+    /// Serializes senders.
     sending: tokio::sync::Mutex<()>,
 }
 
@@ -59,7 +59,7 @@ impl Target {
         }
     }
 
-    /// Takes changed settings over; what waits stays.
+    /// Applies changed settings and keeps the queued requests.
     pub(super) fn configure(&self, settings: &RemoteWriteSettings, answer_within: Duration) {
         if self.client.load().settings() == settings {
             return;
@@ -115,7 +115,7 @@ impl Target {
         self.queue.lock().answered(&batch.stream, answer, self.now());
     }
 
-    /// Sends what is due until stopped.
+    /// Sends due requests until stopped.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
             let Some(due) = stop.run_until_cancelled(self.send_due()).await else {
@@ -135,14 +135,14 @@ impl Target {
         }
     }
 
-    /// Sends what waits, for at most this long.
+    /// Drains the queue, for at most `within`.
     pub(super) async fn finish(&self, within: Duration) {
         let sending = async {
             while let Some(due) = self.send_due().await.filter(|due| *due < within) {
                 tokio::time::sleep(due).await;
             }
         };
-        // What is not taken by then is lost; the counts begin anew with the next start.
+        // Samples not accepted by then are lost; the counts begin anew with the next start.
         let _ = tokio::time::timeout(within, sending).await;
     }
 }

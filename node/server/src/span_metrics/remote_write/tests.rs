@@ -102,7 +102,7 @@ async fn a_series_begins_at_zero_and_ends_with_a_marker() {
     bench.round(&[counter("shop", started_ms, 5.0)]).await;
     bench.round(&[]).await;
     bench.round(&[]).await;
-    // It comes back and begins anew.
+    // The series returns and restarts.
     bench.round(&[counter("shop", START_MS + 70_000, 1.0)]).await;
     let taken = bench.receiver.taken.lock();
     let samples = &taken.samples[&named("shop")];
@@ -273,7 +273,7 @@ async fn one_metric_that_is_refused_costs_the_others_nothing() {
         notice.contains("service=\"s123\"") && notice.contains("400 Bad Request"),
         "{notice}"
     );
-    // It is not sent again for an hour, and nobody else is sent apart.
+    // The refused metric is not sent for an hour, and no other is isolated.
     let before = bench.requests();
     bench.round(&all(6.0)).await;
     assert_eq!(bench.requests() - before, usize::from(round::CONNECTIONS));
@@ -448,7 +448,7 @@ async fn requests_to_amazon_are_signed() {
     let signed = ["host", "x-amz-content-sha256", "x-amz-date"];
     let expected = signature::authorization(KEY_ID, KEY, "eu-west-1", "/api/v1/write", headers, &signed);
     assert_eq!(headers["authorization"], expected);
-    // What the receiver took is what was signed.
+    // The request that the receiver accepted is the signed one.
     assert_eq!(taken.samples.len(), 1);
 }
 

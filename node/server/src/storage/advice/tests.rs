@@ -1,4 +1,4 @@
-//! Answers of a store in, advice out. The client is the real one, because its words are what is read.
+//! Answers of a store in, advice out. The client is the real one, because its error messages are parsed.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ async fn answering(head: &str, body: &str) -> String {
     address
 }
 
-/// What is said of writing `key` to the store at this address.
+/// The error message for writing `key` to the store at this address.
 async fn said_of(endpoint: &str, key: &str) -> String {
     said_at(Step::Write, endpoint, key).await
 }
@@ -124,7 +124,7 @@ async fn what_is_not_implemented_depends_on_the_step() {
         let said = said_at(step, &endpoint, "k").await;
         assert!(said.starts_with(&format!("object store: {expected}")), "{said}");
     }
-    // Who may not list is told so, and nothing of rights that it has.
+    // A denied listing names only the list permission.
     let endpoint = answering("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>").await;
     for step in [Step::List, Step::ReadMissing] {
         let said = said_at(step, &endpoint, "k").await;
@@ -135,7 +135,7 @@ async fn what_is_not_implemented_depends_on_the_step() {
 
 #[tokio::test]
 async fn names_and_ports_are_no_advice() {
-    // Nobody listens on the lowest ports of loopback; the digits are those of a redirect and of a refusal.
+    // Nothing listens on the lowest ports of loopback; the digits are those of a redirect and of a refusal.
     for endpoint in ["http://127.0.0.1:301", "http://127.0.0.1:403"] {
         for key in [
             "probe-301",

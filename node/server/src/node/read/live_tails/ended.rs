@@ -1,7 +1,7 @@
 //! A generation that ends while a query waits for its live spans.
 //!
-//! It has no leader any more, and nobody will lead it again: blocks have all of it, and the catalog, which a query reads
-//! after the live spans, names them. Waiting would only take the time of the query.
+//! A retired generation never has a leader again: blocks have all of it, and the catalog, which a query reads after the
+//! live spans, names them. Waiting would only take the time of the query.
 
 use catalog::GroupKey;
 use tokio::sync::watch;

@@ -1,8 +1,8 @@
-//! Who has had no majority for so long that no query waits for one any more.
+//! Quorum loss: tracks groups that have lacked a majority for so long that queries stop waiting for one.
 //!
-//! Owns [`QuorumLosses`]. A query that waited in vain says since when ([`QuorumLosses::note`]). Once that is [`PATIENCE`]
-//! ago, the next ones are answered at once with what there is, and say so, while [`LiveTails::resolve`] goes on looking for
-//! a majority and takes the doubt back when there is one.
+//! Owns [`QuorumLosses`]. A query that waited in vain records its start time ([`QuorumLosses::note`]). Once that is
+//! [`PATIENCE`] ago, the next ones are answered at once with the available data, and say so, while
+//! [`LiveTails::resolve`] goes on looking for a majority and clears the record when there is one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(4);
 /// How often a majority is looked for that queries do without.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Whose majority.
+/// The Raft group whose quorum is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum QuorumOf {
     Ring,
@@ -40,7 +40,7 @@ pub(in crate::node) struct QuorumLosses {
 }
 
 impl QuorumLosses {
-    /// Nobody could confirm anything since `since`, or longer.
+    /// Records that the group has had no quorum since `since` or earlier.
     pub(super) fn note(&self, whose: QuorumOf, since: Instant) {
         self.since.lock().entry(whose).or_insert(since);
         self.news.notify_one();
@@ -57,7 +57,7 @@ impl QuorumLosses {
         since.is_some_and(|since| since.elapsed() >= PATIENCE)
     }
 
-    /// All of them, as soon as there is one.
+    /// Waits until some group lacks a quorum, then returns all that do.
     pub(super) async fn any(&self) -> Vec<QuorumOf> {
         loop {
             let doubted: Vec<QuorumOf> = self.since.lock().keys().copied().collect();
@@ -70,12 +70,13 @@ impl QuorumLosses {
 }
 
 impl LiveTails {
-    /// Whether a majority confirms anything just now. Once that has been in vain for long, nobody is asked.
+    /// Whether the group has a quorum now. After a long outage, returns false without probing.
     pub(super) async fn is_confirmed(&self, whose: QuorumOf) -> bool {
         !self.losses.is_settled(whose) && self.look_for_majority(whose).await
     }
 
-    /// Remembers what it finds. The view of the ring is as new as this call then.
+    /// Probes for a quorum and records the result. After a successful probe of the ring, its view is as new as this
+    /// call.
     async fn look_for_majority(&self, whose: QuorumOf) -> bool {
         let begun = Instant::now();
         let is_there = match whose {
@@ -108,7 +109,7 @@ impl LiveTails {
         futures::future::select_ok(asking).await.is_ok()
     }
 
-    /// Whether it is known that nobody leads what may hold traces of this placement.
+    /// Whether a generation whose range contains `hash` is known to have no leader.
     pub(in crate::node) fn is_leaderless(&self, hash: u64) -> bool {
         let mut generations = self.generations(Some(hash)).into_iter();
         generations.any(|(key, _)| self.losses.is_settled(QuorumOf::Shard(key)))
@@ -124,7 +125,7 @@ impl LiveTails {
         found.contains(&true)
     }
 
-    /// Looks for the majorities that queries do without.
+    /// Probes in the background for the return of lost quorums.
     pub(in crate::node) async fn resolve(self: Arc<Self>, stop: CancellationToken) {
         let resolving = async {
             loop {

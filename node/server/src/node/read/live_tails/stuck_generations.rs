@@ -1,8 +1,9 @@
 //! Sealed generations that wait for copies which are damaged.
 //!
-//! What a sealed generation still has in no block is made into blocks by a majority of its copies. Where the logs of more than
-//! half of its nodes are damaged there will never be one, and no program can know whether the rest is all there was: a person
-//! brings over what is intact, and then gives the generation up. This says so, at `/status` of each node with a damaged copy.
+//! Flushing the rest of a sealed generation needs a majority of its replicas. Where the logs of more than half of its
+//! nodes are damaged there will never be one, and no program can know whether the rest is all there was: an
+//! administrator salvages the intact entries and then abandons the generation. This module reports that at `/status` of
+//! each node with a damaged copy.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +13,14 @@ use model::NodeId;
 use super::LiveTails;
 use super::quorum_loss::QuorumOf;
 
-/// What there is to do, for messages that name the generation before.
+/// Recovery advice, appended to messages that name the generation.
 pub(crate) const WAY_OUT: &str = "if it stays because the logs of more than half of its nodes are damaged: stop one of \
     them after the other, run `vivace salvage` on its data directory, which sends what is intact to a node that runs, and start \
     it again; then `vivace admin abandon --salvaged` ends the wait";
 
 impl LiveTails {
-    /// Looks at the generations that are damaged here, and says of those that nobody leads what to do. `said`: of which it was
-    /// said before.
+    /// Raises a notice for each locally damaged generation that has no leader. `said`: the generations already
+    /// reported.
     pub(super) async fn say_what_is_stuck(&self, said: &mut BTreeSet<GroupKey>) {
         let mut stuck = BTreeSet::new();
         for key in self.shards.closed_by_damage() {

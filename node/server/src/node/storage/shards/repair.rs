@@ -1,10 +1,10 @@
-//! Copies of shards whose part of the log is damaged on this disk: a bit has rotted, a segment is gone.
+//! Repair of shard replicas whose local log is corrupt (bit rot, a missing segment).
 //!
-//! | the generation | what happens |
+//! | the generation | action |
 //! |---|---|
 //! | in use | the next one begins, with the same members: a log that is whole everywhere |
 //! | sealed, others have it too | they make it into blocks; the copy here leads no more, and goes when they are done |
-//! | sealed, nobody else has it | what is intact is made into blocks here; what is lost is said |
+//! | sealed, no other replica | intact entries are flushed here; lost ones are reported |
 //!
 //! Invariants: a copy that lost something neither votes nor leads again; nothing that can still be read is forgotten
 //! before a block has it.
@@ -50,7 +50,7 @@ impl Shards {
                 self.replace_damaged().await?;
                 self.save_what_nobody_has().await
             };
-            // Dropping it leaves the log as it was; at worst an object that nobody names.
+            // Cancellation leaves the log unchanged, and at worst an orphan object.
             let mended = tokio::select! {
                 () = stop.cancelled() => return,
                 mended = mending => mended,
@@ -66,8 +66,8 @@ impl Shards {
         }
     }
 
-    /// Takes leadership from copies that turned out to be damaged while they were in use, and closes those that nobody else
-    /// can lead or that have stopped.
+    /// Takes leadership from copies that turned out to be damaged while they were in use, and closes those that no
+    /// other node can lead or that have stopped.
     async fn find_damage(&self) {
         for replica in self.all() {
             let Some(error) = replica.group.damage() else { continue };
@@ -78,7 +78,7 @@ impl Shards {
             }
             let status = replica.group.status();
             if status.voters.len() > 1 && status.is_running {
-                // It still counts for the majority that makes the rest into blocks.
+                // The replica still counts toward the majority that flushes the rest.
                 if is_new {
                     replica.group.step_aside(STEP_ASIDE_WITHIN).await;
                 }
@@ -102,7 +102,7 @@ impl Shards {
         };
         let epoch = view.state.map.epoch;
         match self.context.ring.command(Body::SetShardMap { epoch, shards }).await? {
-            // Somebody else changed the map meanwhile.
+            // The map was changed concurrently.
             Ok(_) | Err(RingCommandError::WrongEpoch { .. }) => Ok(()),
             Err(refusal) => Err(refusal.into()),
         }
@@ -121,7 +121,7 @@ impl Shards {
         Ok(())
     }
 
-    /// Makes blocks of what is intact of a sealed generation, straight from the log, and retires it.
+    /// Flushes the intact entries of a sealed generation, straight from the log, and retires it.
     async fn save(&self, key: GroupKey) -> anyhow::Result<()> {
         let ring = &self.context.ring;
         let watermark = ring.watermark(key);

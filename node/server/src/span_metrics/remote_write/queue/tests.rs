@@ -1,4 +1,4 @@
-//! Rounds in, what waits out.
+//! Tests the queue's contents after given rounds.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ fn streams_take_turns_and_keep_their_order() {
     };
     queue.answered(&of(1, 0).stream, failed, now(2));
     queue.answered(&of(2, 0).stream, Answer::Written, now(2));
-    // The one that failed waits, the others that had no turn yet go first.
+    // The failed stream waits, the others that had no turn yet go first.
     let next: Vec<_> = (0..2).map(|_| queue.take(now(2)).unwrap().stream.lane).collect();
     assert_eq!(next, [4, 5]);
     queue.answered(&of(0, 0).stream, Answer::Written, now(2));

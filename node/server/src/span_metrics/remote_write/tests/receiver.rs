@@ -1,5 +1,5 @@
-//! A receiver of remote write on loopback that keeps what it takes by Prometheus's rules: samples of a series are in the order
-//! of their time, and one that is wrong takes its whole request with it.
+//! A receiver of remote write on loopback that stores samples by Prometheus's rules: samples of a series are in the
+//! order of their time, and one that is wrong takes its whole request with it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,10 +19,10 @@ use wire::remote_write::{STALE, TimeSeries, WriteRequest, v2};
 
 use super::signature;
 
-/// What it answers instead of taking the request.
+/// A fault to return instead of accepting the request.
 pub(super) enum Fault {
     Status(u16, &'static [(&'static str, &'static str)]),
-    /// It never answers.
+    /// No response at all.
     Silence,
 }
 
@@ -86,7 +86,7 @@ impl MockReceiver {
         newest.filter(|(_, value)| !value.is_nan()).collect()
     }
 
-    /// What a counter grew by, as Prometheus counts it: a value that falls began at 0.
+    /// A counter's increase, as Prometheus counts it: a value that falls began at 0.
     pub(super) fn increase(&self, series: &str) -> f64 {
         let taken = self.taken.lock();
         let samples = taken.samples.get(series).map(Vec::as_slice).unwrap_or_default();
