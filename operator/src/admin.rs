@@ -1,9 +1,9 @@
-//! What the operator asks of nodes and tells them.
+//! The operator's client of the nodes' admin API: status and commands.
 //!
-//! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]) and the narrow trait [`NodeAdmin`], of which there are
-//! three: [`http`] for nodes with an admin API, [`standalone`] for a node that is a whole cluster, and the simulated nodes
-//! of the tests. Always holds: a command names what it expects to find (a raft id, never only a pod), so that one that
-//! comes late finds nothing to do harm to; a node refuses what would lose data. Not here: when which command is given (the
+//! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]) and the narrow trait [`NodeAdmin`], of which there
+//! are three: [`http`] for nodes with an admin API, [`standalone`] for a node that is a whole cluster, and the
+//! simulated nodes of the tests. Always holds: a command names its exact target (a raft id, never only a pod), so that
+//! a late command is harmless; a node refuses commands that would lose data. Not here: when which command is given (the
 //! plan).
 
 pub mod http;
@@ -29,7 +29,7 @@ impl fmt::Display for RaftId {
     }
 }
 
-/// What a node says about itself, the bucket it sees and the ring it knows.
+/// A node's report on itself, its bucket and its view of the ring.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
@@ -40,7 +40,7 @@ pub struct NodeStatus {
     /// The cluster this disk belongs to; absent on an empty disk.
     #[serde(default)]
     pub cluster_id: Option<String>,
-    /// Its id in the ring; absent on an empty disk.
+    /// The node's id in the ring; absent on an empty disk.
     #[serde(default)]
     pub raft_id: Option<RaftId>,
     /// Whether it takes spans and queries.
@@ -58,7 +58,6 @@ pub struct NodeStatus {
     /// The ring as it knows it; absent on an empty disk.
     #[serde(default)]
     pub view: Option<RingView>,
-    /// Its load.
     #[serde(default)]
     pub signals: Option<Signals>,
     /// Metrics from spans, where any are made.
@@ -73,7 +72,7 @@ pub struct NodeStatus {
     /// Its access control.
     #[serde(default, skip_serializing_if = "AccessView::is_unknown")]
     pub access: AccessView,
-    /// Hash of the certificates it believes, see [`trust_hash`].
+    /// Hash of the certificates that the node trusts, see [`trust_hash`].
     #[serde(default)]
     pub trust: Option<String>,
     /// Hash of the certificate it shows, see [`trust_hash`].
@@ -146,7 +145,7 @@ pub enum Drain {
     None,
     /// Leadership goes elsewhere; the node comes back.
     Restart,
-    /// A restart would disturb nobody now.
+    /// The node can now restart without disruption.
     RestartReady,
     /// Everything goes elsewhere; the node does not come back.
     Remove,
@@ -156,7 +155,7 @@ pub enum Drain {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "state")]
 pub enum StorageView {
-    /// It has not looked yet.
+    /// The node has not checked the store yet.
     #[default]
     Unknown,
     Usable {
@@ -164,7 +163,7 @@ pub enum StorageView {
         #[serde(default, rename = "usedBytes")]
         used_bytes: Option<u64>,
     },
-    /// It cannot be used, and why.
+    /// The store is unusable, with the reason.
     Unusable { problem: StorageProblem, message: String },
 }
 
@@ -177,7 +176,7 @@ pub enum StorageProblem {
 }
 
 impl StorageProblem {
-    /// What the words of a store's answer mean, or those of a node about it.
+    /// Classifies an error message from the object store, or a node's message about it.
     pub(crate) fn of(words: &str) -> Option<Self> {
         let has = |needles: &[&str]| needles.iter().any(|needle| words.contains(needle));
         if names_prefix_owner(words) {
@@ -233,7 +232,7 @@ pub struct RingView {
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
 
-/// What a tenant uses, where the node says how much.
+/// A tenant's usage, if the node reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TenantUse {
@@ -247,7 +246,6 @@ pub struct TenantUse {
 pub struct Member {
     pub raft_id: RaftId,
     pub incarnation: String,
-    /// Its pod.
     pub pod: String,
     #[serde(default)]
     pub zone: Option<String>,
@@ -301,7 +299,7 @@ impl Member {
         self.reachable && self.state == MemberState::Active && self.lag < LAG_MAX
     }
 
-    /// Whether nothing is left on it that anybody needs.
+    /// Whether the member holds no data that is still needed.
     pub fn is_drained(&self) -> bool {
         self.state == MemberState::Leaving && self.shards == 0 && self.wal_bytes == 0 && self.uploads == 0
     }
@@ -376,7 +374,7 @@ pub struct TenantMetricsView {
 #[serde(rename_all = "camelCase", default)]
 pub struct ReceiverView {
     pub name: String,
-    /// Whose own it is; none for those of all tenants.
+    /// The tenant that owns the receiver; `None` if it serves all tenants.
     pub tenant: Option<String>,
     /// When it last took any.
     pub last_written_ms: Option<u64>,
@@ -384,7 +382,7 @@ pub struct ReceiverView {
     pub problem: Option<String>,
 }
 
-/// What a node is told.
+/// An admin command for a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Command {
@@ -412,16 +410,16 @@ pub enum DrainMode {
 /// Why a node did not do as it was told.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    /// No answer; what was asked may have happened.
+    /// No answer; the command may still have taken effect.
     #[error("{pod} does not answer: {source}")]
     Unreachable {
         pod: String,
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// It will not do it, and says why.
+    /// The node refused, with a reason.
     #[error("{pod} refuses: {message}")]
     Refused { pod: String, message: String },
-    /// It does not know how.
+    /// A standalone node does not support the command.
     #[error("{pod} cannot do this: it is a single node without an admin API")]
     Standalone { pod: String },
 }
@@ -442,7 +440,7 @@ pub struct NodeAddress {
 
 /// Nodes, as seen from the operator.
 pub trait NodeAdmin: Send + Sync {
-    /// What the node says about itself.
+    /// Fetches the node's status.
     fn status(&self, node: &NodeAddress) -> impl Future<Output = Result<NodeStatus, AdminError>> + Send;
 
     /// Tells the node something. Every command may be repeated: one that has been done does nothing the second time.
@@ -458,7 +456,7 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
     hash(settings.to_yaml().as_bytes())
 }
 
-/// Hash by which a node says which certificates it believes or shows: of the PEM file as it is.
+/// Hash by which a node says which certificates it trusts or presents: of the PEM file as it is.
 pub fn trust_hash(pem: &str) -> String {
     hash(pem.as_bytes())
 }
@@ -493,7 +491,7 @@ pub(crate) fn standalone_like(signals: Signals) -> NodeStatus {
 
 #[cfg(test)]
 mod tests {
-    //! Words of a store in, what is wrong out.
+    //! Tests the classification of object store errors.
 
     use super::*;
 

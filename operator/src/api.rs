@@ -1,4 +1,4 @@
-//! The way to the Kubernetes API: every answer comes back to the loop as it is.
+//! The Kubernetes API client: every answer comes back to the loop as it is.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub fn client(mut config: Config) -> Result<Client, Error> {
     Ok(ClientBuilder::try_from(config)?.with_layer(&limited).build())
 }
 
-/// Ends requests that nobody answers. Watches may be quiet for as long as nothing changes.
+/// Times out unanswered requests. Watches may be quiet for as long as nothing changes.
 #[derive(Debug, Clone)]
 struct AnswerWithin<S>(S);
 
@@ -51,7 +51,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    //! Requests that nobody answers in, which of them end out.
+    //! Tests which unanswered requests time out.
 
     use tower::service_fn;
 

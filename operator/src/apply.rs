@@ -1,6 +1,7 @@
-//! The fourth step: writing what was planned. Nothing else writes but the status, which has its own step.
+//! The fourth step of reconciliation: writes the plan's objects. Nothing else writes but the status, which has its own
+//! step.
 //!
-//! Owns [`apply`] and [`Applied`], from which alone the status says what there is. In this order, so that an operator that is
+//! Owns [`apply`] and [`Applied`], the status's only source on the result. In this order, so that an operator that is
 //! killed in between leaves nothing that the next run does not finish:
 //!
 //! | written | file |
@@ -10,8 +11,8 @@
 //! | the objects, the nodes' settings before their pods | [`objects`] |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
-//! The one thing that disturbs a node is not among them: [`act`] does it after the status is written, which is the memory of the
-//! decision. Deleting a cluster ([`deletion`]) is a way of its own.
+//! The disruptive action is not among them: [`act`] does it after the status is written, which records the decision.
+//! Deleting a cluster ([`deletion`]) is a separate path.
 
 pub mod act;
 pub mod ca;
@@ -45,7 +46,7 @@ pub enum ApplyError {
     Certificates(#[from] CaError),
 }
 
-/// What there is after a plan was applied. Only [`apply`] makes one.
+/// The state after a plan was applied. Only [`apply`] makes one.
 #[derive(Debug)]
 pub struct Applied<'a> {
     objects: Option<&'a Objects>,
@@ -68,7 +69,7 @@ impl Applied<'_> {
         &self.certificates
     }
 
-    /// Whether there is a Secret from which nodes can start, whoever makes it.
+    /// Whether there is a Secret from which nodes can start, regardless of its issuer.
     pub fn has_certificate(&self) -> bool {
         self.has_certificate
     }
@@ -77,7 +78,7 @@ impl Applied<'_> {
         &self.access
     }
 
-    /// What could not be applied, as kind, name and why, and the nodes do without.
+    /// Optional objects that could not be applied, as kind, name and reason.
     pub fn failed(&self) -> &[String] {
         &self.failed
     }
@@ -93,7 +94,7 @@ impl Applied<'_> {
     }
 }
 
-/// Writes what was planned, as far as it is not so already.
+/// Writes the planned objects that differ from the live ones.
 pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<'a>, ApplyError> {
     let (client, cluster, observed) = (&context.client, plan.cluster, plan.observed);
     let mut applied = Applied {

@@ -1,4 +1,4 @@
-//! The loop: observe, validate, plan, apply, status. Nothing is remembered between two runs but what stands in the status.
+//! The reconcile loop: observe, validate, plan, apply, status. The status is the only state kept between runs.
 //!
 //! Owns [`reconcile`]; `reconcile_cluster` is the five steps, each a function of its own folder:
 //!
@@ -7,12 +7,12 @@
 //! | [`observe`], which also runs [`validate`] to know where to look | the API server, the nodes | |
 //! | [`validate`] | | |
 //! | [`plan`] | | |
-//! | [`apply`] | what is there already | Secrets, objects, Grafana |
+//! | [`apply`] | the live objects | Secrets, objects, Grafana |
 //! | [`status::after_apply`], `write_status` | | the status |
 //!
-//! Last comes the one thing that was decided, if any ([`act`]). **Always holds:** the memory of a decision is written, with the
-//! version that was read, before its act is done; objects that disturb nobody are applied before that; while the cluster is
-//! paused nothing is written but its status, and certificates that would end.
+//! Last comes the planned action, if any ([`act`]). **Always holds:** a decision is saved, with the version that was
+//! read, before its act is done; non-disruptive objects are applied before that; while the cluster is paused nothing is
+//! written but its status, and certificates that would expire.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -51,7 +51,7 @@ pub enum ReconcileError {
     Api(#[from] kube::Error),
     #[error(transparent)]
     Observe(#[from] ObserveError),
-    /// What is wrong with the resource. It stands in the status, and is no failure.
+    /// Validation problems. Reported in the status; not counted as a failure.
     #[error("the resource cannot be acted upon")]
     Invalid(Vec<Problem>),
     #[error(transparent)]
@@ -66,7 +66,7 @@ pub enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// What a person has to change before this can go on: what an API server has refused for good, or a Secret.
+    /// The message of an error that needs manual intervention: a permanent refusal by the API server, or a bad Secret.
     fn refused(&self) -> Option<String> {
         match self {
             Self::Api(error)
@@ -81,7 +81,7 @@ impl ReconcileError {
     }
 }
 
-/// What is counted, for /metrics and the tests.
+/// Counters for /metrics and the tests.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub runs: AtomicU64,
@@ -89,7 +89,7 @@ pub struct Counters {
     pub writes: AtomicU64,
 }
 
-/// What every run is given.
+/// State shared by all reconciliations.
 pub struct Context {
     pub client: Client,
     pub environment: Environment,
@@ -109,7 +109,7 @@ impl Context {
         stores.push(clusters);
     }
 
-    /// Whether this cluster is looked after, by what was seen last.
+    /// Whether the watch cache holds this cluster.
     pub(crate) fn has_cluster(&self, name: &str, namespace: &str) -> bool {
         let cluster = ObjectRef::<TracingCluster>::new(name).within(namespace);
         let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
@@ -131,17 +131,18 @@ impl std::fmt::Debug for Context {
     }
 }
 
-/// A conflict means that somebody was quicker; what they wrote is looked at.
+/// Requeue delay after a write conflict, to pick up the newer version.
 const AT_ONCE: Duration = Duration::from_millis(200);
-/// How often nodes are asked whether they have taken up what was pushed.
+/// How often nodes are polled until they have loaded pushed settings.
 const PUSHED: Duration = Duration::from_secs(5);
 /// How often the load is looked at where it decides how many nodes there are; as often as Kubernetes' own autoscaler does.
 const LOAD: Duration = Duration::from_secs(15);
-/// After a mistake in the resource only its change helps; this is for what was looked up beside it.
+/// Requeue delay for an invalid resource. Its own changes trigger a run; this covers the objects that it refers to.
 const WRONG: Duration = Duration::from_secs(60);
 
-/// What one run may take. One that never ends would hold its cluster up for ever, as nothing else runs for it. It is long, since
-/// a run that is dropped begins anew: with many clusters on a busy API server none would ever get to its end.
+/// Timeout of one reconciliation. One that never ends would hold its cluster up for ever, as nothing else runs for it.
+/// It is long, since a run that is dropped begins anew: with many clusters on a busy API server none would ever get to
+/// its end.
 const RUN_WITHIN: Duration = Duration::from_secs(600);
 
 /// One run for one cluster. One that takes too long is dropped where it stands, which is no worse than an operator that is
@@ -153,7 +154,7 @@ pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> 
         Err(error) => error,
         done => return done,
     };
-    // Whoever waits for the cluster looks at its status and not at our log.
+    // Report the refusal in the status: users read that, not the operator's log.
     let Some(words) = error.refused() else {
         return Err(error);
     };
@@ -168,13 +169,13 @@ pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> 
     Ok(Action::requeue(WRONG))
 }
 
-/// Whatever a resource needs that is in the API server: its end, its finalizer, or the five steps.
+/// Reconciles one resource: its deletion, its finalizer, or the five steps.
 async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     context.counters.runs.fetch_add(1, Ordering::Relaxed);
     let client = &context.client;
     let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let api = Api::<TracingCluster>::namespaced(client.clone(), &namespace);
-    // The cache may be older than what we wrote ourselves a moment ago.
+    // The cache may lag behind our own recent writes.
     let Some(resource) = api.get_opt(&name).await? else {
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::NotFound).await?;
         return Ok(Action::await_change());
@@ -222,7 +223,7 @@ async fn reconcile_cluster(
     Ok(Action::requeue(requeue_after(&plan, &applied)))
 }
 
-/// Does what was decided, and notes under the lock what came of it.
+/// Performs the action and records its outcome in the operation's lock.
 async fn perform(
     context: &Context,
     api: &Api<TracingCluster>,
@@ -249,7 +250,7 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     if !applied.taken().is_empty() || !applied.failed().is_empty() {
         again = again.min(WRONG);
     }
-    // A node says nothing when it has taken up new limits or tokens; it has to be asked. What Secrets show since this run is for
+    // Nodes do not announce new limits or tokens, so they are polled. Tokens published in this run must reach the
     // objects too.
     let (have, of) = synced(plan.cluster, plan.observed);
     let access = applied.access();
@@ -265,8 +266,8 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     again.max(AT_ONCE)
 }
 
-/// In mode External somebody else says how many nodes there are, through /scale, which cannot be read while nothing is
-/// written. So the least is written once: our only write to a spec. Says whether it was.
+/// In mode External an autoscaler sets the node count through /scale, which cannot be read while `replicas` is unset.
+/// So the minimum is written once: our only write to a spec. Returns whether it wrote.
 async fn seed(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, kube::Error> {
     let scaling = &resource.spec.autoscaling;
     if scaling.mode != AutoscalingMode::External || resource.spec.replicas.is_some() {

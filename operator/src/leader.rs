@@ -1,8 +1,8 @@
-//! Which of several operators acts: the one that holds the Lease.
+//! Leader election among operator replicas, by a Kubernetes Lease.
 //!
-//! **Always holds:** whoever could not renew for [`RENEW_WITHIN`] stops before anybody else may begin at [`LEASE`]. That
-//! somebody acts a moment too long all the same (a process that was frozen) is harmless: every disruption is written into
-//! the resource first, with the version that was read.
+//! **Always holds:** a leader that could not renew for [`RENEW_WITHIN`] stops before another replica may begin at
+//! [`LEASE`]. A leader that overstays anyway (a frozen process) is harmless: every disruption is written into the
+//! resource first, with the version that was read.
 
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ fn holder(lease: &Lease) -> Option<&String> {
         .filter(|holder| !holder.is_empty())
 }
 
-/// Whether the lease is ours, nobody's, or has run out.
+/// Whether the lease is ours, unheld, or expired.
 fn is_free(lease: &Lease, holder_name: &str, now: Timestamp) -> bool {
     match holder(lease) {
         None => true,
@@ -139,7 +139,7 @@ fn is_free(lease: &Lease, holder_name: &str, now: Timestamp) -> bool {
     }
 }
 
-/// Somebody else was quicker: no error.
+/// A conflict means that another replica won, which is no error.
 fn accepted(result: Result<Lease, Error>) -> Result<bool, Error> {
     match result {
         Ok(_) => Ok(true),

@@ -1,16 +1,16 @@
-//! The operator: from a TracingCluster to a tracing store that runs, and what happens to it afterwards.
+//! The Kubernetes operator: creates a tracing store from a TracingCluster and manages its lifecycle.
 //!
 //! [`controller`] takes each cluster through five steps, and each step has its folder:
 //!
 //! | step | is |
 //! |---|---|
-//! | [`observe`] | reading: the cluster's objects and Secrets, what its nodes answer ([`admin`]), what the resource refers to |
+//! | [`observe`] | reading: the cluster's objects and Secrets, its nodes' status ([`admin`]), referenced objects |
 //! | [`validate`] | the resource with its defaults and its tenants, checked; pure |
-//! | [`plan`] | what to write ([`objects`], Secrets) and what to do next, at most one thing; pure |
+//! | [`plan`] | the writes ([`objects`], Secrets) and at most one action; pure |
 //! | [`apply`] | writing it; after the status also the one thing that was decided; deletion |
 //! | [`status`] | conditions, numbers and events |
 //!
-//! Nothing is remembered between two runs except what stands in the resource's status.
+//! The resource's status is the only state kept between runs.
 //!
 //! **Always holds:** every disruption happens under the one lock in the status, which is written before anything is done;
 //! nothing is ever concluded from a pod that was not seen; nothing is written to or deleted that is not the cluster's own

@@ -1,4 +1,4 @@
-//! The operator as a process: words and environment in, one leader's loop, health and counters out.
+//! The operator's process: flags and environment, leader election, health probes and metrics.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -157,7 +157,7 @@ async fn main() -> anyhow::Result<()> {
             leader.release().await;
             Ok(())
         }
-        // Whoever has lost the lease must not act any more, not even to finish something.
+        // A replica that has lost the lease must not act any more, not even to finish something.
         () = leader.hold() => anyhow::bail!("the lease is lost; somebody else leads"),
     }
 }
@@ -206,7 +206,7 @@ async fn discover(context: Arc<Context>) {
 fn health(context: Arc<Context>, leads: Arc<AtomicBool>) -> Router {
     Router::new()
         .route("/healthz", get(async || "ok\n"))
-        // One that waits for the lease is ready to take over.
+        // A standby that waits for the lease is ready to take over.
         .route("/readyz", get(async || "ok\n"))
         .route("/metrics", get(metrics))
         .fallback(async || StatusCode::NOT_FOUND)

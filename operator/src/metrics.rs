@@ -1,4 +1,4 @@
-//! What the operator shows on /metrics: its own counters, and of every cluster what its status says. Pure.
+//! The operator's Prometheus metrics: its own counters and each cluster's status. Pure.
 //!
 //! **Always holds:** nothing is counted that a status does not say; a cluster that is gone is gone from here too. Labels are
 //! called cluster_namespace and cluster_name, because a scrape gives the operator's own namespace the name "namespace".

@@ -1,4 +1,4 @@
-//! What everything is called: labels, annotations, objects, ports.
+//! The names of labels, annotations, objects and ports.
 //!
 //! Always holds: a selector uses [`selector`] only, which never changes for the life of a cluster; labels that change (the
 //! version) stand beside it and never in it.
@@ -32,7 +32,7 @@ pub const PART_OF: &str = "app.kubernetes.io/part-of";
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub const VERSION: &str = "app.kubernetes.io/version";
 
-/// Selects what we made.
+/// Label selector for the objects that the operator manages.
 pub const MANAGED_BY_US: &str = "app.kubernetes.io/managed-by=tracing-operator";
 
 /// Our labels.
@@ -60,7 +60,7 @@ pub const RETIRE: &str = "tracing.vivace.dev/retire";
 pub const FORCE_REMOVE: &str = "tracing.vivace.dev/force-remove";
 pub const FINALIZE: &str = "tracing.vivace.dev/finalize";
 pub const REBUILD: &str = "tracing.vivace.dev/rebuild-from-bucket";
-/// What follows the uid in the value of [`REBUILD`] where the copy of the catalog in the bucket cannot be used.
+/// The suffix after the uid in the value of [`REBUILD`] where the copy of the catalog in the bucket cannot be used.
 pub const REBUILD_WITHOUT_ROOT: &str = ",without-root";
 pub const RENEW_CA: &str = "tracing.vivace.dev/renew-ca";
 /// A new value makes new tokens; the former ones are taken for another week.
@@ -138,8 +138,8 @@ const OBJECT_MAX: usize = 253;
 /// Longest value of a label.
 const LABEL_MAX: usize = 63;
 
-/// A name for the object that stands for `text`: the text where it is such a name, else what can be kept of it and a hash, so that
-/// two texts never have one object.
+/// A name for the object that stands for `text`: the text where it is such a name, else its valid part and a hash, so
+/// that two texts never have one object.
 pub fn object(text: &str) -> String {
     let is_inner = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     distinct(&text.to_ascii_lowercase(), text, OBJECT_MAX, is_inner)
@@ -251,17 +251,17 @@ pub fn service_ca(cluster: &str) -> String {
     format!("{cluster}-service-ca")
 }
 
-/// ConfigMap beside a cluster with the CA that its clients have to believe.
+/// ConfigMap beside a cluster with the CA that its clients have to trust.
 pub fn cluster_ca(cluster: &str) -> String {
     format!("trc-{cluster}-ca")
 }
 
-/// The same beside a TracingTenant.
+/// ConfigMap beside a TracingTenant with the CA that its clients have to trust.
 pub fn tenant_ca(tenant: &str) -> String {
     of_tenant(tenant, "ca")
 }
 
-/// The name of a TracingTenant may be as long as any, and what is named after it may not be longer.
+/// Shortened if needed: a TracingTenant's name may already have the maximum length.
 fn of_tenant(tenant: &str, what: &str) -> String {
     let name = format!("trt-{tenant}-{what}");
     if name.len() <= OBJECT_MAX {
@@ -272,7 +272,7 @@ fn of_tenant(tenant: &str, what: &str) -> String {
     format!("{}-{hash:016x}", kept.trim_end_matches(['-', '.']))
 }
 
-/// Secret with what the operator knows of tokens.
+/// Secret with the token ledger.
 pub fn access(cluster: &str) -> String {
     format!("{cluster}-access")
 }
@@ -287,7 +287,7 @@ pub fn tenant_token(tenant: &str, grant: &str) -> String {
     of_tenant(tenant, grant)
 }
 
-/// Secret with what receivers of metrics from spans have to be shown.
+/// Secret with the credentials for remote-write receivers of span metrics.
 pub fn span_metrics(cluster: &str) -> String {
     format!("{cluster}-span-metrics")
 }
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn what_is_no_name_gets_one_of_its_own() {
-        // What was always a name stays as it is, and so does its object.
+        // A valid name stays unchanged, so its object is kept.
         for text in ["tempo", "trc-0f", "a"] {
             assert_eq!(object(text), text);
         }

@@ -1,4 +1,4 @@
-//! Taking an address: `[::]` is every address of both families, and of IPv4 alone where this machine has no IPv6.
+//! Dual-stack binding: `[::]` is every address of both families, and of IPv4 alone where this machine has no IPv6.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};

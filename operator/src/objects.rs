@@ -1,11 +1,10 @@
-//! The objects that a cluster is made of, as they are wanted.
+//! Builds the desired Kubernetes objects of a cluster.
 //!
-//! Owns [`Objects`] and [`build`]. Pure: a checked cluster and what is [`ObjectInputs`] in, objects out; golden files show them.
-//! **Always holds:** every object carries our labels and (inside the cluster's namespace) an owner reference, so that a
-//! list by label finds it and the garbage collector takes it; no key is in them, and tokens are in Secrets alone, as are copies of what
-//! receivers of metrics have to be shown; lists that are merged by key
-//! have their keys written out, protocol included.
-//! Not here: applying them, secrets of the CA (`certificates`), and anything that depends on how nodes are.
+//! Owns [`Objects`] and [`build`]. Pure: a checked cluster and [`ObjectInputs`] in, objects out; golden files show
+//! them. **Always holds:** every object carries our labels and (inside the cluster's namespace) an owner reference, so
+//! that a list by label finds it and the garbage collector takes it; no key is in them, and tokens are in Secrets
+//! alone, as are copies of remote-write credentials; lists that are merged by key have their keys written out, protocol
+//! included. Not here: applying them, secrets of the CA (`certificates`), and anything that depends on how nodes are.
 
 mod account;
 pub mod client_tls;
@@ -79,24 +78,24 @@ impl DiscoveredKinds {
     }
 }
 
-/// What the objects depend on beside the resource.
+/// Inputs of the objects besides the resource.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ObjectInputs {
-    /// Pods that each group shall have now, in the order of the cluster's groups. It is what was decided under an
-    /// operation, not what the resource says.
+    /// Pods that each group shall have now, in the order of the cluster's groups. Decided by an operation, so it may
+    /// differ from the spec.
     pub pods: Vec<u32>,
     /// Size in the claim template of each StatefulSet that exists: a template cannot be changed in place.
     pub templates: BTreeMap<String, Quantity>,
     /// Hash of the pod template of each StatefulSet that exists.
     pub pod_hashes: BTreeMap<String, String>,
     pub served: DiscoveredKinds,
-    /// Whether somebody else's object with the sidecar's label is in the sidecar's namespace.
+    /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
     pub has_sidecar_label: bool,
     /// Value of the restart annotation that pods shall carry.
     pub restarted_at: Option<String>,
     /// Namespace of the operator.
     pub operator_namespace: String,
-    /// What is known of the object store's own pods.
+    /// The object store's own pods, as far as known.
     pub store: StorePods,
     /// Access control of the nodes; none while one of them could not read it.
     pub access: Option<AccessSettings>,
@@ -104,9 +103,9 @@ pub struct ObjectInputs {
     pub rebuild: Option<Rebuild>,
     /// Tokens that nodes take, by namespace and name of their Secrets.
     pub tokens: BTreeMap<String, Token>,
-    /// Ports of receivers of metrics and of issuers, with what is known of their pods.
+    /// Ports of receivers of metrics and of issuers, with their pods as far as known.
     pub receivers: Vec<(i32, StorePods)>,
-    /// Whom clients have to believe; none while a pod does not speak TLS with them.
+    /// The CA that clients must trust; none while a pod does not speak TLS with them.
     pub client_ca: Option<ClientCa>,
     /// Keys that sign the tokens of ServiceAccounts, where those are let in.
     pub service_account_keys: Option<String>,
@@ -116,10 +115,10 @@ pub struct ObjectInputs {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Objects {
     pub service_account: Option<ServiceAccount>,
-    /// The nodes' settings first, then what is labelled for Grafana's sidecar, then the authority for clients.
+    /// The nodes' settings first, then those labelled for Grafana's sidecar, then the authority for clients.
     pub config_maps: Vec<ConfigMap>,
-    /// Headers and provisioning files for Grafana, with tokens for queries, tokens for Prometheus, and what receivers of metrics have
-    /// to be shown. The store's keys and the nodes' certificates are not among them.
+    /// Headers and provisioning files for Grafana, with tokens for queries, tokens for Prometheus, and remote-write
+    /// credentials. The store's keys and the nodes' certificates are not among them.
     pub secrets: Vec<Secret>,
     pub services: Vec<Service>,
     pub disruption_budget: Option<PodDisruptionBudget>,
@@ -130,7 +129,7 @@ pub struct Objects {
     pub foreign: Vec<DynamicObject>,
     /// Hash of the pod template of each group; a pod that carries another one is out of date.
     pub pod_hashes: BTreeMap<String, String>,
-    /// What the pod overlay asked for and did not get.
+    /// The parts of the pod overlay that were ignored.
     pub ignored: Ignored,
     /// Kinds that were asked for with Always and are not served.
     pub missing: Vec<&'static str>,

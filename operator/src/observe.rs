@@ -1,13 +1,13 @@
 //! The first step: reading everything that a run needs, from the API server and from the nodes; [`validate`] runs in between, because
 //! the resource says where to look. Nothing is written.
 //!
-//! Owns [`observe`]. Each part has its file: what the resource refers to ([`lookup`]), names that others have
-//! ([`name_conflicts`]), the Secrets of certificates ([`certificates`], [`client_tls`]) and tokens ([`tokens`]), who signs the tokens of
-//! ServiceAccounts (`service_accounts`), StatefulSets with their pods and volumes (`workload`), and what nodes answer ([`nodes`]). All
-//! of it ends up in [`Observed`].
+//! Owns [`observe`]. Each part has its file: referenced objects ([`lookup`]), names that others have
+//! ([`name_conflicts`]), the Secrets of certificates ([`certificates`], [`client_tls`]) and tokens ([`tokens`]), the
+//! ServiceAccount token issuer (`service_accounts`), StatefulSets with their pods and volumes (`workload`), and the
+//! nodes' status ([`nodes`]). All of it ends up in [`Observed`].
 //!
-//! **Always holds:** what could not be read fails the run and is not taken for absent. Nodes are the exception: one that does
-//! not answer, asked again, is not in the result.
+//! **Always holds:** a failed read fails the run and is never treated as absence. Nodes are the exception: one that
+//! does not answer, asked again, is not in the result.
 
 pub mod certificates;
 pub mod client_tls;
@@ -45,7 +45,7 @@ pub enum ObserveError {
     Invalid(Vec<Problem>),
     #[error("{}", ownership::advice(std::slice::from_ref(.0)))]
     Taken(NameConflict),
-    // Without the parser's words, which may repeat what it read.
+    // Omit the parser's message, which may quote the Secret.
     #[error("Secret {0} cannot be read: delete it, and tokens are taken over from the Secrets that show them")]
     DamagedLedger(String),
 }
@@ -54,12 +54,13 @@ pub enum ObserveError {
 pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestamp) -> Result<Observed, ObserveError> {
     let client = &context.client;
     let mut lookups = lookup::read(client, resource).await?;
-    // Where to look follows from the resource. It is validated again with all that was seen, which is what holds.
+    // Where to look follows from the resource. It is validated again with all observations, and that result is
+    // authoritative.
     let cluster = validate(resource, &lookups, &context.environment).map_err(ObserveError::Invalid)?;
     let served = context.served.read().await.clone();
     let memory = SavedState::of(&resource.status.clone().unwrap_or_default());
     if memory.groups.is_empty() {
-        // What others have is found before anything is made.
+        // Name conflicts are detected before anything is created.
         let taken = name_conflicts::find(client, resource, &cluster, &served, &context.environment).await?;
         if !taken.is_empty() {
             return Err(ObserveError::Invalid(vec![ownership::problem(&taken)]));

@@ -1,9 +1,9 @@
 //! TracingTenants whose TracingCluster is not there: it was deleted, or was never made.
 //!
-//! A run for a cluster looks after its tenants, and there are none for a cluster that is gone. So a loop over the tenants themselves
-//! ([`reconcile`]) lets go of those that nobody else would, and says what they wait for. **Always holds:** without its cluster a
-//! tenant is held by nothing of ours, whatever its policy: nobody could delete its spans. A tenant whose cluster is there is left
-//! to the runs for that cluster.
+//! A run for a cluster looks after its tenants, and there are none for a cluster that is gone. So a loop over the
+//! tenants themselves ([`reconcile`]) removes the finalizers of orphans and reports the missing cluster. **Always
+//! holds:** without its cluster a tenant is held by nothing of ours, whatever its policy: nobody could delete its
+//! spans. A tenant whose cluster is there is left to the runs for that cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,13 @@ use crate::status::status_writer::write_tenant_status;
 use crate::status::tenant_status::{self, ClusterAbsence};
 use crate::validate::tenants;
 
-/// How often a tenant that is being deleted is looked at: nothing is said here when its cluster goes. Mostly that is found in memory.
+/// Requeue interval for a terminating tenant, since no watch reports its cluster's deletion. The check usually hits the
+/// cache.
 const DELETED: Duration = Duration::from_secs(15);
-/// The same for all others, which nothing waits for.
+/// Requeue interval for all other tenants.
 const OTHERS: Duration = Duration::from_secs(300);
 
-/// One look at a tenant.
+/// Reconciles one tenant.
 pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Result<Action, Error> {
     let own = tenant.namespace().unwrap_or_default();
     let reference = &tenant.spec.cluster_ref;
@@ -39,7 +40,7 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     if context.has_cluster(&reference.name, namespace) {
         return Ok(Action::requeue(again));
     }
-    // It may be newer than the cache, or have labels that are another operator's.
+    // The cluster may be newer than the cache, or have labels that are another operator's.
     let clusters = Api::<crds::TracingCluster>::namespaced(context.client.clone(), namespace);
     match clusters.get_metadata_opt(&reference.name).await {
         Ok(None) => {}
@@ -97,7 +98,7 @@ async fn release(context: &Context, tenant: &TracingTenant, absence: ClusterAbse
     write_tenant_status(context, tenant, &tenant_status::without_cluster(tenant, absence, now)).await
 }
 
-/// Who asked for the spans to go is told that nobody does it any more.
+/// Emits a warning that the requested deletion of spans will not happen.
 async fn say_what_stays(context: &Context, tenant: &TracingTenant) {
     let cluster = &tenant.spec.cluster_ref.name;
     let event = Event {

@@ -1,14 +1,14 @@
-//! The third step: what to write and what to do next. A pure function of what is wanted and what was seen; random tokens are
-//! handed in.
+//! The third step of reconciliation: plans the writes and the next action. A pure function of desired and observed
+//! state; random tokens are passed in.
 //!
-//! Owns [`plan`], which gives a [`Plan`]: certificates ([`certificates`], [`client_certificates`]), access control ([`access`]), the objects that are
-//! wanted, and a [`Decision`]. What disturbs a node is decided in [`decide`]: what to remember and at most one thing to do. It
-//! has the order on one screen; each operation has its file.
+//! Owns [`plan`], which gives a [`Plan`]: certificates ([`certificates`], [`client_certificates`]), access control
+//! ([`access`]), the objects that are wanted, and a [`Decision`]. Disruptions are decided in [`decide`]: the state to
+//! save and at most one action. It has the order on one screen; each operation has its file.
 //!
 //! | the nodes | the operator |
 //! |---|---|
-//! | one founds the ring, where the bucket belongs to nobody (`owner.json`); an empty disk asks the others to let it in |
-//! names the founder and whom to ask, once, in the settings |
+//! | one founds the ring, where the bucket has no owner (`owner.json`); an empty disk asks the others to let it in |
+//! names the founder and the join addresses, once, in the settings |
 //! | the ring's leader lets nodes follow, gives and takes votes, hands leadership on | waits |
 //! | shards move to nodes that came, and away from nodes that hand over or are lost, one generation after the other | says
 //! which node hands over, to come back or for good; says which is lost |
@@ -20,14 +20,15 @@
 //! **Always holds:**
 //! - One lock. A disruption is done only under an operation that stands in the status already; a new one begins only when
 //!   there is none.
-//! - One thing. A decision has at most one [`PlannedAction`], and every act names what it expects to find (a uid, a raft id), so that
-//!   one that comes late does nothing.
-//! - Nothing is concluded from what was not seen. Groups shrink only after the ring, with a quorum, has taken the node out.
-//! - A node goes only when all it had is elsewhere and the others that vote are caught up.
-//! - What to do within an operation is read off the world and not off the step's name: whoever takes over goes on wherever
-//!   things are. The name is for people.
+//! - One action. A decision has at most one [`PlannedAction`], and every action carries a precondition (a uid, a raft
+//!   id), so that one that comes late does nothing.
+//! - Nothing is concluded from missing observations. Groups shrink only after the ring, with a quorum, has taken the
+//!   node out.
+//! - A node is removed only when all its data is elsewhere and the other voters are caught up.
+//! - An operation's next step is derived from observed state, not from the saved step name, so another operator
+//!   instance can resume it. The name is informational.
 //!
-//! Not here: doing it (`apply`), objects that disturb nobody ([`crate::objects`]), certificates of nodes.
+//! Not here: execution (`apply`), non-disruptive objects ([`crate::objects`]), certificates of nodes.
 
 pub mod access;
 pub mod autoscale;
@@ -74,7 +75,7 @@ pub use gate::closed as gate_closed;
 pub use hibernate::applied_pods;
 pub use rebuild::{Rebuild, asked as rebuild_asked};
 
-/// What one run writes and does.
+/// The writes and the action of one reconciliation.
 #[derive(Debug)]
 pub struct Plan<'a> {
     pub cluster: &'a Cluster,
@@ -85,13 +86,13 @@ pub struct Plan<'a> {
     pub certificates: CertificateRenewal,
     pub client_certificates: Option<ClientCertificateStep>,
     pub access: AccessPlan,
-    /// As they are wanted.
+    /// The desired objects.
     pub objects: Objects,
-    /// What is remembered, and the one thing that is done once that is written.
+    /// The state to save, and the single action that follows once it is saved.
     pub decision: Decision,
 }
 
-/// What to write and what to do next. `fresh` makes random tokens.
+/// Plans one reconciliation. `fresh` makes random tokens.
 ///
 /// Errors: access control that nodes would not take.
 pub fn plan<'a>(
@@ -124,12 +125,12 @@ pub enum PlannedAction {
         pod: String,
         command: Command,
     },
-    /// Let a pod end, if the disruption budget allows it.
+    /// Evict a pod, if the disruption budget allows it.
     Evict {
         pod: String,
         uid: String,
     },
-    /// Let a pod end that holds nothing up.
+    /// Delete a pod on which availability does not depend.
     DeletePod {
         pod: String,
         uid: String,
@@ -144,7 +145,7 @@ pub enum PlannedAction {
         uid: String,
         version: String,
     },
-    /// Note on a claim whose node it was, now that the node is gone.
+    /// Mark a claim with the id of the removed node that used it.
     RetireClaim {
         claim: String,
         uid: String,
@@ -156,7 +157,7 @@ pub enum PlannedAction {
         bytes: u64,
     },
     /// Let a StatefulSet have fewer pods. It is an act and not part of applying objects, which only ever let sets grow:
-    /// whoever has seen an older memory must not take pods away.
+    /// an operator with stale state must not take pods away.
     ShrinkSet {
         set: String,
         uid: String,
@@ -171,46 +172,46 @@ pub enum PlannedAction {
     Certificates(CertificateStep),
 }
 
-/// What became of one look.
+/// The outcome of planning operations in one reconciliation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
-    /// What to remember; written before anything is done.
+    /// The state to save; written before the action runs.
     pub memory: SavedState,
-    /// What to do, once that is written.
+    /// The action to run once the state is saved.
     pub act: Option<PlannedAction>,
-    /// What is going on, for people.
+    /// Human-readable progress.
     pub message: String,
-    /// What needs a person: a reason for the condition, and what to do.
+    /// A problem that needs manual intervention: the condition's reason and the remedy.
     pub stalled: Option<Stall>,
-    /// Something is to be done and waits for the nodes; it begins by itself.
+    /// An operation is due and starts once the nodes are ready.
     pub is_due: bool,
-    /// Why pods of an earlier template are left as they are, where a person has wanted that.
+    /// Why outdated pods are deliberately not updated.
     pub held: Option<String>,
-    /// When to look again even if nothing is seen to change.
+    /// When to reconcile again even without a watch event.
     pub requeue_after: Duration,
 }
 
-/// Something that goes on only when a person has done something.
+/// A problem that blocks progress until a user intervenes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stall {
     /// CamelCase, for the condition and the event.
     pub reason: &'static str,
-    /// What is wrong, and at the end what to do.
+    /// The problem, followed by the remedy.
     pub message: String,
 }
 
-/// What an operation wants next.
+/// An operation's next step.
 #[derive(Debug, Clone, PartialEq)]
 enum Next {
-    /// Do this; the name says which step it is.
+    /// Perform this action, under this step name.
     Do(&'static str, PlannedAction),
     /// Nothing can be done now.
     Wait(&'static str, String),
     /// Nothing can be done until a person has done something.
     Stall(Stall),
-    /// Remember this and look again.
+    /// Save this state and reconcile again.
     Remember(&'static str, Box<SavedState>),
-    /// The operation is finished; what it leaves is remembered.
+    /// The operation is finished; this state is saved.
     Done(Box<SavedState>),
 }
 
@@ -223,18 +224,18 @@ impl Next {
     }
 }
 
-/// Something happens, look soon.
+/// Requeue interval while an operation is in progress.
 const SOON: Duration = Duration::from_secs(5);
-/// Nothing happens; watches tell of changes, this is for what they cannot see: nodes whose bucket refuses them, which is to
-/// be said within a minute.
+/// Requeue interval when idle. It covers changes that watches cannot see, such as a bucket refusing the nodes, which
+/// must be reported within a minute.
 const RARELY: Duration = Duration::from_secs(30);
 
-/// The pod whose node founds the cluster where the bucket belongs to nobody: the first of the first group.
+/// The pod whose node founds the cluster if the bucket has no owner: the first of the first group.
 pub(crate) fn founder(cluster: &Cluster) -> String {
     names::founder(&cluster.name, &cluster.spec.topology.zones)
 }
 
-/// What to do next.
+/// Chooses the next action and the state to save.
 pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decision {
     let view = ClusterView::new(cluster, observed, hashes);
     let now = observed.now;
@@ -311,8 +312,8 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
     }
 }
 
-/// What waits for all nodes gives the lock to whoever replaces one that has lost its volume, or says what a person has to do
-/// before that: such a node never comes back, nor do its shards.
+/// An operation that waits for all nodes yields the lock to the replacement of a node that lost its volume, or reports
+/// the manual step needed first: such a node never comes back, nor do its shards.
 fn yield_to_replacement(view: &ClusterView<'_>, memory: &SavedState, next: Next) -> Next {
     let operation = &memory.operation;
     let waits_for_all = matches!(operation.kind, OperationKind::RotateCA | OperationKind::ScaleDown);
@@ -326,7 +327,7 @@ fn yield_to_replacement(view: &ClusterView<'_>, memory: &SavedState, next: Next)
     }
 }
 
-/// Nothing is going on: what is most urgent begins, or nothing is to be done.
+/// With no operation running, starts the most urgent one that is due, if any.
 fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
     let now = view.observed.now;
     if let Some(restart) = upgrade::restart_asked(view) {
@@ -340,8 +341,8 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
         memory.groups.insert(group, pods);
         return remembered(memory, "a node joined in a pod that nobody asked for".to_owned());
     }
-    // In the order of urgency. Each says what to begin, why it cannot begin, or nothing. Volumes grow before nodes restart with
-    // settings that need the room.
+    // In the order of urgency. Each returns an operation to begin, why it cannot begin, or nothing. Volumes grow before
+    // nodes restart with settings that need the room.
     let asked = [
         bootstrap::due(view),
         rebuild::due(view),
@@ -401,7 +402,8 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
     }
 }
 
-/// When to look at what is waited for. While no pod has an address there is no node to ask, and the watch tells when one has.
+/// The requeue interval while waiting. While no pod has an address there is no node to ask, and the watch tells when
+/// one has.
 fn look_again(observed: &Observed) -> Duration {
     if observed.has_nodes_to_ask() { SOON } else { RARELY }
 }
@@ -410,9 +412,9 @@ fn look_again(observed: &Observed) -> Duration {
 #[derive(Debug, Clone, PartialEq)]
 enum Due {
     No,
-    /// It would be, but something has to be done first that only a person can do.
+    /// The operation is due but needs manual intervention first.
     Blocked(Stall),
-    /// It is, and begins by itself when the nodes are well.
+    /// The operation is due and starts once the nodes are healthy.
     Waits(String),
     Begin {
         kind: OperationKind,
@@ -421,7 +423,7 @@ enum Due {
     },
 }
 
-/// What an operation is about.
+/// The pod or member that an operation acts on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Target {
     pod: Option<String>,
@@ -449,15 +451,15 @@ fn remembered(memory: SavedState, message: String) -> Decision {
         act: None,
         message,
         stalled: None,
-        // The next look says whether anything is left to do; until then nobody may take the cluster for ready.
+        // The next reconciliation shows whether work remains; until then the cluster must not appear ready.
         is_due: true,
         held: None,
         requeue_after: Duration::ZERO,
     }
 }
 
-/// An act is counted before it happens: the count makes the memory differ, so that writing it fails for whoever has seen an
-/// older one, and only one of two operators acts.
+/// Counts the attempt before the action runs. That changes the saved state, so the write conflicts for an operator with
+/// a stale version, and only one of two operators acts.
 fn acting(memory: SavedState, step: &'static str, act: PlannedAction, observed: &Observed) -> Decision {
     let mut memory = at_step(memory, step, observed);
     memory.operation.attempts += 1;
@@ -472,7 +474,7 @@ fn acting(memory: SavedState, step: &'static str, act: PlannedAction, observed: 
     }
 }
 
-/// Notes the step, and since when, if it is another one.
+/// Records the step and, if it changed, its start time.
 fn at_step(mut memory: SavedState, step: &'static str, observed: &Observed) -> SavedState {
     if memory.operation.kind != OperationKind::None && memory.operation.step.as_deref() != Some(step) {
         memory.operation.step = Some(step.to_owned());
@@ -491,7 +493,7 @@ fn asked<'a>(cluster: &'a Cluster, annotation: &str) -> Option<&'a str> {
         .filter(|value| !value.is_empty())
 }
 
-/// Whether a person has said that a node may be given up with what is on it.
+/// Whether an annotation allows removing this node and losing its data.
 fn is_forced(cluster: &Cluster, pod: &str) -> bool {
     asked(cluster, names::FORCE_REMOVE) == Some(pod)
 }

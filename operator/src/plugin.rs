@@ -1,4 +1,4 @@
-//! What `kubectl tracing` shows: a status as tables. Pure, except [`open`]; asking the API server is in the binary.
+//! The output of `kubectl tracing`: a status as tables. Pure, except [`open`]; asking the API server is in the binary.
 
 pub mod connect;
 pub mod copy;
@@ -45,7 +45,7 @@ fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// A cluster as a person wants to see it: what is wrong first.
+/// Renders a cluster's status, problems first.
 pub fn status(cluster: &TracingCluster) -> String {
     let status = cluster.status.clone().unwrap_or_default();
     let mut facts = vec![
@@ -78,7 +78,8 @@ pub fn status(cluster: &TracingCluster) -> String {
         facts.push(row(["Queries".to_owned(), or_dash(endpoints.query.clone())]));
     }
     let mut conditions = status.conditions.clone();
-    // Reconciling, Stalled, Paused and Hibernated are there only while they are so; what is False otherwise is trouble.
+    // Reconciling, Stalled, Paused and Hibernated are present only while true; any other condition is a problem when
+    // False.
     let is_trouble =
         |kind: &str, is_true: bool| is_true == ["Reconciling", "Stalled", "Paused", "Hibernated"].contains(&kind);
     conditions.sort_by_key(|condition| !is_trouble(&condition.type_, condition.status == "True"));
@@ -97,7 +98,8 @@ pub fn status(cluster: &TracingCluster) -> String {
     )
 }
 
-/// What leads from a curve to a trace is written in Grafana's data source of the metrics, which is not ours to change.
+/// Setup hint for exemplar links: they are configured in Grafana's metrics data source, which the operator does not
+/// own.
 fn exemplars(status: &TracingClusterStatus) -> String {
     let are_made = status
         .conditions

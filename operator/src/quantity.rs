@@ -16,7 +16,7 @@ pub fn millis(quantity: &Quantity) -> Option<u64> {
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    // Units in thousandths, so that "m" is 1. An exponent ("1e3") is legal and nobody writes it; it is refused.
+    // Units in thousandths, so that "m" is 1. An exponent ("1e3") is legal but unused in practice; it is refused.
     let scale: u128 = match suffix {
         "m" => 1,
         "" => 1_000,
@@ -61,7 +61,7 @@ pub fn written(bytes: u64) -> String {
     }
 }
 
-/// About so many bytes, for people: one decimal of the largest binary unit.
+/// A human-readable size: one decimal of the largest binary unit.
 pub fn roughly(bytes: u64) -> String {
     let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
     match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {

@@ -1,11 +1,11 @@
-//! What an API server says where it does not take something, in its own words: what `kube::Error` prints is for programs.
+//! Extracts the API server's own message from a refusal; the text of `kube::Error` is not meant for users.
 
 use kube::Error;
 
-/// As much of its words as is passed on, so that what to do about them still fits behind.
+/// Longest quoted message, leaving room for the remedy after it.
 const WORDS_MAX: usize = 700;
 
-/// The words of an error, for people.
+/// An error's human-readable message.
 pub(crate) fn message(error: &Error) -> String {
     let text = match error {
         Error::Api(status) if !status.message.is_empty() => status.message.clone(),
@@ -14,8 +14,8 @@ pub(crate) fn message(error: &Error) -> String {
     text.chars().take(WORDS_MAX).collect()
 }
 
-/// Whether the same will be refused until somebody changes something: it is wrong, not allowed or over a quota, or a webhook
-/// stands in the way.
+/// Whether a retry will fail too without manual intervention: the request is invalid, not allowed or over a quota, or a
+/// webhook stands in the way.
 pub(crate) fn is_lasting(error: &Error) -> bool {
     let Error::Api(status) = error else {
         return false;
@@ -30,7 +30,7 @@ pub(crate) fn is_by_ending(error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Answers of an API server in, what is made of them out.
+    //! Tests the interpretation of API server errors.
 
     use kube::core::Status;
 

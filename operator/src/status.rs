@@ -1,10 +1,11 @@
-//! The fifth step: what is said about a cluster. Conditions, phase and numbers are pure; [`status_writer`] writes them.
+//! The fifth step of reconciliation: the cluster's status. Conditions, phase and numbers are pure; [`status_writer`]
+//! writes them.
 //!
-//! Owns [`after_apply`], which goes by the plan and by what [`crate::apply::apply`] says there is, and [`refused`].
-//! **Always holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused are there only while
-//! they are true, as kstatus reads them; texts end with what to do next; what only moves with the load is rounded, so that a quiet
-//! cluster's status does not change; what cannot be seen now stays as it was seen last, and is said to be so.
-//! Not here: what is remembered ([`crate::observe::state::SavedState`]), which is written into the same status.
+//! Owns [`after_apply`], which goes by the plan and the result of [`crate::apply::apply`], and [`refused`]. **Always
+//! holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused are there only while
+//! they are true, as kstatus reads them; texts end with the remedy; load-dependent numbers are rounded, so that a quiet
+//! cluster's status does not change; unobservable values keep their last value and are marked as stale. Not here: the
+//! saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
 
 pub mod events;
 pub mod rollouts;
@@ -33,7 +34,7 @@ use conditions::conditions_of;
 pub use numbers::synced;
 use numbers::{certificates, datasources, effective, endpoints, members, number, ring, selector, storage, tenants};
 
-/// The status of a resource that cannot be acted upon: what is wrong in it.
+/// The status of an invalid resource, listing its problems.
 pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) -> TracingClusterStatus {
     let text: Vec<String> = problems
         .iter()
@@ -43,7 +44,8 @@ pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) 
     stuck(resource, "Invalid", reason, &text.join("; "), now)
 }
 
-/// The status of a resource that cannot be acted upon until something beside it is changed; `words` say what.
+/// The status of a resource that cannot be acted upon until something beside it is changed; `words` describe the
+/// obstacle.
 pub fn refused_by_api(resource: &TracingCluster, words: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
         "{words}. Nothing else is changed until that is put right, here or in what it names; it is tried again every minute"
@@ -51,7 +53,7 @@ pub fn refused_by_api(resource: &TracingCluster, words: &str, now: Timestamp) ->
     stuck(resource, "Stalled", "ObjectRefused", &text, now)
 }
 
-/// The status as it was, but for what stands in the way.
+/// The previous status with the obstacle added.
 fn stuck(resource: &TracingCluster, phase: &str, reason: &str, text: &str, now: Timestamp) -> TracingClusterStatus {
     let mut status = resource.status.clone().unwrap_or_default();
     let generation = resource.metadata.generation;

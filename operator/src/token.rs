@@ -13,7 +13,7 @@ use settings::TokenDigest;
 /// As `vivace token` makes them: a prefix by which leaked ones are found, then 256 random bits.
 const PREFIX: &str = "vvt_";
 const RANDOM_CHARS: usize = 43;
-/// What nodes take: shorter ones can be guessed, longer ones fit into no header.
+/// Token lengths that nodes accept: shorter ones can be guessed, longer ones fit into no header.
 const CHARS_MIN: usize = 32;
 const CHARS_MAX: usize = 8_000;
 
@@ -34,7 +34,7 @@ impl Token {
         Self(PREFIX.chars().chain(random).collect())
     }
 
-    /// A token that somebody else has chosen; `None`: nodes would not take it.
+    /// A user-supplied token; `None` if nodes would reject it.
     pub fn of(text: &str) -> Option<Self> {
         // Files and pipes leave a line break at the end.
         let text = text.trim_end();
@@ -46,7 +46,7 @@ impl Token {
         &self.0
     }
 
-    /// By which nodes know it.
+    /// The SHA-256 digest by which nodes recognise the token.
     pub fn digest(&self) -> TokenDigest {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest(&SHA256, self.0.as_bytes()).as_ref());

@@ -1,10 +1,10 @@
-//! From what is written to what is wanted: a resource with its defaults filled in, checked once, and a type that says so.
+//! Validation and defaulting: a resource with its defaults filled in, checked once, and a type that says so.
 //!
-//! Owns [`Cluster`], which everything after it reads instead of the resource, and [`Environment`], what the operator itself
-//! was given. Pure. What the schema's rules have refused already is not asked again; what is refused here is what needs
-//! arithmetic over sections or the node's own rules. **Always holds:** the settings in a [`Cluster`] have been validated by
-//! the code that the node validates them with.
-//! Not here: whether a Secret exists, whether the version may be had from the one that runs (they need a look: plan).
+//! Owns [`Cluster`], which everything after it reads instead of the resource, and [`Environment`], the operator's own
+//! configuration. Pure. The schema's rules are not repeated; the checks here need arithmetic over sections or the
+//! node's own rules. **Always holds:** the settings in a [`Cluster`] have been validated by the code that the node
+//! validates them with. Not here: whether a Secret exists, whether the version may be had from the one that runs (they
+//! need a look: plan).
 
 pub mod adoption;
 pub mod prefix_conflict;
@@ -40,7 +40,7 @@ use crate::validate::span_metrics::{SecretFiles, SpanMetricsPlan};
 use crate::validate::tenants::{Candidate, Tenants, resolve};
 pub(crate) use settings_of::{CREDENTIALS, DATA, TLS};
 
-/// What the operator itself was given.
+/// The operator's own configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Environment {
     /// Version of the operator, and of the nodes where nothing is written.
@@ -53,20 +53,20 @@ pub struct Environment {
     pub assigns_ids: bool,
 }
 
-/// What was looked up for a resource before it is checked.
+/// Referenced objects, read before validation.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Lookups {
     /// Every TracingTenant that names this cluster.
     pub candidates: Vec<Candidate>,
     /// Keys of the Secret with the store's credentials; none where there is no such Secret.
     pub credential_keys: Option<BTreeSet<String>>,
-    /// Hash of what is in that Secret.
+    /// Hash of that Secret's contents.
     pub credentials_hash: Option<String>,
-    /// What is wrong with it: a reason for the condition, and what to do. It does not keep objects from being applied.
+    /// A problem with the Secret: the condition's reason and the remedy. It does not keep objects from being applied.
     pub credentials_problem: Option<(&'static str, String)>,
     /// Files that receivers of metrics need, by their names in our Secret.
     pub span_metrics_files: SecretFiles,
-    /// Those of them that are not there, and what is missing.
+    /// The span metrics files whose source is missing, with a description.
     pub span_metrics_missing: BTreeMap<String, String>,
     /// An older TracingCluster under the same prefix of the same bucket, or around it.
     pub conflicting_cluster: Option<String>,
@@ -87,7 +87,7 @@ pub struct Lookups {
 pub struct Problem {
     /// Path of the field.
     pub field: String,
-    /// What is wrong and what would be right.
+    /// The problem and the valid alternative.
     pub message: String,
 }
 
@@ -122,7 +122,7 @@ pub struct Cluster {
     pub uid: String,
     pub generation: i64,
     pub annotations: BTreeMap<String, String>,
-    /// What was written, for fields that are taken as they are.
+    /// The original spec, for fields that are used unchanged.
     pub spec: TracingClusterSpec,
     /// Never empty.
     pub groups: Vec<Group>,
@@ -140,17 +140,17 @@ pub struct Cluster {
     pub memory_bytes: u64,
     pub volume: Quantity,
     pub volume_bytes: u64,
-    /// Bytes that nodes can count on: of the smallest volume there is, or what is wanted where there is none.
+    /// Bytes that nodes can count on: of the smallest volume there is, or the desired size where there is none.
     pub room_bytes: u64,
     pub prefix: String,
-    /// What a node is told, tenants included.
+    /// The nodes' settings, including tenants.
     pub settings: NodeSettings,
     pub tenants: Tenants,
-    /// Whose metrics are made from spans, and where they are sent.
+    /// Which tenants get span metrics, and where they are sent.
     pub span_metrics: SpanMetricsPlan,
-    /// What receivers of metrics have to be shown.
+    /// The credentials for remote-write receivers.
     pub span_metrics_files: SecretFiles,
-    /// What of it is not there, by file.
+    /// The missing credentials, by file.
     pub span_metrics_missing: BTreeMap<String, String>,
     /// ConfigMaps with authorities of clients and issuers that have no certificates.
     pub missing_authorities: Vec<ConfigMapKey>,
@@ -164,7 +164,6 @@ pub struct Cluster {
     pub has_session_token: bool,
     /// Whether the platform gives pods their user and group ids.
     pub assigns_ids: bool,
-    /// Of the operator.
     pub operator_version: String,
     pub operator_namespace: String,
 }
@@ -188,7 +187,7 @@ impl Cluster {
 
     /// Checks access control together with the nodes' other settings.
     ///
-    /// Errors: what nodes would not take.
+    /// Errors: settings that nodes would reject.
     pub fn check_access(&self, access: &AccessSettings) -> Result<(), Vec<Problem>> {
         let settings = NodeSettings {
             access: Some(access.clone()),
@@ -239,7 +238,7 @@ fn checked<T: Default>(field: &str, value: Result<T, QuantityError>, problems: &
     })
 }
 
-/// The nodes wanted before anything is known about load: what is written, or the least that autoscaling allows.
+/// The nodes wanted before anything is known about load: the spec's count, or the least that autoscaling allows.
 fn replicas(spec: &TracingClusterSpec, desired: Option<u32>, by_size: u32) -> u32 {
     let at_least = |number: i32| u32::try_from(number).unwrap_or(1).max(1);
     let scaling = &spec.autoscaling;
@@ -390,7 +389,7 @@ pub fn validate(
     }
     let image = image(&spec, &version, environment);
     let prefix = match spec.storage.r#type {
-        // The folder is on the node's own volume and belongs to nobody else.
+        // The folder is on the node's own volume and is not shared.
         StorageType::Filesystem => spec.storage.prefix.clone().unwrap_or_default(),
         _ => spec
             .storage

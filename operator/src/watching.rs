@@ -1,4 +1,4 @@
-//! What makes the loop run: changes of clusters and of everything they depend on.
+//! The watches that trigger reconciliation: changes of clusters and of everything they depend on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ pub async fn run(
     let selected = labels.map_or_else(patience, |labels| patience().labels(labels));
     let (reader, writer) = reflector::store();
     context.show(reader.clone());
-    // What is written into the status is no reason to run again.
+    // Status updates do not trigger a run.
     let changed = watcher(clusters, selected)
         .default_backoff()
         .reflect(writer)
@@ -100,7 +100,7 @@ pub async fn run(
             predicates::generation.combine(predicates::annotations),
             Default::default(),
         );
-    // Only names and versions: what is in Secrets of others is not taken into memory.
+    // Metadata only, so the contents of unrelated Secrets never enter memory.
     let secrets = watcher(scoped::<PartialObjectMeta<Secret>>(&client, namespace), patience())
         .default_backoff()
         .touched_objects();

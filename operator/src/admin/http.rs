@@ -31,8 +31,8 @@ impl HttpAdmin {
         Self { port, ..self }
     }
 
-    /// The client and the address for one node. The address is the pod's, whatever a name leads to at this moment; the name
-    /// is what its certificate is held against.
+    /// The client and the address for one node. Connects to the pod's IP, bypassing DNS; the name is used to verify the
+    /// certificate.
     fn way(&self, node: &NodeAddress, path: &str) -> Result<(reqwest::Client, String), AdminError> {
         let ip: IpAddr = node.ip.parse().map_err(|error| unreachable(node, error))?;
         let address = SocketAddr::new(ip, self.port);

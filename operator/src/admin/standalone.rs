@@ -1,5 +1,4 @@
-//! A node that is a whole cluster: it has no ring and no admin API, so what there is to know is read off its API for
-//! everybody.
+//! A standalone node has no ring and no admin API, so its status is read from its public API.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,11 +25,11 @@ pub struct StandaloneAdmin {
     http: reqwest::Client,
     /// The resource's uid: a single node has no identity of its own.
     cluster: String,
-    /// What the node shall hold its tenants to.
+    /// The desired tenant limits.
     limits: LimitSettings,
     /// For nodes that ask for one.
     token: Option<Token>,
-    /// Whom it believes where the node speaks TLS with clients.
+    /// The CA to trust if the node serves clients over TLS.
     ca: ClientCa,
     port: i32,
 }
@@ -150,7 +149,7 @@ fn access_in(status: StatusCode, page: &str) -> AccessView {
     let hash = page.lines().find_map(|line| line.strip_prefix("policy: "));
     match status {
         StatusCode::OK => hash.map(|hash| hash.trim_matches('"').to_owned()).into(),
-        // It does not know our token yet: it has a policy, and not the one that is wanted.
+        // The node does not know our token yet, so its access policy is outdated.
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => AccessView::Policy(String::new()),
         _ => AccessView::Unknown,
     }
@@ -164,7 +163,7 @@ fn version_in(text: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// How the node's store is by its overview, where what is wrong has a line each.
+/// Reads the store's health from the node's overview, which has one line per problem.
 fn storage_in(overview: &str, is_ready: bool) -> StorageView {
     let trouble = overview.lines().find_map(|line| line.strip_prefix("storage: "));
     match trouble {
@@ -172,7 +171,7 @@ fn storage_in(overview: &str, is_ready: bool) -> StorageView {
             problem: StorageProblem::of(words).unwrap_or(StorageProblem::Unreachable),
             message: words.to_owned(),
         },
-        // It has looked before it was ready.
+        // A node checks its store before it becomes ready.
         None if is_ready => StorageView::Usable { used_bytes: None },
         None => StorageView::Unknown,
     }

@@ -1,11 +1,11 @@
-//! Whom the operator believes when it speaks with nodes, and as whom it speaks: the nodes' own Secret.
+//! The operator's mTLS trust roots and client certificate for calling nodes, taken from the nodes' own Secret.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 
-/// The CA of the nodes' certificates, and a certificate that nodes believe.
+/// The CA of the nodes' certificates, and a certificate that nodes accept.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TlsIdentity {
     /// PEM; several while the CA changes.
@@ -16,7 +16,7 @@ pub struct TlsIdentity {
 
 impl std::fmt::Debug for TlsIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The key is nobody's business.
+        // Never print the private key.
         f.debug_struct("TlsIdentity")
             .field("has_identity", &self.identity.is_some())
             .finish_non_exhaustive()
@@ -24,7 +24,7 @@ impl std::fmt::Debug for TlsIdentity {
 }
 
 impl TlsIdentity {
-    /// What a Secret of nodes' certificates says; `None` without a CA.
+    /// Reads the identity from the nodes' certificate Secret; `None` without a CA.
     pub fn of(secret: &Secret) -> Option<Self> {
         let data: &BTreeMap<String, ByteString> = secret.data.as_ref()?;
         let part = |key: &str| {
@@ -45,7 +45,7 @@ impl TlsIdentity {
         })
     }
 
-    /// A client that believes this CA and no other.
+    /// A client that trusts this CA and no other.
     pub fn client(&self, builder: reqwest::ClientBuilder) -> Result<reqwest::Client, reqwest::Error> {
         let builder = builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(&self.ca)?);
         match &self.identity {

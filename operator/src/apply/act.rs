@@ -1,7 +1,7 @@
-//! Doing the one thing that was decided, after the status holds the memory of it.
+//! Performs the planned action, after the status has recorded it.
 //!
-//! **Always holds:** every write names what it expects (a uid), so that one that comes late fails and nothing else; "it is
-//! gone already" and "not now" are no errors, the next look decides anew.
+//! **Always holds:** every write carries a precondition (a uid), so that one that comes late fails and nothing else;
+//! "it is gone already" and "not now" are no errors, the next reconciliation decides anew.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -33,7 +33,7 @@ pub enum ActionError {
 }
 
 impl ActionError {
-    /// For people.
+    /// A human-readable message.
     pub(crate) fn message(&self) -> String {
         match self {
             Self::Api(error) | Self::Authority(ca::CaError::Api(error)) => refusal::message(error),
@@ -43,11 +43,10 @@ impl ActionError {
     }
 }
 
-/// What came of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// What it was about is gone, or another by now.
+    /// The target no longer exists or has been replaced.
     Late,
     /// A disruption budget holds it back, in these words.
     NotNow(String),

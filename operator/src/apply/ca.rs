@@ -1,8 +1,8 @@
-//! The cluster's own CA and the certificate its nodes show: made, renewed and changed, in two Secrets.
+//! The cluster's self-signed CA and the certificate its nodes show: made, renewed and changed, in two Secrets.
 //!
-//! When is decided in the plan ([`crate::plan::certificates`], `plan::rotate`). **Always holds:** a key never leaves its Secret; what
-//! nodes shall believe (`ca.crt` beside their certificate) has the CA before the present one in it until everybody shows a
-//! certificate of the present one. Times stand in annotations, so that no certificate has to be read back.
+//! When is decided in the plan ([`crate::plan::certificates`], `plan::rotate`). **Always holds:** a key never leaves
+//! its Secret; the trust bundle (`ca.crt` beside the nodes' certificate) keeps the previous CA until every node
+//! presents a certificate of the current one. Times stand in annotations, so that no certificate has to be read back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,8 +40,8 @@ pub enum CaError {
     Incomplete { name: String, key: &'static str },
 }
 
-/// Makes what is missing and renews the nodes' certificate, as it was planned; gives the Secrets as they are then. None of it
-/// disturbs a node: certificates are taken up without a restart.
+/// Makes missing Secrets and renews the nodes' certificate, as it was planned; gives the Secrets as they are then. None
+/// of it disturbs a node: certificates are reloaded without a restart.
 pub async fn maintain(
     client: &Client,
     cluster: &Cluster,
@@ -52,7 +52,7 @@ pub async fn maintain(
     let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
     let CertificateSecrets { mut ca, leaf } = found.clone();
     if renewal.makes_ca {
-        // Where somebody has deleted it nodes still show certificates of the old one, and change over as always.
+        // If the CA Secret was deleted, nodes still present the old CA's certificates and rotate as usual.
         let believed = leaf.as_ref().and_then(|leaf| text(leaf, "ca.crt"));
         let made = new_ca(cluster, believed, now)?;
         ca = Some(api.create(&PostParams::default(), &made).await?);
@@ -80,7 +80,7 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
     };
     let now_is = secrets.state(cluster, now);
     match step {
-        // Who comes late finds it done: a CA more would be one that not everybody believes, and one less too.
+        // A late or repeated step does nothing: adding or removing another CA would break trust between some nodes.
         CertificateStep::NewCa if now_is.has_previous => {}
         CertificateStep::ForgetPrevious if !now_is.is_leaf_of_current => {}
         CertificateStep::NewCa => {
@@ -100,7 +100,7 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
     Ok(())
 }
 
-/// Puts what is to be believed beside the nodes' certificate.
+/// Writes the trust bundle into the nodes' certificate Secret.
 pub(super) async fn believe(api: &Api<Secret>, mut leaf: Secret, ca: &Secret) -> Result<Secret, CaError> {
     let bundle = ByteString(bundle(ca).into_bytes());
     leaf.data.get_or_insert_default().insert("ca.crt".to_owned(), bundle);
@@ -125,7 +125,7 @@ fn secret(
         .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
     let notes: BTreeMap<String, String> = notes.into_iter().map(|(key, text)| (key.to_owned(), text)).collect();
     let mut labels = names::labels(&cluster.name);
-    // It is not among the objects that are applied, and must not be taken for one that is not wanted any more.
+    // This Secret is not among the applied objects and must not be pruned as obsolete.
     labels.remove(names::MANAGED_BY);
     Secret {
         metadata: ObjectMeta {
@@ -144,10 +144,10 @@ fn secret(
 
 /// One of the operator's authorities: the one between nodes, or the one for clients.
 pub(super) struct Authority {
-    /// Its Secret.
+    /// The name of the CA's Secret.
     pub(super) secret: String,
-    /// What its certificates are called, before the time at which each was made: two of one cluster have different names, so that
-    /// nobody takes one for the other.
+    /// Prefix of the CA certificates' names. The creation time follows it, so that two CAs of one cluster are never
+    /// confused.
     pub(super) title: String,
 }
 
@@ -164,7 +164,7 @@ impl Authority {
         params
     }
 
-    /// The Secret of a new CA, with the certificates that are still believed beside it.
+    /// The Secret of a new CA, with the certificates that are still trusted beside it.
     pub(super) fn make(&self, cluster: &Cluster, previous: Option<String>, now: Timestamp) -> Result<Secret, CaError> {
         let length = cluster.spec.tls.ca_duration.duration().unwrap_or_default();
         let (begin, end) = (now - EARLY, now + length);

@@ -33,7 +33,7 @@ pub async fn step(
     let ClientTlsSecrets { ca, certificate, .. } = found;
     match (step, ca, certificate) {
         (ClientCertificateStep::Ca, ..) => {
-            // Where somebody has deleted the CA, clients still believe what is beside the certificate.
+            // If the CA Secret was deleted, clients still trust the bundle beside the certificate.
             let former = ca.as_ref().or(certificate.as_ref());
             let former = former.and_then(|secret| text(secret, CA_KEY));
             put(&api, ca.as_ref(), authority.make(cluster, former, now)?).await
@@ -48,7 +48,7 @@ pub async fn step(
         (ClientCertificateStep::Trust, Some(ca), Some(certificate)) => {
             believe(&api, certificate.clone(), ca).await.map(drop)
         }
-        // The plan asks for nothing that needs what is not there.
+        // The plan never requests a step whose inputs are missing.
         _ => Ok(()),
     }
 }

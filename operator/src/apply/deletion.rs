@@ -1,10 +1,10 @@
-//! What goes with a resource, and in which order: pods, volumes, the bucket's prefix, then the resource.
+//! The finalizer of a TracingCluster. Deletes in order: pods, volumes, the bucket's prefix, then the resource.
 //!
-//! **Always holds:** with Retain nothing but objects that can be made anew goes; volumes go only after the pods that use them, and
-//! Secrets that clients have copies of go with the volumes ([`kept_secrets`]);
-//! the prefix is emptied only after the last pod has ended, and only where this cluster has made its ring, because one that
-//! never did may have been refused a prefix that is another's. Who changes `spec.deletionPolicy` meanwhile is heard. A
-//! namespace that is being deleted takes no Job, and is not held up: what stays in the bucket is said.
+//! **Always holds:** with Retain nothing but objects that can be made anew goes; volumes go only after the pods that
+//! use them, and Secrets that clients have copies of go with the volumes ([`kept_secrets`]); the prefix is emptied only
+//! after the last pod has ended, and only where this cluster has made its ring, because one that never did may have
+//! been refused a prefix that is another's. A change of `spec.deletionPolicy` meanwhile is honoured. A namespace that
+//! is being deleted takes no Job, and is not held up: the data left in the bucket is reported.
 
 use std::time::Duration;
 
@@ -65,15 +65,15 @@ async fn set_finalizers(
         .map(drop)
 }
 
-/// What is still in the way of the resource's end.
+/// The reason why the finalizer cannot be removed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Blocker {
     Nothing,
-    /// It goes on by itself.
+    /// Deletion is in progress and needs no intervention.
     Going(String),
     /// A person has to do something.
     Stuck(String),
-    /// It cannot be done any more; this stays behind.
+    /// Cleanup is no longer possible; the described data stays behind.
     Behind(String),
 }
 
@@ -139,7 +139,7 @@ async fn tell_outside(recorder: &Recorder, resource: &TracingCluster, message: &
     }
 }
 
-/// Says in the conditions what is waited for, once; whether that was news.
+/// Reports the pending step in the conditions; returns whether they changed.
 async fn tell(
     api: &Api<TracingCluster>,
     resource: &TracingCluster,
@@ -221,7 +221,7 @@ async fn left(client: &Client, resource: &TracingCluster, environment: &Environm
     Ok(emptied)
 }
 
-/// Deletes what Grafana's sidecar was given in another namespace, where the garbage collector does not come.
+/// Deletes the objects for Grafana's sidecar in another namespace, where the garbage collector does not come.
 async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
     let (own, owner) = (resource.namespace().unwrap_or_default(), Owner::from(resource));
     let sidecar = &resource.spec.grafana.sidecar;
@@ -249,7 +249,7 @@ async fn is_ending(client: &Client, namespace: &str) -> bool {
     matches!(found, Ok(Some(found)) if found.metadata.deletion_timestamp.is_some())
 }
 
-/// What stays in the bucket, and how to delete it.
+/// Describes the data left in the bucket and how to delete it.
 fn what_stays_in_bucket(resource: &TracingCluster) -> String {
     let (namespace, name) = (resource.namespace().unwrap_or_default(), resource.name_any());
     let storage = &resource.spec.storage;
@@ -287,7 +287,7 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
     let maps = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
     let wanted = purge::build(&cluster);
     let name = wanted.name_any();
-    // Those who delete with --cascade=foreground take the settings away first.
+    // Deletion with --cascade=foreground removes the settings first.
     let settings = purge::settings(&cluster);
     let refused = |error: &Error| {
         if refusal::is_by_ending(error) {

@@ -1,4 +1,4 @@
-//! The third way to Grafana: its own HTTP API, idempotent by uid.
+//! Provisions Grafana through its HTTP API, idempotent by uid.
 //!
 //! **Always holds:** only fields that are ours are compared and written; a data source that carries another cluster's mark is
 //! left alone; a tenant's header and the token are read when they are needed and never kept. A Grafana that does not answer
@@ -23,7 +23,7 @@ const TOKEN: &str = "vivaceToken";
 /// Key in jsonData with the hash of the authority of the nodes' certificate.
 const AUTHORITY: &str = "vivaceAuthority";
 
-/// Why a Grafana could not be told; the text ends with what to do.
+/// Why Grafana could not be configured; the text ends with the remedy.
 type Problem = String;
 
 /// Makes every Grafana as it is wanted, and says how each data source fares.
@@ -199,7 +199,7 @@ pub fn wanted(owner: &str, source: &Datasource) -> Value {
         "jsonData": data,
     });
     source.authenticate(&mut wanted);
-    // Grafana never shows what it keeps secret: by these a former token and a former authority are seen.
+    // Grafana never returns secure fields, so these digests reveal an outdated token or CA.
     if let Some(token) = &source.token {
         wanted["jsonData"][TOKEN] = json!(token.digest().short());
     }
@@ -213,7 +213,8 @@ pub fn wanted(owner: &str, source: &Datasource) -> Value {
     wanted
 }
 
-/// Whether Grafana has what we wrote. Secrets cannot be read back; that they are there is all that can be seen.
+/// Whether Grafana has the desired data source. Secrets cannot be read back; that they are there is all that can be
+/// seen.
 pub fn is_same(wanted: &Value, found: &Value) -> bool {
     let plain = ["uid", "name", "type", "access", "url", "isDefault", "jsonData"];
     let has_basic_auth = |source: &Value| source["basicAuth"].as_bool().unwrap_or_default();

@@ -1,9 +1,10 @@
 //! Secrets that outlive their resource together with its volumes: the authorities, the tokens and the memory of them.
 //!
-//! Clients hold copies of what is in them, so a resource that is deleted and applied again, or comes back after it was lost, has to
-//! find them. **Always holds:** no such Secret has a TracingCluster as owner, or the garbage collector would take it, whatever
-//! `spec.deletionPolicy` says; it goes by [`delete`] where the volumes go too. The next resource of the name takes it for its own by
-//! its labels ([`Owner::owns`]). Other Secrets of a cluster are made anew from what there is, and carry the label of what is applied.
+//! Clients hold copies of their contents, so a resource that is deleted and applied again, or comes back after it was
+//! lost, has to find them. **Always holds:** no such Secret has a TracingCluster as owner, or the garbage collector
+//! would take it, whatever `spec.deletionPolicy` says; it goes by [`delete`] where the volumes go too. The next
+//! resource of the name takes it for its own by its labels ([`Owner::owns`]). Other Secrets of a cluster are
+//! regenerated and carry the label of applied objects.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams};
@@ -25,8 +26,8 @@ fn selector(cluster: &str) -> String {
     )
 }
 
-/// Takes the owner from those that an earlier release gave one, as far as they were read in this run. Those with tokens are compared
-/// with what they shall be anyway.
+/// Removes the owner reference that an earlier release put on the Secrets read in this run. Token Secrets are
+/// reconciled anyway.
 pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) -> Result<(), Error> {
     let (between_nodes, for_clients) = (&observed.certificate_secrets, &observed.client_tls_secrets);
     let ledger = observed.token_secrets.as_ref().and_then(|read| read.stored.as_ref());
@@ -42,7 +43,7 @@ pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) ->
     Ok(())
 }
 
-/// The same for all of them, before a resource goes whose volumes stay.
+/// Removes the owner reference from all kept Secrets, before a resource is deleted with its volumes retained.
 pub(super) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error> {
     for secret in list(client, owner).await? {
         release(client, owner, &secret.metadata).await?;
@@ -63,7 +64,7 @@ pub(super) async fn delete(client: &Client, owner: &Owner) -> Result<(), Error> 
     Ok(())
 }
 
-/// Those in the namespace of the cluster, and those with tokens of tenants in others.
+/// The kept Secrets in the cluster's namespace, and tenants' token Secrets in other namespaces.
 async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Secret>>, Error> {
     let own = ListParams::default().labels(&selector(&owner.name));
     let mut found = Api::<Secret>::namespaced(client.clone(), &owner.namespace)

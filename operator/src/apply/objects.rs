@@ -1,9 +1,9 @@
-//! Making objects as they are wanted, and taking away those that are not any more.
+//! Applies the desired objects, corrects drift, and prunes obsolete objects.
 //!
-//! Server-side apply under one field manager. **Always holds:** an object is written only if what is wanted has changed (by
-//! its hash, which the object carries) or if what we wrote is not there any more; a settled cluster is not written to. Only
-//! what is the cluster's own ([`Owner::owns`]) is written to or taken away; a name that somebody else has is said and left alone.
-//! Not here: deleting pods, claims and StatefulSets (`act`).
+//! Server-side apply under one field manager. **Always holds:** an object is written only if its desired state has
+//! changed (by its hash, which the object carries) or if our fields have drifted; a settled cluster is not written to.
+//! Only an object of the cluster ([`Owner::owns`]) is written to or taken away; a name conflict is reported and left
+//! alone. Not here: deleting pods, claims and StatefulSets (`act`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,12 +38,11 @@ const INGRESS: &str = "networking.k8s.io/v1/Ingress";
 /// Applied too, and never taken away here.
 const SET: &str = "apps/v1/StatefulSet";
 
-/// What applying came to.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     /// Objects that were written or deleted, as kind and name.
     pub(super) written: Vec<String>,
-    /// What could not be done, as kind, name and why, without stopping the rest.
+    /// Non-fatal failures, as kind, name and reason.
     pub(super) failed: Vec<String>,
     /// Objects of others under names that nodes or their clients need.
     pub(super) taken: Vec<NameConflict>,
@@ -103,7 +102,7 @@ pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::E
     Ok(all)
 }
 
-/// Applies everything that is wanted and removes what is not.
+/// Applies the desired objects and prunes the rest.
 pub(super) async fn apply(
     client: &Client,
     cluster: &Cluster,
@@ -129,13 +128,13 @@ pub(super) async fn apply(
         match api.list(&selector).await {
             Ok(list) => {
                 for mut object in list.items {
-                    // Entries of a list do not say what they are.
+                    // List items carry no apiVersion or kind.
                     object.types = Some(types(kind));
                     live.insert((kind.clone(), namespace.clone(), object.name_any()), object);
                 }
             }
-            // Kinds of others may go at any time, and may be forbidden. What is not seen is not written, or it would be each
-            // time.
+            // Third-party kinds may vanish or be forbidden. A kind that cannot be listed is not written, or it would be
+            // rewritten on every run.
             Err(error) if is_optional(kind, namespace, cluster) => {
                 unseen.insert((kind.clone(), namespace.clone()));
                 applied.failed.push(format!("{kind}: {}", message(&error)));
@@ -154,7 +153,7 @@ pub(super) async fn apply(
         let applying = async {
             let found = match live.remove(&key) {
                 Some(found) => Some(found),
-                // What does not carry our labels may be there all the same.
+                // An object without our labels may still exist under this name.
                 None => api.get_opt(&key.2).await?,
             };
             if let Some(found) = found.as_ref().filter(|found| !owner.owns(&found.metadata)) {
@@ -195,15 +194,14 @@ pub(super) async fn apply(
     Ok(applied)
 }
 
-/// What became of one object.
 enum WriteResult {
     No,
     Yes,
-    /// Nothing: somebody else has the name.
+    /// Not written: a foreign object has the name.
     Taken(NameConflict),
 }
 
-/// A volume claim of somebody else that a StatefulSet would take for the one of a pod that it does not have yet.
+/// A foreign volume claim that the StatefulSet would adopt for a future pod.
 async fn claim_taken(
     client: &Client,
     owner: &Owner,
@@ -224,7 +222,8 @@ async fn claim_taken(
     Ok(None)
 }
 
-/// Whether the nodes do without it: kinds of others, what other people's webhooks judge, what is for Grafana's namespace.
+/// Whether the nodes can run without the object: third-party kinds, Ingresses (subject to foreign webhooks), objects in
+/// Grafana's namespace.
 pub(crate) fn is_optional(kind: &str, namespace: &str, cluster: &Cluster) -> bool {
     DiscoveredKinds::ALL.contains(&kind) || kind == INGRESS || namespace != cluster.namespace
 }
@@ -261,7 +260,7 @@ async fn apply_one(
         // Another object may have come under the name since; that one is looked at first.
         object.metadata.uid.clone_from(&live.metadata.uid);
         if kind_of(&object) == SET {
-            // Somebody else may have scaled it since it was looked at.
+            // The set may have been scaled since it was read.
             object
                 .metadata
                 .resource_version
@@ -275,12 +274,12 @@ async fn apply_one(
     }
     let name = object.name_any();
     let mut as_ours = PatchParams::apply(names::MANAGER);
-    // Where nothing was found, a conflict means that somebody has made an object of that name meanwhile.
+    // Where nothing was found, a conflict means that an object of that name was created meanwhile.
     as_ours.force = live.is_some();
     let object = &object;
     match api.patch(&name, &as_ours, &Patch::Apply(object)).await {
         Ok(_) => Ok(true),
-        // Ports are merged by number: one that somebody changed stays beside ours, with the same name, which is refused.
+        // Ports are merged by number: one changed manually stays beside ours, with the same name, which is refused.
         // Then the list is ours as a whole.
         Err(kube::Error::Api(status)) if live.is_some() && has_strange_ports(&status) => {
             let params = PatchParams {
@@ -304,7 +303,7 @@ fn has_strange_ports(refusal: &Status) -> bool {
 fn is_in(wanted: &Value, found: &Value) -> bool {
     match (wanted, found) {
         (Value::Object(wanted), Value::Object(found)) => wanted.iter().all(|(key, value)| {
-            // An API server leaves out what is empty.
+            // The API server omits empty fields.
             found
                 .get(key)
                 .map_or_else(|| is_empty(value), |found| is_in(value, found))
@@ -348,7 +347,7 @@ fn is_same_amount(a: &str, b: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! What is wanted and what is found in, whether to write out.
+    //! Tests whether a desired and a live object call for a write.
 
     use serde_json::json;
 

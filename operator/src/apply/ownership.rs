@@ -1,7 +1,8 @@
-//! Whose an object is: asked before anything is written to an object or deleted, here and nowhere else.
+//! Object ownership: checked before anything is written to an object or deleted, here and nowhere else.
 //!
-//! Owns [`Owner`], the rule, and [`NameConflict`], what is said where somebody else has a name. **Always holds:** an object is a
-//! cluster's if the cluster is its controller, or if it has no controller and carries the cluster's label. So volumes, Secrets and objects that outlive a resource on purpose belong to the next resource of that name, and what
+//! Owns [`Owner`], the rule, and [`NameConflict`], the report of a name that is taken. **Always holds:** an object is a
+//! cluster's if the cluster is its controller, or if it has no controller and carries the cluster's label. So volumes,
+//! Secrets and objects that outlive a resource on purpose belong to the next resource of that name, and an object that
 //! carries neither is never touched.
 
 use std::fmt;
@@ -74,13 +75,13 @@ impl Owner {
     }
 }
 
-/// An object of somebody else under a name that a cluster wants.
+/// A foreign object under a name that a cluster wants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NameConflict {
     /// Kind without its group.
     kind: String,
     name: String,
-    /// Who has it, where it says so.
+    /// The object's owner, if it names one.
     holder: Option<String>,
 }
 
@@ -114,7 +115,7 @@ impl fmt::Display for NameConflict {
     }
 }
 
-/// Names what is in the way.
+/// Lists the conflicting objects.
 fn described(taken: &[NameConflict]) -> String {
     let named: Vec<String> = taken.iter().take(NAMED_MAX).map(NameConflict::to_string).collect();
     let more = match taken.len().saturating_sub(NAMED_MAX) {
@@ -135,7 +136,7 @@ fn about_account(taken: &[NameConflict]) -> &'static str {
     }
 }
 
-/// What is wrong with a cluster of which nothing is made, because others have its names.
+/// The problem reported when name conflicts prevent a cluster from being created.
 pub(crate) fn problem(taken: &[NameConflict]) -> Problem {
     Problem {
         field: NAME.to_owned(),
@@ -147,7 +148,7 @@ pub(crate) fn problem(taken: &[NameConflict]) -> Problem {
     }
 }
 
-/// The same for a cluster that runs and goes on without them.
+/// The advice for name conflicts in a running cluster, which continues without those objects.
 pub(crate) fn advice(taken: &[NameConflict]) -> String {
     format!(
         "{}: remove or rename it, and the operator creates its own within a minute{}",
@@ -188,13 +189,13 @@ mod tests {
             (String::new(), false),
             ("labels: {app: shop}".to_owned(), false),
             (by("TracingCluster", "shop", "1"), true),
-            // What outlived an earlier resource of that name.
+            // An object left by an earlier resource of the same name.
             (label("shop"), true),
             (
                 format!("{}, {}", label("shop"), by("TracingCluster", "shop", "0")),
                 true,
             ),
-            // Of the neighbour, and of somebody who copied our labels.
+            // A neighbour's object, and one with copied labels.
             (label("shop-query"), false),
             (
                 format!("{}, {}", label("shop-query"), by("TracingCluster", "shop-query", "2")),

@@ -1,8 +1,8 @@
-//! A TracingTenant that is deleted together with its spans stays until they are forgotten.
+//! The TracingTenant finalizer: a tenant that is deleted with its spans stays until they are gone.
 //!
-//! Nodes keep such a tenant's spans as short as they can ([`crate::validate::tenants`]); what is here holds the resource by a finalizer
-//! until that has had its time and the tenant has no spans left. **Always holds:** nobody is held whose spans stay anyway: another
-//! policy, a resource that never counted, a cluster that is gone.
+//! Nodes keep such a tenant's spans as short as they can ([`crate::validate::tenants`]); this module holds the resource
+//! by a finalizer until that has had its time and the tenant has no spans left. **Always holds:** no tenant is held
+//! whose spans stay anyway: another policy, a resource that never counted, a cluster that is gone.
 
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ use crate::validate::tenants::{SHORTEST, Verdict};
 /// After the shortest retention blocks leave the catalog with the next round of it; this is more than a few rounds.
 const ROUNDS: Duration = Duration::from_secs(15 * 60);
 
-/// What is to be done about a tenant's finalizer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FinalizerStep {
     Take,
@@ -88,7 +87,7 @@ pub async fn apply(client: &Client, tenant: &TracingTenant, hold: FinalizerStep)
 
 #[cfg(test)]
 mod tests {
-    //! A tenant and a time in, what becomes of its finalizer out.
+    //! Tests the finalizer step for a given tenant and time.
 
     use super::*;
     use crate::admin::{NodeStatus, Signals, TenantUse, standalone_like};
@@ -171,7 +170,7 @@ mod tests {
         }
         // A clock that was put back is no reason to forget early.
         assert_eq!(decide(&held, "2026-11-21T00:00:00Z"), FinalizerStep::Keep);
-        // A cluster that is gone, and one who has changed their mind.
+        // A deleted cluster, and a changed deletion policy.
         assert_eq!(hold(&held, None, None, at("2026-11-22T00:00:01Z")), FinalizerStep::Give);
         let kept = tenant("Retain", names::FINALIZER, deleted);
         assert_eq!(decide(&kept, "2026-11-22T00:00:01Z"), FinalizerStep::Give);

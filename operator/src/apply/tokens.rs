@@ -1,9 +1,9 @@
 //! Writing the Secrets with tokens, and the one in which the operator remembers them.
 //!
-//! What they hold is decided in [`crate::plan::access`]. Invariants:
-//! - the ledger is written before the nodes' settings, and these before a Secret: whoever is killed in between leaves nothing that
-//!   the next run does not finish;
-//! - a Secret that cannot be written holds up nobody else's;
+//! Their contents are decided in [`crate::plan::access`]. Invariants:
+//! - the ledger is written before the nodes' settings, and these before a Secret: an operator that is killed in between
+//!   leaves nothing that the next run does not finish;
+//! - a Secret that cannot be written does not block the others;
 //! - tokens go into Secrets, and into requests to nodes and Grafana, and nowhere else.
 
 use futures::StreamExt as _;
@@ -87,7 +87,7 @@ async fn store(
     Ok(())
 }
 
-/// Makes a Secret, or changes the one that was read; what others have noted on that stays.
+/// Creates a Secret or updates the one that was read, keeping metadata added by others.
 async fn put(api: &Api<Secret>, wanted: Secret, old: Option<Secret>) -> Result<(), String> {
     let params = PostParams {
         field_manager: Some(names::MANAGER.to_owned()),

@@ -395,7 +395,7 @@ impl Session {
             .await
     }
 
-    /// Says that the cluster may be made again from its bucket, where that is what it waits for.
+    /// Approves a rebuild from the bucket, if the cluster is waiting for that.
     async fn restore(&self, name: &str, without_root: bool) -> anyhow::Result<String> {
         let cluster = self.get(name).await?;
         let status = cluster.status.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The account the nodes run as, with what a cloud needs to see on it.
+//! The nodes' ServiceAccount, with the annotations for cloud workload identity.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use super::metadata;
 use crate::validate::Cluster;
 
-/// Name of the account: what is written, or the cluster's.
+/// Name of the account: from the spec, or the cluster's.
 pub(super) fn name(cluster: &Cluster) -> String {
     let written = cluster.spec.service_account.name.clone();
     written.unwrap_or_else(|| cluster.name.clone())
@@ -31,7 +31,7 @@ pub(super) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
     })
 }
 
-/// What a cloud needs to see on the account.
+/// The workload identity annotations.
 fn identity(cluster: &Cluster) -> BTreeMap<String, String> {
     let storage = &cluster.spec.storage;
     let Some(credentials) = storage.credentials.as_ref() else {

@@ -1,8 +1,8 @@
-//! How clients reach the nodes: under which names, with which certificate, and whom they believe. Pure.
+//! Client-facing TLS: host names, the server certificate, and the CA that clients trust. Pure.
 //!
-//! Owns [`ClientCa`]. **Always holds:** clients are told `https` only when every pod speaks it, so that switching TLS on or off
-//! cuts nobody off while nodes restart.
-//! Not here: the operator's CA (`apply::client_ca`), tokens ([`super::token`]).
+//! Owns [`ClientCa`]. **Always holds:** clients are told `https` only when every pod speaks it, so that switching TLS
+//! on or off cuts no client off while nodes restart. Not here: the operator's CA (`apply::client_ca`), tokens
+//! ([`super::token`]).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ pub(crate) const VOLUME: &str = "client-tls";
 pub(crate) const FOLDER: &str = "/etc/vivace/client-tls";
 /// The volume with the authorities of clients' certificates.
 pub(super) const CLIENT_CA: &str = "client-ca";
-/// Its folder in a node's container.
+/// Mount path of the client CA in a node's container.
 pub(super) const CLIENT_CA_FOLDER: &str = "/etc/vivace/client-ca";
 /// Key of the CA in Secrets and ConfigMaps.
 pub const CA_KEY: &str = "ca.crt";
@@ -36,7 +36,7 @@ pub(crate) const SERVICE_CA_KEY: &str = "service-ca.crt";
 /// Where programs mount the Secret with their token, if it has to be a file.
 pub const CLIENT_FOLDER: &str = "/var/run/vivace";
 
-/// Whom the clients of a cluster have to believe: PEM, or none where every machine knows the CA.
+/// The CA that a cluster's clients must trust: PEM, or none for a publicly trusted CA.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientCa(pub Option<String>);
 
@@ -74,7 +74,7 @@ pub(super) fn mounted_client_ca(cluster: &Cluster) -> Option<ConfigMapKey> {
     })
 }
 
-/// Whether nodes are told to serve nobody without TLS.
+/// Whether nodes are configured to require TLS.
 pub(crate) fn refuses_plaintext(cluster: &Cluster) -> bool {
     let tls = cluster.settings.listen.tls.as_ref();
     tls.is_some_and(|tls| tls.plaintext == Plaintext::Refuse)
@@ -123,7 +123,7 @@ pub(crate) fn query_url(cluster: &Cluster, ca: Option<&ClientCa>) -> String {
     format!("{scheme}://{}:{}", hosts(cluster).query, names::QUERY)
 }
 
-/// By which protocol spans are sent, as SDKs call it, and where they go.
+/// The ingest protocol, by its SDK name, and the endpoint.
 pub(crate) fn ingest_url(cluster: &Cluster, ca: Option<&ClientCa>) -> (&'static str, String) {
     let otlp = &cluster.spec.receivers.otlp;
     let (protocol, port) = if otlp.http.enabled {
@@ -135,14 +135,14 @@ pub(crate) fn ingest_url(cluster: &Cluster, ca: Option<&ClientCa>) -> (&'static 
     (protocol, format!("{scheme}://{}:{port}", hosts(cluster).ingest))
 }
 
-/// Whom clients have to believe that know no more than what is in their environment. None while they may speak plain text, if
-/// they would need a file for anything else.
+/// The CA for clients configured by environment variables alone. `None` if TLS would need a CA file and plaintext is
+/// still allowed.
 pub(crate) fn ca_by_environment<'a>(cluster: &Cluster, ca: Option<&'a ClientCa>) -> Option<&'a ClientCa> {
     ca.filter(|ca| ca.0.is_none() || refuses_plaintext(cluster))
 }
 
-/// Names that the certificate is good for: of the three Services for clients in every length, of the pods, and those by which an
-/// Ingress, a Gateway or a Route is reached, for who passes TLS on to the nodes.
+/// Names that the certificate is good for: of the three Services for clients in every length, of the pods, and those by
+/// which an Ingress, a Gateway or a Route is reached, for TLS passthrough.
 pub(crate) fn host_names(cluster: &Cluster) -> Vec<String> {
     let own = &cluster.name;
     let services = [own.clone(), names::ingest(own), names::query(own)];
@@ -225,7 +225,7 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
             name: Some(names::tenant_ca(&verdict.name)),
             namespace: Some(verdict.namespace.clone()),
             labels: Some(labels),
-            // It goes with the tenant and is written by the cluster: no controller.
+            // Deleted with the tenant but written by the cluster, so not a controller reference.
             owner_references: Some(vec![OwnerReference {
                 api_version: format!("{}/v1alpha1", crds::GROUP),
                 kind: "TracingTenant".to_owned(),

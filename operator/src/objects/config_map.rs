@@ -1,7 +1,7 @@
 //! The nodes' settings, written from the type that the node reads.
 //!
-//! Only what differs from the node's own defaults is written: a node of an older version refuses keys it does not know, and
-//! a default that changes with the operator's version must not restart every node.
+//! Only values that differ from the node's defaults are written: a node of an older version refuses keys it does not
+//! know, and a default that changes with the operator's version must not restart every node.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value};
@@ -35,8 +35,8 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs) -> ConfigMap {
     }
 }
 
-/// Hash of what needs a restart: everything but limits, access and metrics from spans, which nodes read again while they run, what an
-/// empty disk begins with, which matters to those that start, and the address families that they listen on, which do not change under a pod.
+/// Hash of the settings that need a restart. Excluded: limits, access and span metrics (reloaded at runtime), bootstrap
+/// settings (used only by empty disks), and listen address families (fixed for a pod).
 pub(super) fn static_hash(cluster: &Cluster) -> String {
     let mut settings = NodeSettings {
         limits: LimitSettings::default(),
@@ -63,7 +63,7 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
 fn file(settings: &NodeSettings) -> String {
     let value = |settings: &NodeSettings| serde_json::to_value(settings).expect("settings are plain data");
     let mut defaults = value(&NodeSettings::default());
-    // It is not printed while it is as it was.
+    // This section is not serialized while it has its default value.
     defaults["span_metrics"] = serde_json::to_value(SpanMetricsSettings::default()).expect("settings are plain data");
     let different = difference(&defaults, &value(settings)).unwrap_or_else(|| Map::new().into());
     serde_saphyr::to_string(&different).expect("settings are plain data")

@@ -44,9 +44,9 @@ pub struct Datasource {
     pub editable: bool,
     /// As Grafana shall have it: its own variables (`$__tags`) with one `$`.
     pub json_data: Map<String, Value>,
-    /// What it shows to the nodes, where they ask for it.
+    /// The token that Grafana presents, if the nodes require one.
     pub token: Option<Token>,
-    /// Whom it believes, where it speaks TLS with the nodes.
+    /// The CA that Grafana trusts, if it uses TLS.
     pub ca: Option<ClientCa>,
 }
 
@@ -62,7 +62,7 @@ impl Datasource {
         self.token.is_some() && self.ca.is_some()
     }
 
-    /// What Grafana keeps secret and finds in our Secret.
+    /// The secure fields that Grafana reads from our Secret.
     fn secrets(&self) -> Vec<SecretField> {
         let mut secrets = Vec::new();
         let mut header = |name: &'static str, key: String, value: String| {
@@ -97,7 +97,7 @@ impl Datasource {
         self.ca.as_ref()?.0.as_deref()
     }
 
-    /// What Grafana keeps secret.
+    /// The data source's `secureJsonData`.
     pub(crate) fn secure_json_data(&self) -> Map<String, Value> {
         let secrets = self.secrets().into_iter();
         let secrets = secrets.map(|secret| (secret.field, json!(secret.value)));
@@ -114,7 +114,7 @@ impl Datasource {
         }
     }
 
-    /// The same without a token, for places that everybody reads.
+    /// The data source without its token, for objects that are not secret.
     fn without_token(&self) -> Self {
         let mut public = self.clone();
         let headers = self.secrets().into_iter().filter_map(|secret| secret.header);
@@ -203,8 +203,8 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     with_distinct_names(sources)
 }
 
-/// Names are what Grafana tells data sources of one organisation apart by, and tenants choose theirs. Each of those that chose the same
-/// one has its tenant id behind it: none takes the place of another, or its name.
+/// Grafana identifies an organisation's data sources by name, and tenants choose theirs. Colliding names all get their
+/// tenant id appended, so that no tenant takes another's data source or name.
 fn with_distinct_names(mut sources: Vec<Datasource>) -> Vec<Datasource> {
     let cut = |name: &str, most: usize| name.chars().take(most).collect::<String>();
     for source in &mut sources {
@@ -232,7 +232,7 @@ fn with_distinct_names(mut sources: Vec<Datasource>) -> Vec<Datasource> {
 /// The series that Grafana is to ask for on the way from a span to its metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct MetricSeries {
-    /// As native histograms alone. Where this cluster makes no metrics, whoever does makes classic ones as a rule.
+    /// Native histograms only. If this cluster generates no metrics, the external generator usually makes classic ones.
     is_native: bool,
 }
 
@@ -334,7 +334,7 @@ fn json_data(
         each_text(&mut value, &|text| with_variables(text, "$"));
         (key.clone(), value)
     }));
-    // Grafana does not forward who asks while it streams.
+    // Grafana does not forward the user's identity while it streams.
     if overlay.get("oauthPassThru") == Some(&json!(true)) && !overlay.contains_key("streamingEnabled") {
         data.insert(
             "streamingEnabled".to_owned(),
@@ -492,14 +492,14 @@ pub(super) fn build(
     (secrets, config_maps)
 }
 
-/// What GrafanaDatasource and GrafanaDashboard have in common.
+/// The spec fields shared by GrafanaDatasource and GrafanaDashboard.
 fn operator_spec(cluster: &Cluster) -> Value {
     let wanted = &cluster.spec.grafana.operator;
     let selector = match &wanted.instance_selector {
         Some(selector) => json!(selector),
         None => json!({"matchLabels": {"dashboards": "grafana"}}),
     };
-    // Its pattern knows no days.
+    // The field's duration pattern has no unit for days.
     let resync = wanted.resync_period.duration().unwrap_or_default().as_secs().max(10);
     json!({
         "instanceSelector": selector,
@@ -544,7 +544,7 @@ fn grafana_datasource(cluster: &Cluster, source: &Datasource) -> DynamicObject {
     immutable(dynamic(DiscoveredKinds::GRAFANA_DATASOURCE, metadata, spec))
 }
 
-/// Notes what cannot be changed in place, so that a change is seen as one.
+/// Annotates the object with a hash of its immutable fields, so that a change to them is detected.
 fn immutable(mut object: DynamicObject) -> DynamicObject {
     let spec = &object.data["spec"];
     let fixed = json!([spec["instanceSelector"], spec["allowCrossNamespaceImport"], spec["uid"]]);
@@ -578,7 +578,7 @@ fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, St
     }
 }
 
-/// Grafana's provisioning file. What was in it and is no longer is removed from Grafana with it.
+/// Grafana's provisioning file. Data sources removed from it are pruned from Grafana.
 ///
 /// Only `overlay`, which is the cluster's owner's, may name variables of Grafana's environment: names and uids are a tenant's
 /// to choose.

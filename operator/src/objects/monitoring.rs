@@ -1,6 +1,6 @@
-//! How the store itself is watched: scrape objects and alerts of the Prometheus operator, where their kinds are served.
+//! Monitoring of the store itself: scrape objects and alerts of the Prometheus operator, where their kinds are served.
 //!
-//! Alerts are few: each says that somebody has to do something, and what. Each has a section in OPERATIONS.md.
+//! Alerts are few: each calls for a specific action. Each has a section in OPERATIONS.md.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,7 +60,7 @@ pub(super) fn build(
         missing,
     );
     if has_service_monitor {
-        // Of the four Services the headless one names every pod once, ready or not.
+        // Scrape through the headless Service, which lists every pod once, ready or not.
         let mut spec = json!({
             "selector": {"matchLabels": selector},
             "endpoints": [{
@@ -135,7 +135,7 @@ struct Alert {
     held: &'static str,
     expression: String,
     summary: &'static str,
-    /// What to do first.
+    /// The first remediation step.
     action: &'static str,
 }
 
@@ -163,7 +163,7 @@ fn alerts(cluster: &Cluster) -> Vec<Value> {
     rules.collect()
 }
 
-/// What the nodes themselves measure.
+/// Alerts on the nodes' own metrics.
 fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
     let of = cluster.promql_matchers();
     let beat = cluster.settings.retention.interval.duration();
@@ -252,7 +252,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
     alerts
 }
 
-/// What goes wrong with tokens, where nodes ask for them.
+/// Alerts on authentication, if access control is on.
 fn of_access(cluster: &Cluster) -> Vec<Alert> {
     if cluster.spec.auth.access.is_none() {
         return Vec::new();
@@ -266,7 +266,7 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceSpansUnauthorized",
             severity: "warning",
             held: "5m",
-            // Requests without a tenant are refused before anybody looks for a grant.
+            // Requests without a tenant are refused before a grant is looked up.
             expression: format!("({by_grant}) and on () ({losses}) or on () ({losses})"),
             summary: "Clients send spans without a valid token, and lose them: exporters do not repeat such requests.",
             action: "Label grant says whose token is refused, if any grant knows it; NAME:former is one that was replaced. The nodes' log \
@@ -284,7 +284,7 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
     ]
 }
 
-/// What the operator says of the cluster. It needs Prometheus to scrape the operator, which the chart arranges.
+/// Alerts on the cluster's conditions. They need Prometheus to scrape the operator, which the chart arranges.
 fn of_status(cluster: &Cluster) -> Vec<Alert> {
     let of = format!(
         "cluster_namespace=\"{}\",cluster_name=\"{}\"",

@@ -1,8 +1,8 @@
-//! What people merge into our pods.
+//! Merges the user's pod template overlay into the node pods.
 //!
-//! Maps are merged, lists of named things by name, other lists are appended to. **Always holds:** what makes a pod our node
-//! stays ours, whatever the overlay says: the node container's command, ports and probes, the volumes "data", "config" and
-//! "tls", our labels. What was asked for there is named in [`Ignored`].
+//! Maps are merged, lists of named things by name, other lists are appended to. **Always holds:** the overlay cannot
+//! change the node container's command, ports and probes, the volumes "data", "config" and "tls", our labels. Attempts
+//! to do so are named in [`Ignored`].
 
 use crds::cluster::placement::PodTemplate;
 use k8s_openapi::api::core::v1::{Container, PodTemplateSpec};
@@ -66,7 +66,7 @@ fn without_ours(overlay: &Map<String, Value>, ignored: &mut Vec<String>) -> Map<
     overlay
 }
 
-/// What the overlay changed although it is ours.
+/// Restores the operator-owned fields that the overlay changed.
 fn put_back(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ignored: &mut Vec<String>) {
     let node = |template: &PodTemplateSpec| {
         let mut containers = template.spec.iter().flat_map(|spec| &spec.containers);

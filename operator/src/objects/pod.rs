@@ -1,10 +1,11 @@
-//! The pod of a node.
+//! The pod template of a node: liveness and readiness probes, anti-affinity, security context, volumes.
 //!
-//! **Always holds:** it runs under the restricted pod security standard with a read-only root; liveness asks for nothing
-//! but a living process (never Raft, the ring or the bucket, or an outage of the bucket would restart every node);
-//! readiness is the node's own; stopping is the node's own too: it hands over when it is told to end, after the Services
-//! have forgotten it. User and group are those of the image, or what the platform gives; written is only the group that may
-//! write to the volume, and not even that where the platform gives one (OpenShift refuses any other). The hash covers everything that needs a restart and nothing else.
+//! **Always holds:** it runs under the restricted pod security standard with a read-only root; liveness asks for
+//! nothing but a living process (never Raft, the ring or the bucket, or an outage of the bucket would restart every
+//! node); readiness is the node's own; stopping is the node's own too: it hands over when it is told to end, after the
+//! Services have forgotten it. User and group are those of the image, or assigned by the platform; the template sets
+//! only the group that may write to the volume, and not even that where the platform gives one (OpenShift refuses any
+//! other). The hash covers everything that needs a restart and nothing else.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -47,11 +48,11 @@ const STORAGE_CA: &str = "/etc/vivace/storage-ca";
 /// Volume with the authorities of issuers, a file each.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
-/// Volume with what receivers of metrics have to be shown.
+/// Volume with the remote-write credentials.
 const RECEIVERS: &str = "span-metrics";
 const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
 
-/// The pod template of a group, its hash, and what the overlay did not get.
+/// The pod template of a group, its hash, and the ignored parts of the overlay.
 pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> (PodTemplateSpec, String, Ignored) {
     let overlaid = |ours| {
         let (template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
@@ -59,7 +60,7 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
         (template, hash, ignored)
     };
     let ours = ours(cluster, group, given);
-    // Pods of an earlier operator are not restarted for what they do without; the next template has it.
+    // Pods of an earlier operator are not restarted for optional additions; the next template change brings them.
     let existing = given.pod_hashes.get(&names::set(&cluster.name, &group.name));
     let mut earlier = Vec::new();
     if !cluster.span_metrics.has_secrets {
@@ -142,7 +143,7 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
     if is_identity(cluster, StorageType::Azure, CredentialsMode::WorkloadIdentity) {
         labels.insert("azure.workload.identity/use".to_owned(), "true".to_owned());
     }
-    // Of the settings only what needs a restart; the limits in the same file are read again while the node runs.
+    // Only settings that need a restart are hashed; the limits in the same file are read again while the node runs.
     let mut annotations = BTreeMap::from([(
         "tracing.vivace.dev/settings".to_owned(),
         config_map::static_hash(cluster),
@@ -306,7 +307,7 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
     let mut variables = Vec::new();
     if !cluster.is_single {
         variables.push(field("VIVACE_NODE_NAME", "metadata.name"));
-        // Its own name, as peers and the operator resolve it; the variable above is expanded by Kubernetes.
+        // The node's own name, as peers and the operator resolve it; the variable above is expanded by Kubernetes.
         let host = names::host("$(VIVACE_NODE_NAME)", &cluster.name, &cluster.namespace);
         variables.push(plain("VIVACE_ADVERTISE", format!("{host}:{}", names::PEER)));
         variables.extend(group.zone.clone().map(|zone| plain("VIVACE_ZONE", zone)));
@@ -319,7 +320,8 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
             .as_ref()
             .and_then(|credentials| credentials.role_arn.clone())
     {
-        // What EKS's webhook would add; with these it adds nothing, and without the webhook they are needed.
+        // The variables that EKS's webhook would add; with these it adds nothing, and without the webhook they are
+        // needed.
         variables.push(plain("AWS_ROLE_ARN", role));
         variables.push(plain("AWS_WEB_IDENTITY_TOKEN_FILE", format!("{TOKEN}/token")));
         let region = cluster.spec.storage.s3.as_ref().and_then(|s3| s3.region.clone());
@@ -365,7 +367,7 @@ pub(crate) fn tls_secret(cluster: &Cluster) -> String {
 }
 
 fn volumes(cluster: &Cluster) -> Vec<Volume> {
-    // Readable by the group only: the node refuses a secret that everybody may read.
+    // Readable by the group only: the node refuses a world-readable secret.
     let mode = Some(0o440);
     let secret = |volume: &str, name: String| Volume {
         name: volume.to_owned(),
@@ -416,7 +418,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         };
         volumes.push(config_map("storage-ca", reference.name.clone(), Some(vec![item])));
     }
-    // Everywhere, so that the first receiver with a secret restarts nobody.
+    // Always mounted, so that adding the first receiver with a secret restarts no pod.
     let mut receivers = secret(RECEIVERS, names::span_metrics(&cluster.name));
     if let Some(source) = &mut receivers.secret {
         source.optional = Some(true);

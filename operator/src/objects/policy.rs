@@ -1,4 +1,4 @@
-//! What keeps nodes safe from outside: how many may be evicted at once, who may reach them, who vouches for them.
+//! The nodes' PodDisruptionBudget, NetworkPolicy and cert-manager Certificate.
 
 use std::collections::BTreeSet;
 
@@ -58,7 +58,7 @@ fn port(number: i32) -> NetworkPolicyPort {
     }
 }
 
-/// Who may reach the nodes, and whom they may reach.
+/// The nodes' ingress and egress rules.
 pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<NetworkPolicy> {
     let wanted = &cluster.spec.exposure.network_policy;
     if !wanted.enabled {
@@ -76,7 +76,7 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
         pod_selector: Some(selected([(OPERATOR.0.to_owned(), OPERATOR.1.to_owned())])),
         ip_block: None,
     };
-    // No peers means everybody.
+    // An empty list allows all sources.
     let from = |peers: &[NetworkPolicyPeer]| (!peers.is_empty()).then(|| peers.to_vec());
     let mut query_from = from(&wanted.query_from);
     if let Some(peers) = &mut query_from {
@@ -136,7 +136,7 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
             ports: Some(DNS.into_iter().flat_map(|number| [udp(number), port(number)]).collect()),
         },
     ];
-    // A store has no fixed addresses; its port is what can be said, and that of its pods where it has some here.
+    // A store has no fixed addresses; the rule can name only its port, and that of its pods where it has some here.
     let mut ports: BTreeSet<i32> = [443].into();
     ports.extend(endpoint(cluster).map(|endpoint| endpoint.port));
     ports.extend(given.receivers.iter().map(|(port, _)| port));
@@ -213,7 +213,7 @@ pub(super) fn certificate(
     foreign.push(dynamic(DiscoveredKinds::CERTIFICATE, metadata(cluster, name), spec));
 }
 
-/// What cert-manager shall make and put into a Secret.
+/// The spec of a cert-manager Certificate.
 pub(super) fn certificate_spec(
     cluster: &Cluster,
     secret: &str,

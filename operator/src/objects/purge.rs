@@ -1,7 +1,7 @@
 //! The Job that empties the bucket's prefix when a cluster is deleted with everything: the node's own image and settings, and
 //! the node's own way to the bucket, with another word on the command line.
 //!
-//! It has no owner reference: what is being deleted takes what it owns along, and this has to outlive it for a while.
+//! The Job has no owner reference: it would be garbage-collected with the resource, which it must outlive for a while.
 
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, PodSpec, PodTemplateSpec, Volume};
@@ -80,7 +80,7 @@ pub fn build(cluster: &Cluster) -> Job {
     }
 }
 
-/// Nobody connects to this pod, and Secrets and ConfigMaps with certificates may go before it starts.
+/// The Job's pod accepts no connections, and Secrets and ConfigMaps with certificates may go before it starts.
 fn is_certificate(volume: &str) -> bool {
     [pod::PEER_TLS, pod::ISSUER_CA, client_tls::VOLUME, client_tls::CLIENT_CA].contains(&volume)
 }

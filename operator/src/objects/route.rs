@@ -1,4 +1,4 @@
-//! The way in from outside: an Ingress, routes of the Gateway API, or those of OpenShift.
+//! External access: an Ingress, routes of the Gateway API, or those of OpenShift.
 
 use std::collections::BTreeMap;
 
@@ -68,8 +68,9 @@ pub(super) fn ingress(cluster: &Cluster) -> Option<Ingress> {
     })
 }
 
-/// Lets the proxies that have a limit of their own take the requests that nodes take. Both controllers for nginx refuse more than
-/// 1 MiB where nothing is said, and exporters drop a batch that is refused so. Other controllers do not read these annotations.
+/// Lets the proxies that have a limit of their own take the requests that nodes take. Both controllers for nginx refuse
+/// more than 1 MiB by default, and exporters drop a batch that is refused so. Other controllers do not read these
+/// annotations.
 fn body_limits(cluster: &Cluster) -> BTreeMap<String, String> {
     let bytes = cluster.settings.listen.request_wire_bytes_max.0.to_string();
     [

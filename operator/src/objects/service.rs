@@ -1,9 +1,10 @@
 //! Services: one name for everything, one for spans, one for queries, one for each pod.
 //!
-//! Queries are HTTP/1.1 and, where answers are streamed, gRPC, on one port of the node. Meshes and gateways go by what a port
-//! declares (`appProtocol`, and Istio by the first part of its name), and one declaration cannot say both. So there are two
-//! ports of the Service for it: [`names::QUERY`] declares nothing, so that meshes look at the connection and gateways speak
-//! HTTP/1.1; [`names::QUERY_HTTP2`] declares HTTP/2, which the node takes for every request.
+//! Queries are HTTP/1.1 and, where answers are streamed, gRPC, on one port of the node. Meshes and gateways go by a
+//! port's declared protocol (`appProtocol`, and Istio by the first part of its name), and one declaration cannot say
+//! both. So there are two ports of the Service for it: [`names::QUERY`] declares nothing, so that meshes look at the
+//! connection and gateways speak HTTP/1.1; [`names::QUERY_HTTP2`] declares HTTP/2, which the node takes for every
+//! request.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ fn port(name: &str, port: i32, protocol: &str) -> ServicePort {
     }
 }
 
-/// What a port declares: `plain`, or that everybody who speaks with it brings TLS along.
+/// A port's `appProtocol`: `plain`, or `https` if TLS is required.
 fn declared<'a>(cluster: &Cluster, plain: &'a str) -> &'a str {
     if client_tls::refuses_plaintext(cluster) {
         "https"

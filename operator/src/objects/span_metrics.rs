@@ -1,5 +1,5 @@
-//! What metrics from spans need beside the nodes' settings: the Secret that nodes mount, and a PodMonitor with its tokens where
-//! Prometheus fetches them.
+//! The objects that span metrics need beside the nodes' settings: the Secret that nodes mount, and a PodMonitor with
+//! its tokens where Prometheus fetches them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,8 @@ use crate::names;
 use crate::plan::tokens::READ;
 use crate::validate::Cluster;
 
-/// Copies of what receivers have to be shown: only what the settings name, since of several TracingTenants for one id only one
-/// counts.
+/// Copies of the remote-write credentials: only those that the settings name, since of several TracingTenants for one
+/// id only one counts.
 pub(super) fn secret(cluster: &Cluster) -> Option<Secret> {
     if !cluster.span_metrics.has_secrets {
         return None;

@@ -14,7 +14,7 @@ use super::{ObjectInputs, metadata, pod};
 use crate::names;
 use crate::validate::{Cluster, Group};
 
-/// The StatefulSet of a group, the hash of its pod template, and what the overlay did not get.
+/// The StatefulSet of a group, the hash of its pod template, and the ignored parts of the overlay.
 pub(super) fn build(
     cluster: &Cluster,
     group: &Group,
@@ -66,7 +66,7 @@ fn claim(
     labels: BTreeMap<String, String>,
 ) -> PersistentVolumeClaim {
     let persistence = &cluster.spec.persistence;
-    // The API server refuses any change of a claim template: what is there stays until the set is made anew.
+    // The API server refuses any change of a claim template: the existing size stays until the set is made anew.
     let size = given.templates.get(set).unwrap_or(&cluster.volume).clone();
     PersistentVolumeClaim {
         metadata: ObjectMeta {

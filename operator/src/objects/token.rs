@@ -1,4 +1,4 @@
-//! The Secret in which somebody finds a token, and what else it takes to use it. Pure.
+//! The Secret that gives a client its token and connection details. Pure.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         ]);
     }
     let mut labels = names::labels(&cluster.name);
-    // It is not among the objects that are applied, and must not be taken for one that is not wanted any more.
+    // This Secret is not among the applied objects and must not be pruned as obsolete.
     labels.remove(names::MANAGED_BY);
     labels.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
     labels.insert(names::TOKEN.to_owned(), grant.name.clone());

@@ -1,4 +1,4 @@
-//! The Secrets with the nodes' certificates, and what they say.
+//! Reads and summarizes the Secrets with the nodes' certificates.
 //!
 //! Owns [`CertificateSecrets`]. **Always holds:** the times of certificates that the operator made stand in annotations, so that
 //! none of those has to be parsed. Not here: when one is renewed ([`crate::plan::certificates`]), making one
@@ -29,9 +29,9 @@ pub(crate) const RENEWED_FOR: &str = "tracing.vivace.dev/renewed-for";
 /// The Secrets as they were read.
 #[derive(Clone, Default, PartialEq)]
 pub struct CertificateSecrets {
-    /// The cluster's own CA; none where there is none yet, and where somebody else makes the certificates.
+    /// The cluster's own CA; none where there is none yet, and where certificates are issued externally.
     pub ca: Option<Secret>,
-    /// What nodes show and believe.
+    /// The nodes' certificate and trust bundle.
     pub leaf: Option<Secret>,
 }
 
@@ -63,7 +63,7 @@ pub async fn read(client: &Client, cluster: &Cluster) -> Result<CertificateSecre
     })
 }
 
-/// A Secret of this cluster; an error where the one of that name is somebody else's.
+/// A Secret of this cluster; an error where the one of that name has another owner.
 pub(super) async fn own(api: &Api<Secret>, cluster: &Cluster, name: &str) -> Result<Option<Secret>, ObserveError> {
     match api.get_opt(name).await? {
         Some(secret) if !Owner::from(cluster).owns(&secret.metadata) => {
@@ -74,7 +74,7 @@ pub(super) async fn own(api: &Api<Secret>, cluster: &Cluster, name: &str) -> Res
 }
 
 impl CertificateSecrets {
-    /// Whom to believe among the nodes, where they have certificates already.
+    /// The TLS identity for calling nodes, once they have certificates.
     pub fn trust(&self) -> Option<TlsIdentity> {
         self.leaf.as_ref().and_then(TlsIdentity::of)
     }
@@ -84,7 +84,7 @@ impl CertificateSecrets {
             return CertificateState::default();
         };
         if cluster.spec.tls.mode != TlsMode::SelfSigned {
-            // Somebody else renews it; that it was forgotten is told all the same.
+            // The certificate is renewed externally, but its expiry is still reported.
             return CertificateState {
                 leaf_not_after: text(leaf, "tls.crt").and_then(|pem| not_after(&pem)),
                 ..CertificateState::default()
@@ -126,7 +126,7 @@ pub(crate) fn time(secret: &Secret, annotation: &str) -> Option<Timestamp> {
     Timestamp::from_second(at.as_second()).ok()
 }
 
-/// What nodes shall believe: the CA, and the one before it for as long as it is kept.
+/// The trust bundle: the CA, and the one before it for as long as it is kept.
 pub(crate) fn bundle(ca: &Secret) -> String {
     let both = [text(ca, "ca.crt"), text(ca, "previous.crt")];
     both.into_iter().flatten().collect()

@@ -1,4 +1,4 @@
-//! The Secrets behind TLS with clients, and what they say.
+//! Reads and summarizes the Secrets for client-facing TLS.
 //!
 //! Owns [`ClientTlsSecrets`]. Not here: when something in them is renewed ([`crate::plan::client_certificates`]), making it
 //! ([`crate::apply::client_ca`]).
@@ -24,14 +24,14 @@ use crate::validate::Cluster;
 /// Names that a certificate is for, with commas between them.
 pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
 
-/// What was read; nothing where clients speak plain text.
+/// The observed Secrets; empty if clients use plaintext.
 #[derive(Clone, Default, PartialEq)]
 pub struct ClientTlsSecrets {
     /// The operator's own CA for clients, where it keeps one.
     pub ca: Option<Secret>,
-    /// What nodes show, whoever makes it.
+    /// The server certificate, from any issuer.
     pub certificate: Option<Secret>,
-    /// What OpenShift says of its CA.
+    /// OpenShift's service CA.
     service_ca: Option<String>,
     /// Whether the nodes' settings name the certificate already.
     is_in_settings: bool,
@@ -91,7 +91,7 @@ impl ClientTlsSecrets {
         }
     }
 
-    /// What the operator has made.
+    /// The certificates that the operator has issued.
     pub fn certificates(&self) -> ClientCertificates {
         let validity = |secret: &Secret| {
             // When it was made.

@@ -1,8 +1,9 @@
-//! What has to be read beside the resource and its pods: tenants, Secrets, other clusters.
+//! Reads the objects that a cluster depends on: tenants, Secrets, other clusters.
 //!
-//! **Always holds:** a list that is not allowed for all namespaces is asked for in the resource's own; any other failure ends
-//! the run, because what could not be read is not absent. Contents of Secrets leave here as hashes, go into the client that
-//! speaks with nodes, or are copied into the Secret that nodes show to receivers of metrics, and go nowhere else.
+//! **Always holds:** a list that is not allowed for all namespaces is asked for in the resource's own; any other
+//! failure ends the run, because a failed read does not prove absence. Contents of Secrets leave here as hashes, go
+//! into the client that speaks with nodes, or are copied into the Secret that nodes show to receivers of metrics, and
+//! go nowhere else.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ use crate::validate::span_metrics::{self, SecretFiles, Source};
 use crate::validate::tenants::{self, Candidate};
 use crate::validate::{Cluster, Lookups};
 
-/// What the resource refers to, which has to be read before it can be checked.
+/// Reads the referenced objects that validation needs.
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let tenants = Api::<TracingTenant>::all(client.clone());
@@ -132,8 +133,8 @@ fn has_authorities(pem: &str) -> bool {
     certificates.all(|found| found.is_ok_and(|found| roots.add(found).is_ok())) && !roots.is_empty()
 }
 
-/// What is in Secrets and ConfigMaps, and which of it is not there, both by file. What may not be read is not there either: it may
-/// be a tenant's.
+/// The contents of Secrets and ConfigMaps, and the missing ones, both by file. A forbidden object counts as missing,
+/// since it may be a tenant's.
 async fn copies(
     client: &Client,
     wanted: BTreeMap<String, Source>,
@@ -190,7 +191,7 @@ fn hash(data: &BTreeMap<String, ByteString>) -> String {
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(&bytes))
 }
 
-/// Whether a cluster depends on what is in this Secret.
+/// Whether a cluster depends on this Secret.
 pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
     let spec = &cluster.spec;
     let name = cluster.name_any();
@@ -226,7 +227,7 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
             .any(|source| matches!(source, Source::Secret { name, .. } if name == secret))
 }
 
-/// What there is around a cluster that its objects depend on.
+/// Reads the external state that a cluster's objects depend on.
 pub(super) async fn external_state(
     client: &Client,
     cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! Names that a cluster wants and others have: asked for before anything of the cluster is made.
+//! Detects object names that are already taken, before any object of the cluster is created.
 //!
 //! Owns [`find`]. Whose an object is, is decided in [`crate::apply::ownership`].
 
@@ -48,7 +48,7 @@ fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<Object
                 place("v1/Secret", names::ca(&cluster.name)),
                 place("v1/Secret", names::peer_tls(&cluster.name)),
             ]),
-            // Its maker would write into whatever has that name.
+            // cert-manager would overwrite any Secret of that name.
             TlsMode::CertManager => places.extend([place("v1/Secret", names::peer_tls(&cluster.name))]),
             _ => {}
         }
@@ -96,7 +96,7 @@ pub(crate) async fn find(
         async move {
             match api.get_metadata_opt(&name).await {
                 Ok(found) => Ok(found.map(|found| (kind, found.metadata))),
-                // What cannot be read cannot be written either, and is said where that is tried.
+                // An unreadable kind cannot be written either; the write reports the error.
                 Err(error) if is_optional && refusal::is_lasting(&error) => Ok(None),
                 Err(error) => Err(error),
             }
@@ -125,7 +125,7 @@ async fn by_clusters(
     let mut taken = BTreeSet::new();
     let older = clusters.items.iter().filter(|other| rank(other) < rank(resource));
     for other in older {
-        // One that is wrong makes nothing.
+        // An invalid cluster creates no objects.
         let Ok(cluster) = validate(other, &Lookups::default(), environment) else {
             continue;
         };

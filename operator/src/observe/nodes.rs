@@ -1,4 +1,4 @@
-//! How a run speaks with the nodes of a cluster, and whom it asks again.
+//! Polls the nodes of a cluster for their status, with retries.
 //!
 //! Owns [`Nodes`]. **Always holds:** a node that does not answer, asked again, is not in the result.
 
@@ -67,12 +67,12 @@ pub fn address(cluster: &Cluster, pod: &str, ip: &str) -> NodeAddress {
     }
 }
 
-/// Times that nodes are asked before it is believed that one is silent or that nobody leads: a busy machine and an election
-/// are over by then, and what is said of a cluster does not change with every answer that comes late.
+/// Attempts before a node counts as unreachable or the ring as leaderless. Enough to outlast a load spike or an
+/// election, so that the status does not flap with every late answer.
 const TIMES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(700);
 
-/// What nodes answer, by pod.
+/// The nodes' status, by pod.
 pub(super) async fn ask(
     cluster: &Cluster,
     nodes: &Nodes,
@@ -106,8 +106,8 @@ pub(super) async fn ask(
     answers
 }
 
-/// Pods whose nodes are worth asking again: those that are ready and said nothing, and all of them where there is a ring and
-/// nobody said that it leads.
+/// The pods to poll again: ready ones that did not answer, or all of them if there is a ring and no node reported being
+/// its leader.
 fn missed<'a>(
     pods: &'a BTreeMap<String, ObservedPod>,
     answers: &BTreeMap<String, NodeStatus>,
@@ -122,7 +122,7 @@ fn missed<'a>(
 
 #[cfg(test)]
 mod tests {
-    //! Pods and what their nodes answered in, whom to ask again out.
+    //! Tests which nodes are polled again, given the pods and their answers.
 
     use k8s_openapi::api::core::v1::Pod;
 
@@ -161,9 +161,9 @@ mod tests {
             .into();
         for (answers, has_ring, wanted) in [
             (vec![("a", true), ("b", false)], true, vec![]),
-            // One that is not ready is not waited for, one that is ready is.
+            // Only ready pods are retried.
             (vec![("a", true)], true, vec!["b"]),
-            // Whoever leads may have changed or been late.
+            // The leader may have changed or answered late.
             (vec![("a", false), ("b", false)], true, vec!["a", "b"]),
             (vec![("a", false), ("b", false)], false, vec![]),
         ] {

@@ -1,4 +1,4 @@
-//! Who signs the tokens of ServiceAccounts, as the API server says it to every ServiceAccount.
+//! OIDC discovery of the ServiceAccount token issuer, which the API server offers to every ServiceAccount.
 
 use axum::http::Request;
 use kube::Client;

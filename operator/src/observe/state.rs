@@ -1,7 +1,7 @@
-//! What was seen, as plain data: the cluster's objects, its nodes' answers, and what stands in the status from before.
+//! The observed state as plain data: the cluster's objects, its nodes' answers, and the state saved in the status.
 //!
-//! Owns [`Observed`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only what says so
-//! explicitly (a ring with a quorum, a claim that is lost) may be concluded from. Not here: looking (`observe`).
+//! Owns [`Observed`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only explicit
+//! evidence (a ring with a quorum, a claim that is lost) supports a conclusion. Not here: reading (`observe`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,8 +25,7 @@ use crate::plan::jwt::ServiceAccountIssuer;
 use crate::validate::Lookups;
 use crate::validate::adoption::StoredTenants;
 
-/// What is remembered between two runs, and nothing else is: it stands in the status and is written before it is acted
-/// upon.
+/// The only state kept between reconciliations. Stored in the status, and written before it is acted on.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SavedState {
     pub cluster_id: Option<String>,
@@ -55,7 +54,7 @@ pub struct SavedState {
 const RETIRED_MAX: usize = 500;
 
 impl SavedState {
-    /// What a status remembers.
+    /// Reads the saved state from a status.
     pub fn of(status: &TracingClusterStatus) -> Self {
         let groups = status.groups.iter();
         let lost = status
@@ -82,7 +81,7 @@ impl SavedState {
         }
     }
 
-    /// Writes it into a status. What is lost since when stands with the members, see `status`.
+    /// Writes the state into a status. The times of volume loss are stored with the members; see `status`.
     pub fn write(&self, status: &mut TracingClusterStatus) {
         status.cluster_id.clone_from(&self.cluster_id);
         status.bootstrapped = self.bootstrapped;
@@ -143,7 +142,7 @@ pub struct Observed {
     pub pods: BTreeMap<String, ObservedPod>,
     /// Volume claims by name.
     pub claims: BTreeMap<String, ObservedClaim>,
-    /// What nodes answered, by pod. One that did not answer is not in it.
+    /// The status of each node that answered, by pod.
     pub nodes: BTreeMap<String, NodeStatus>,
     /// Whether the storage class of the volumes lets them grow; none where that could not be found out.
     pub expandable: Option<bool>,
@@ -155,24 +154,24 @@ pub struct Observed {
     pub token_secrets: Option<TokenSecrets>,
     /// None where no ServiceAccounts are let in, and where it cannot be read.
     pub service_accounts: Option<ServiceAccountIssuer>,
-    /// What validation has to know.
+    /// Inputs of validation.
     pub lookups: Lookups,
-    /// What objects depend on.
+    /// Inputs of the desired objects.
     pub external_state: ExternalState,
     /// Rollouts of applications, by the resource that names them.
     pub rollouts: Vec<Subscriber>,
 }
 
-/// What there is around a cluster.
+/// Facts about a cluster's environment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExternalState {
     /// Kinds that not every Kubernetes serves.
     pub served: DiscoveredKinds,
-    /// Whether somebody else's object with the sidecar's label is in the sidecar's namespace.
+    /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
     pub has_sidecar_label: bool,
-    /// What is known of the object store's own pods.
+    /// The object store's own pods, as far as known.
     pub store: StorePods,
-    /// Ports of receivers of metrics and of issuers, with what is known of their pods.
+    /// Ports of receivers of metrics and of issuers, with their pods as far as known.
     pub receivers: Vec<(i32, StorePods)>,
 }
 
@@ -204,14 +203,14 @@ pub struct ObservedPod {
     pub is_ready: bool,
     pub ready_since: Option<Timestamp>,
     pub is_terminating: bool,
-    /// It cannot be placed because of its volume, or has no volume.
+    /// The pod is unschedulable because of its volume, or has no volume.
     pub is_volume_lost: bool,
     /// A person marked it with the annotation "retire".
     pub is_retire_wanted: bool,
     pub ip: Option<String>,
     /// Whether it was made to speak TLS with clients.
     pub has_client_tls: bool,
-    /// What its container said when it last ended badly, or why it cannot start.
+    /// The container's last termination message after a failure, or why it cannot start.
     pub last_words: Option<String>,
 }
 
@@ -241,14 +240,14 @@ pub struct ObservedClaim {
 /// Why a claim has no volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Pending {
-    /// It names a storage class that does not exist.
+    /// The claim names a storage class that does not exist.
     NoClass(String),
-    /// In the words of whoever should make the volume.
+    /// The provisioner's message.
     Said(String),
 }
 
 impl ObservedClaim {
-    /// What its file system has room for, once a node has started on it.
+    /// The file system's capacity once a node has started on it.
     fn room(&self) -> Option<u64> {
         let is_there = self.has_volume && !self.is_lost && !self.is_terminating;
         let grown = self.is_resize_pending.then_some(self.requested_bytes);
@@ -275,7 +274,8 @@ impl Observed {
         self.pods.values().filter(|pod| pod.has_client_tls).count()
     }
 
-    /// Whom clients have to believe; none while a pod speaks plain text alone, so that nobody is cut off while they restart.
+    /// The CA that clients must trust. `None` while any pod serves only plaintext, so that no client is cut off during
+    /// the restart.
     pub fn client_ca(&self) -> Option<ClientCa> {
         let is_everywhere = self.pods_with_client_tls() == self.pods.len();
         (self.client_tls.has_certificate && is_everywhere).then(|| ClientCa(self.client_tls.ca.clone()))
@@ -283,14 +283,14 @@ impl Observed {
 
     /// Tenants that have spans, as the nodes say.
     pub fn stored_tenants(&self) -> StoredTenants {
-        // Of a ring the leader alone names the tenants of all blocks; a single node has no ring.
+        // In a ring only the leader names the tenants of all blocks; a single node has no ring.
         let knows_blocks = |node: &NodeStatus| node.view.as_ref().is_none_or(|view| view.has_quorum);
         let named: Option<Vec<_>> = self.nodes.values().map(NodeStatus::stored_tenants).collect();
         match named {
             Some(named) if self.nodes.values().any(knows_blocks) => {
                 StoredTenants::Known(named.into_iter().flat_map(BTreeMap::keys).cloned().collect())
             }
-            // Nobody who leads has answered, or one is of an older version and may have spans of anybody.
+            // No leader has answered, or a node of an older version may hold spans of any tenant.
             _ => StoredTenants::Unknown,
         }
     }
@@ -313,7 +313,7 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
     })
 }
 
-/// A look at a cluster of which nothing was seen.
+/// An empty observation.
 #[cfg(test)]
 pub(crate) fn nothing_seen() -> Observed {
     Observed {

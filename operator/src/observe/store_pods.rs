@@ -1,8 +1,8 @@
 //! On which ports the pods of the object store listen, and those of receivers of metrics and of issuers, where they run in this
 //! Kubernetes.
 //!
-//! A NetworkPolicy is held against the pods that a packet ends at: the port of the Service in front of them says nothing to
-//! it. MinIO listens on 9000 behind a Service that has 80. Looking is [`look`], what follows from it is pure.
+//! A NetworkPolicy matches the destination pod's port, not the Service's. MinIO listens on 9000 behind a Service that
+//! has 80. Only [`look`] does I/O.
 
 use std::collections::BTreeSet;
 
@@ -14,15 +14,15 @@ use kube::api::{Api, ListParams};
 
 use crate::validate::Cluster;
 
-/// What is known of the pods behind an endpoint.
+/// The pods behind an endpoint, as far as known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum StorePods {
     /// There are none in this Kubernetes.
     #[default]
     Elsewhere,
-    /// They listen on these ports.
+    /// The pods listen on these ports.
     Ports(BTreeSet<i32>),
-    /// They are in this namespace, and their Service cannot be seen.
+    /// The pods are in this namespace, and their Service cannot be seen.
     Unseen { namespace: String },
 }
 
@@ -70,7 +70,7 @@ fn service_of(host: &str, namespace: &str) -> Option<(String, String, bool)> {
 /// The pods' ports behind a port of a Service; empty where that is not known.
 fn ports_of(service: &Service, slices: &[EndpointSlice], port: i32) -> BTreeSet<i32> {
     let spec = service.spec.clone().unwrap_or_default();
-    // Its name leads to the pods themselves.
+    // A headless Service resolves to the pods themselves.
     if spec.cluster_ip.as_deref() == Some("None") {
         return [port].into();
     }
@@ -81,7 +81,7 @@ fn ports_of(service: &Service, slices: &[EndpointSlice], port: i32) -> BTreeSet<
     match &found.target_port {
         Some(IntOrString::Int(target)) if spec.selector.is_some() => [*target].into(),
         None if spec.selector.is_some() => [port].into(),
-        // A name that each pod gives a number, or addresses that somebody else has written.
+        // A named target port, or manually managed endpoints.
         _ => {
             let of_slices = slices.iter().flat_map(|slice| slice.ports.iter().flatten());
             let is_this = |name: &Option<String>| name.as_deref().unwrap_or("") == found.name.as_deref().unwrap_or("");

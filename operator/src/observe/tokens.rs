@@ -1,6 +1,6 @@
 //! The Secrets with tokens, and the ledger in which the operator remembers them.
 //!
-//! Owns [`TokenSecrets`]. Not here: what is to happen to them ([`crate::plan::access`]), writing them
+//! Owns [`TokenSecrets`]. Not here: planning changes ([`crate::plan::access`]), writing them
 //! ([`crate::apply::tokens`]).
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(crate) const LEDGER: &str = "tokens.json";
 /// Secrets that are read at once.
 const CALLS_MAX: usize = 8;
 
-/// What was read of a cluster that asks for tokens.
+/// The observed ledger and token Secrets of a cluster.
 #[derive(Clone, Default, PartialEq)]
 pub struct TokenSecrets {
     pub ledger: Ledger,
@@ -78,7 +78,7 @@ pub async fn read(client: &Client, cluster: &Cluster, lookups: &Lookups) -> Resu
     }))
 }
 
-/// What there is in the places of the grants: what we made in one list, the rest one by one.
+/// Reads the grants' Secrets: ours with one list call, the rest one by one.
 async fn secrets(
     client: &Client,
     cluster: &Cluster,
@@ -115,7 +115,7 @@ async fn secrets(
     Ok(found)
 }
 
-/// What a Secret in a grant's place is.
+/// Classifies the Secret found under a grant's name.
 fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
     let read = || {
         let bytes = secret.data.as_ref()?.get(token::KEY)?;
@@ -133,10 +133,10 @@ fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
     match controller {
         _ if !is_made_by_operator => ExistingSecret::Foreign(read()),
         _ if !is_of_cluster => ExistingSecret::Taken,
-        // Of a cluster that was lost and is back. Its Secrets outlive it.
+        // The Secret outlived a cluster that was lost and has been recreated.
         Some(owner) if owner.kind == "TracingCluster" && grant.tenant().is_none() => ExistingSecret::Own(read()),
         Some(owner) if owner.uid != grant.owner.uid => ExistingSecret::Left,
-        // It opened the spans of another tenant.
+        // The token gave access to another tenant's spans.
         _ if label(names::TENANT) != grant.tenant().map(names::label).as_deref() && label(names::TENANT).is_some() => {
             ExistingSecret::Left
         }
@@ -155,7 +155,7 @@ impl TokenSecrets {
         self.ledger.usable(&place).cloned()
     }
 
-    /// What is in the places of the grants.
+    /// Classifies the existing Secret of each grant.
     pub fn found(&self, cluster: &Cluster, grants: &[Grant]) -> BTreeMap<String, ExistingSecret> {
         let found = grants.iter().filter_map(|grant| {
             let place = grant.place();

@@ -1,7 +1,7 @@
 //! StatefulSets, pods and volume claims of a cluster, as plain data.
 //!
-//! Owns [`read`] and the translation of each kind. **Always holds:** a list that fails fails the run; what could not be asked
-//! for is not taken for absent.
+//! Owns [`read`] and the translation of each kind. **Always holds:** a failed list call fails the run and is never
+//! treated as absence.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
 use crate::quantity::units;
 use crate::validate::Cluster;
 
-/// What there is of a cluster in the API server, by name.
+/// A cluster's StatefulSets, pods and claims, by name.
 pub(super) struct Workload {
     pub(super) sets: BTreeMap<String, ObservedSet>,
     pub(super) pods: BTreeMap<String, ObservedPod>,
@@ -62,7 +62,7 @@ pub(super) async fn read(client: &Client, cluster: &Cluster, now: Timestamp) -> 
         let name = set.name_any();
         let is_missing = |ordinal: u32| !pods.contains_key(&format!("{name}-{ordinal}"));
         if (0..observed.replicas).any(is_missing) {
-            // A quota, the pod security standard, an account that is not there: it is said in events alone.
+            // Quota, pod security and missing-account failures appear only in events.
             observed.refusal = last_said(client, namespace, "StatefulSet", &name, "FailedCreate", now).await;
         }
         sets.insert(name, observed);
@@ -88,7 +88,7 @@ fn has_volume(claim: &PersistentVolumeClaim) -> bool {
     volume.is_some_and(|name| !name.is_empty())
 }
 
-/// Why a claim has no volume: its class does not exist, or what was said about it last. Nothing where it only waits for its pod.
+/// Why a claim has no volume: its class does not exist, or its latest event. `None` if it only waits for its pod.
 async fn pending(client: &Client, claim: &PersistentVolumeClaim, now: Timestamp) -> Option<Pending> {
     let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
     if let Some(class) = class.filter(|class| !class.is_empty())
@@ -134,10 +134,10 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
     }
 }
 
-/// The longest that Kubernetes waits before it tries again to make a pod, and a little more: what was said before is over.
+/// Slightly more than Kubernetes' longest backoff for creating a pod; older events are obsolete.
 const TRIED_AGAIN: SignedDuration = SignedDuration::from_mins(20);
 
-/// What Kubernetes said last about an object for this reason, in an event.
+/// The message of an object's latest event with this reason.
 async fn last_said(
     client: &Client,
     namespace: &str,
@@ -219,7 +219,7 @@ pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) 
     }
 }
 
-/// Why the node's container does not run: what it waits for, or what it said before it ended.
+/// Why the node's container does not run: its waiting reason or its termination message.
 fn termination_message(pod: &Pod) -> Option<String> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
     let ours = statuses.iter().find(|status| status.name == names::CONTAINER)?;

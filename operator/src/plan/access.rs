@@ -1,5 +1,5 @@
-//! What is to happen to a cluster's access control in one run: the nodes' settings, the ledger of tokens, and the Secrets that
-//! show them. Pure; random tokens are handed in.
+//! Plans a cluster's access control in one run: the nodes' settings, the ledger of tokens, and the Secrets that show
+//! them. Pure; random tokens are handed in.
 //!
 //! Owns [`plan`]. The rules for one token are in [`super::tokens`]. **Always holds:** a Secret shows a new token only after every
 //! node takes it; objects name only Secrets that show a token already.
@@ -19,10 +19,10 @@ use crate::plan::tokens::{ExistingSecret, Ledger, OPERATOR, TokenProblem, grants
 use crate::token::Token;
 use crate::validate::Cluster;
 
-/// How far a cluster's access control has come.
+/// The rollout progress of a cluster's access control.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessState {
-    /// Whether the nodes' settings have it; not while a node is of a version that could not read them.
+    /// Whether the nodes' settings include access control; false while any node is too old to parse it.
     pub is_told: bool,
     /// Nodes that have the policy in force.
     pub have: usize,
@@ -34,11 +34,11 @@ pub struct AccessState {
     pub troubles: BTreeMap<String, TokenProblem>,
     /// Secrets that wait for the nodes.
     pub waiting: usize,
-    /// Who is let in by a JWT and cannot come in.
+    /// Configured JWT grants that cannot work.
     pub jwt: jwt::AccessProblems,
 }
 
-/// What is to happen to access control.
+/// The planned changes to access control.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessPlan {
     /// For the nodes' settings; none without access control, and while a node could not read it.
@@ -47,11 +47,11 @@ pub struct AccessPlan {
     pub tokens: BTreeMap<String, Token>,
     /// How things are before anything is written.
     pub state: AccessState,
-    /// What is to be written; none where no tokens are asked for.
+    /// The Secrets to write; `None` if no tokens are required.
     pub writes: Option<TokenWrites>,
 }
 
-/// The ledger and the Secrets as they shall be.
+/// The desired ledger and Secrets.
 #[derive(Clone, Default, PartialEq)]
 pub struct TokenWrites {
     pub ledger: Ledger,
@@ -70,14 +70,14 @@ impl std::fmt::Debug for TokenWrites {
     }
 }
 
-/// What is to happen to access control, by what the nodes and the Secrets say.
+/// Plans access control from the nodes' status and the Secrets.
 pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> Token) -> AccessPlan {
     let (Some(access), Some(read)) = (&cluster.spec.auth.access, &observed.token_secrets) else {
         return AccessPlan::default();
     };
     let is_told = read.is_in_settings || is_understood(observed);
     if access.mode == AccessMode::Open {
-        // Tokens stay as they are, for the day on which they are asked for again.
+        // Tokens are kept in case access control is enabled again.
         let settings = Ledger::default().settings(AccessMode::Open, &[]);
         let (have, of) = in_force(&settings, observed);
         return AccessPlan {

@@ -1,4 +1,4 @@
-//! How many nodes the load asks for, in mode Operator. Pure.
+//! Autoscaling in mode Operator: the number of nodes for the current load. Pure.
 //!
 //! The wish stands in the status and never in the spec. **Always holds:** nothing is decided while an operation runs, while
 //! fewer than four fifths of the nodes have fresh numbers, or within a cooldown; up only if the load asked for it all
@@ -27,7 +27,7 @@ const KEPT_MAX: usize = 64;
 /// One signal: name, load per node, target.
 type Signal = (&'static str, u64, u64);
 
-/// What is wished now; `None` where the operator does not decide.
+/// The current recommendation; `None` unless the operator does the autoscaling.
 pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatus> {
     let scaling = &cluster.spec.autoscaling;
     if scaling.mode != AutoscalingMode::Operator {
@@ -80,7 +80,7 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     let since = |time: &Option<Time>| time.as_ref().map(|time| now.duration_since(time.0));
     let has_cooled = |cooldown: &Period, last: Option<SignedDuration>| last.is_none_or(|last| last >= length(cooldown));
     let up = &scaling.scale_up;
-    // What was asked for before anybody looked is not known.
+    // Recommendations from before the first observation are unknown.
     let covers = |window: SignedDuration, kept: &[Recommendation]| {
         let first = kept.first().and_then(|first| first.at.as_ref());
         first.is_some_and(|at| now.duration_since(at.0) >= window)
@@ -133,8 +133,8 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     Some(wish)
 }
 
-/// A load in tenths of its target. What was told stays until the load has left that tenth by half of another: what only
-/// breathes is no news.
+/// A load in tenths of its target. Hysteresis: the reported value stays until the load is half a tenth outside it, so
+/// noise causes no status update.
 fn damped_load(load: u64, target: u64, before: Option<&SignalStatus>) -> u64 {
     let target = target.max(1);
     let known = before
@@ -219,7 +219,7 @@ fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
     (signals, refused, nodes)
 }
 
-/// Adds what is asked for now; each entry holds until the next one begins.
+/// Records the current recommendation; each entry holds until the next one begins.
 fn remember(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: SignedDuration) {
     let asked = replicas(asked);
     if kept.last().is_none_or(|last| last.high != asked) {
@@ -229,12 +229,12 @@ fn remember(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: 
             high: asked,
         });
     }
-    // The one that holds at the window's beginning stays.
+    // Keep the entry that is in effect at the start of the window.
     let is_old = |entry: &Recommendation| entry.at.as_ref().is_none_or(|at| now.duration_since(at.0) > window);
     while kept.len() > 1 && is_old(&kept[1]) {
         kept.remove(0);
     }
-    // Two that stand side by side become one that says both.
+    // Merge the two oldest entries into one that covers both.
     while kept.len() > KEPT_MAX {
         let second = kept.remove(1);
         kept[0].low = kept[0].low.min(second.low);
@@ -242,7 +242,7 @@ fn remember(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: 
     }
 }
 
-/// What was asked for at any moment of the window.
+/// The recommendations in effect at any time in the window.
 fn within(kept: &[Recommendation], now: Timestamp, window: SignedDuration) -> impl DoubleEndedIterator<Item = u64> {
     let begin = kept
         .iter()

@@ -1,9 +1,9 @@
-//! The first look: taking stock of what is there, and knowing the cluster that its nodes have made.
+//! Cluster bootstrap: adopts existing objects and records the id of the cluster that the nodes have formed.
 //!
-//! The nodes make the ring themselves. Settings name one of them as the founder ([`super::founder`]); whether it may found is
-//! decided by the bucket, where `owner.json` is written only while there is none (`server::node::owner`). So nothing here can
-//! make a second ring: what comes up empty where a cluster lives asks to join it. What is left to do is to remember whose
-//! cluster it is, and to say what is missing.
+//! The nodes make the ring themselves. Settings name one of them as the founder ([`super::founder`]); whether it may
+//! found is decided by the bucket, where `owner.json` is written only while there is none
+//! (`server::node::storage::prefix_owner`). So nothing here can make a second ring (split brain): a node that comes up
+//! empty where a cluster lives asks to join it. The operator only saves the cluster's id and reports missing parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use crate::admin::NodeStatus;
 use crate::names;
 use crate::observe::state::SavedState;
 
-/// How many pods each group shall have in the beginning. What is there already is taken over, even where the resource asks
-/// for less: nodes go only by handing over.
+/// How many pods each group shall have in the beginning. Existing pods are adopted, even where the resource asks for
+/// less: nodes go only after a drain.
 pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
     let cluster = view.cluster;
     let found: BTreeMap<String, u32> = cluster
@@ -44,8 +44,8 @@ pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
         .collect()
 }
 
-/// It is due again where the id was never remembered (a status that was lost), and where the one node that was a whole cluster
-/// has become one of several and says its ring's id.
+/// Bootstrap is due again where the id was never saved (a status that was lost), and where the one node that was a
+/// whole cluster has become one of several and says its ring's id.
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
     let is_alone_no_more = view.was_alone() && our_nodes(view).next().is_some();
     if view.observed.memory.cluster_id.is_some() && !is_alone_no_more {
@@ -106,7 +106,7 @@ fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
             memory.bootstrapped = true;
             Next::Remember("Adopt", Box::new(memory))
         }
-        // Whoever has not joined by now joins later; waiting for it here would hold up its replacement.
+        // A node that has not joined by now joins later; waiting for it here would hold up its replacement.
         _ => Next::Done(Box::new(memory.clone())),
     }
 }
@@ -118,8 +118,8 @@ fn volumes_lost_before_ring(view: &ClusterView<'_>, memory: &SavedState) -> Opti
     (!memory.bootstrapped && !view.cluster.is_single).then(|| replace::give_up(view, pod))
 }
 
-/// A pod beyond its group in which a member of the ring lives: somebody scaled the StatefulSet by hand, and its node has
-/// joined. It is taken into the group, and goes like every other node that is too many.
+/// A pod beyond its group in which a member of the ring lives: the StatefulSet was scaled manually, and its node has
+/// joined. The pod is adopted into the group and then removed by a normal scale-down.
 pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let memory = &view.observed.memory;
     let members = view.ring()?.members.iter();
@@ -134,8 +134,8 @@ pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
         })
 }
 
-/// A claim whose node has left and whose pod is back before it could go: what was on it is elsewhere, and the node on it is no
-/// member any more and never will be.
+/// A claim whose node has left and whose pod is back before it could go: its data is elsewhere, and the node on it is
+/// no member any more and never will be.
 pub(super) fn stale_claim<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let ring = view.ring()?;
     let retired = &view.observed.memory.retired;
@@ -144,7 +144,7 @@ pub(super) fn stale_claim<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
         let Some(node) = view.node(&slot.pod) else {
             return false;
         };
-        // Both have to say so: the ring, that it is no member, and we, that we have seen it go.
+        // Both are required: the ring does not list the node, and the operator recorded its removal.
         let is_member = ring.members.iter().any(|member| member.incarnation == node.incarnation);
         !is_member && retired.iter().any(|id| node.is(*id))
     });

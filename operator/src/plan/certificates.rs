@@ -1,4 +1,4 @@
-//! The cluster's own certificates: what there is, and what is to be done about it.
+//! Plans the creation and renewal of the certificates for TLS between nodes.
 //!
 //! Owns [`CertificateState`], which the two Secrets say ([`crate::observe::certificates`]), [`renewal`] and [`CertificateStep`].
 //! Pure; making keys is in [`crate::apply::ca`].
@@ -14,18 +14,18 @@ use yasna::Tag;
 use crate::observe::certificates::{CertificateSecrets, bundle, text};
 use crate::validate::Cluster;
 
-/// What the two Secrets hold.
+/// A summary of the CA Secret and the nodes' certificate Secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CertificateState {
     pub ca_not_after: Option<Timestamp>,
     pub leaf_not_after: Option<Timestamp>,
     /// The CA is past 80 % of its time, or a person asked for a new one.
     pub is_ca_due: bool,
-    /// The CA before this one is still believed.
+    /// The previous CA is still trusted.
     pub has_previous: bool,
     /// The nodes' certificate is of the present CA.
     pub is_leaf_of_current: bool,
-    /// Hash of what nodes shall believe, and of what they shall show, as they say it themselves.
+    /// Hashes of the trust bundle and of the leaf certificate, in the form that nodes report.
     pub bundle_hash: String,
     pub leaf_hash: String,
 }
@@ -33,15 +33,15 @@ pub struct CertificateState {
 /// One step in changing certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
-    /// A new CA; the old one is still believed and still signs.
+    /// A new CA; the old one is still trusted and still signs.
     NewCa,
     /// A certificate of the present CA for the nodes.
     NewLeaf,
-    /// The old CA is believed no more.
+    /// Stop trusting the old CA.
     ForgetPrevious,
 }
 
-/// What is missing or ends soon, and is written whatever else goes on: nodes take certificates up without a restart.
+/// Missing or expiring certificates. Written even during other operations, since nodes reload them without a restart.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CertificateRenewal {
     /// There is no CA.
@@ -49,18 +49,19 @@ pub struct CertificateRenewal {
     pub leaf: LeafUpkeep,
 }
 
-/// What is to be done about the certificate that nodes show.
+/// The action for the nodes' leaf certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LeafUpkeep {
     #[default]
     Keep,
-    /// What nodes shall believe beside it is not what the CA's Secret says: whoever changed the CA last was killed in between.
+    /// The trust bundle beside the certificate differs from the CA's Secret: the operator was killed between the two
+    /// writes.
     UpdateTrust,
-    /// It is missing, or ends soon.
+    /// The certificate is missing or expires soon.
     Renew,
 }
 
-/// What has to be written into the Secrets as they were read; nothing where somebody else makes the certificates.
+/// The updates that the observed Secrets need; none if certificates are issued externally.
 pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) -> CertificateRenewal {
     if !cluster.has_certificates() || cluster.spec.tls.mode != TlsMode::SelfSigned {
         return CertificateRenewal::default();
@@ -70,7 +71,7 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
     let is_due = state
         .leaf_not_after
         .is_some_and(|end| is_leaf_due(end, renew_before, now));
-    // Whoever shows a certificate of the present CA is believed by all, however long the old one is not forgotten yet.
+    // A leaf of the current CA is trusted by all nodes, even while the previous CA is still in the bundle.
     let is_believed = !state.has_previous || state.is_leaf_of_current;
     let leaf = match (&secrets.leaf, &secrets.ca) {
         (None, _) => LeafUpkeep::Renew,
@@ -100,7 +101,7 @@ pub fn is_leaf_due(not_after: Timestamp, renew_before: Duration, now: Timestamp)
     left <= renew_before
 }
 
-/// When the first certificate of a PEM chain ends (RFC 5280, 4.1.2.5); `None` for what is no certificate.
+/// When the first certificate of a PEM chain expires (RFC 5280, 4.1.2.5); `None` if there is no valid certificate.
 pub fn not_after(pem: &str) -> Option<Timestamp> {
     end_of(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?)
 }

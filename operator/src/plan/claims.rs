@@ -1,14 +1,13 @@
-//! Volume claims that never got a volume: why, and what comes instead of those that ask for what is not wanted any more.
+//! Pending PersistentVolumeClaims: explains why they are unbound, and recreates those with an outdated spec.
 //!
-//! There is nothing on them, so nobody is disturbed, and no lock is needed. A claim cannot be changed and outlives its
-//! StatefulSet; so a
-//! claim that is older than its StatefulSet asks for what somebody wanted before.
+//! Such claims hold no data, so no node is disrupted and no lock is needed. A claim cannot be changed and outlives its
+//! StatefulSet; so a claim that is older than its StatefulSet reflects an earlier spec.
 
 use super::{ClusterView, Due, PlannedAction, Stall};
 use crate::names;
 use crate::observe::state::Pending;
 
-/// What is to be made anew: first the StatefulSet, if its template asks for another size, then the claim.
+/// The next object to recreate: first the StatefulSet, if its template asks for another size, then the claim.
 pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
     view.slots().iter().find_map(|slot| {
         let set_name = names::set(&view.cluster.name, &slot.group);
@@ -16,7 +15,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
         let claim = view.claim(&slot.pod);
         let has_volume = match claim {
             Some(claim) => claim.has_volume,
-            // A pod that is there and a claim that is not: one of them was seen too early.
+            // A pod without its claim means that one of the two observations is stale.
             None => view.pod(&slot.pod).is_some(),
         };
         if has_volume {
@@ -38,7 +37,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
     })
 }
 
-/// Why the claim of a pod has no volume, and what to do.
+/// Why the claim of a pod has no volume, with the remedy.
 pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String> {
     let claim = view.claim(pod).filter(|claim| !claim.has_volume)?;
     let name = names::claim(pod);
@@ -51,7 +50,7 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
     })
 }
 
-/// A storage class does not come by itself.
+/// A missing storage class needs manual intervention.
 pub(super) fn stall(view: &ClusterView<'_>) -> Option<Stall> {
     let mut slots = view.slots().iter();
     let slot = slots.find(|slot| {

@@ -1,7 +1,7 @@
-//! The operator's own CA for clients and the certificate that nodes show to them: what is to be made next. Pure.
+//! Plans the renewal of the operator's client-facing CA and of the server certificate that nodes present. Pure.
 //!
-//! Nobody knows which clients have taken up a new CA: many read whom to believe only when they start. So a CA is replaced long
-//! before its end, and clients have most of a certificate's life to follow:
+//! The operator cannot know which clients trust a new CA: many load their trust bundle only at startup. So a CA is
+//! replaced long before its end, and clients have most of a certificate's life to follow:
 //!
 //! ```text
 //! CA due ─► its last certificate ─► new CA, both are believed ─► that certificate due ─► one of the new CA
@@ -20,10 +20,10 @@ use crate::objects::client_tls::host_names;
 use crate::observe::state::Observed;
 use crate::validate::Cluster;
 
-/// TLS with clients as it can be seen beside the nodes.
+/// The observed state of client-facing TLS.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientTlsState {
-    /// Whether the nodes' settings name it already.
+    /// Whether the nodes' settings already enable TLS.
     pub is_in_settings: bool,
     /// Whether there is a certificate with its key.
     pub has_certificate: bool,
@@ -44,23 +44,22 @@ pub struct Validity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCertificate {
     pub validity: Validity,
-    /// Names that it is good for.
+    /// The certificate's subject alternative names.
     pub names: Vec<String>,
-    /// Whether the CA stands beside it as it is now, from where clients are told.
+    /// Whether the certificate's Secret has the current CA bundle, which is passed on to clients.
     pub is_with_ca: bool,
 }
 
-/// What there is.
+/// The existing CA and server certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientCertificates {
     pub ca: Option<Validity>,
     pub certificate: Option<ClientCertificate>,
 }
 
-/// What is to be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientCertificateStep {
-    /// A CA. The former one, and whoever clients believe already, is believed beside it.
+    /// A new CA. The previous one, and those that clients already trust, stay in the trust bundle.
     Ca,
     /// A certificate of the present CA.
     Certificate,
@@ -69,7 +68,7 @@ pub enum ClientCertificateStep {
 }
 
 impl ClientCertificates {
-    /// What is to be made next, for clients that use these names.
+    /// The next renewal step, for clients that use these names.
     pub fn next(&self, names: &[String], renew_before: Duration, now: Timestamp) -> Option<ClientCertificateStep> {
         let Some(ca) = self.ca else {
             return Some(ClientCertificateStep::Ca);
@@ -93,13 +92,13 @@ impl ClientCertificates {
                 ClientCertificateStep::Certificate
             });
         }
-        // One that ends with its CA may live shorter than others.
+        // A certificate that expires with its CA may have a shorter lifetime than usual.
         let third = Duration::try_from(validity.end.duration_since(validity.begin)).unwrap_or_default() / 3;
         is_leaf_due(validity.end, renew_before.min(third), now).then_some(ClientCertificateStep::Certificate)
     }
 }
 
-/// What is to be made next for this cluster, where the operator makes it.
+/// The cluster's next renewal step, if the operator issues the certificates.
 pub fn renewal(cluster: &Cluster, observed: &Observed) -> Option<ClientCertificateStep> {
     if cluster.spec.client_tls.mode != ClientTlsMode::SelfSigned {
         return None;
@@ -119,7 +118,7 @@ pub fn is_too_early(observed: &Observed) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Years of renewals in; who believes whom out.
+    //! Simulates years of renewals and checks that clients keep trusting the nodes.
 
     use jiff::SignedDuration;
     use proptest::prelude::{ProptestConfig, proptest};
@@ -135,7 +134,7 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
-        /// Clients that read whom to believe once in a third of a certificate's life are never cut off.
+        /// Clients that reload their trust bundle once in a third of a certificate's life are never cut off.
         #[test]
         fn clients_have_time_to_follow(
             ca_days in 400_u32..2_000,
@@ -145,7 +144,7 @@ mod tests {
         ) {
             let names = ["a".to_owned()];
             let mut now: Timestamp = "2026-12-01T00:00:00Z".parse().unwrap();
-            // A CA is called by when it was made.
+            // A CA is identified by its creation time.
             let (mut bundle, mut shown, mut signed_by) = (Vec::new(), Vec::new(), now);
             let mut believed = Vec::new();
             let mut state = ClientCertificates::default();

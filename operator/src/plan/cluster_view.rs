@@ -1,4 +1,4 @@
-//! What was seen, put together: which pods there shall be, who is a member, what the ring says.
+//! The observed state as planning uses it: desired pods, members, and the ring's view.
 //!
 //! Owns [`ClusterView`]. **Always holds:** the ring is taken from a leader that hears a majority and belongs to this cluster, or
 //! there is none; a member is matched with a pod by incarnation where the node answers, so that an empty disk under an old
@@ -27,7 +27,7 @@ pub struct Slot {
     pub ordinal: u32,
 }
 
-/// What was seen, put together.
+/// Desired and observed state of one cluster, combined.
 #[derive(Debug)]
 pub struct ClusterView<'a> {
     pub cluster: &'a Cluster,
@@ -82,8 +82,8 @@ impl<'a> ClusterView<'a> {
         self.ring
     }
 
-    /// Why nothing can be said about the ring, for people: whoever leads did not answer, or nobody did. `None` where the ring
-    /// is seen, and where the nodes themselves say that nobody leads.
+    /// Explains why the ring's state is unknown: the leader did not answer, or no node did. `None` if the ring is
+    /// known, or if the nodes report that there is no leader.
     pub fn ring_unknown_reason(&self) -> Option<String> {
         if self.ring.is_some() || self.cluster.is_single || !self.observed.memory.bootstrapped {
             return None;
@@ -113,10 +113,10 @@ impl<'a> ClusterView<'a> {
         self.observed.claims.get(&names::claim(pod))
     }
 
-    /// Why a pod is not there or does not run, in the words of those who know.
+    /// Why a pod is not there or does not run, as Kubernetes or the node reports it.
     pub fn not_running_reason(&self, slot: &Slot) -> Option<String> {
         let Some(pod) = self.pod(&slot.pod) else {
-            // A claim without a volume keeps no pod from being made: what was said of the pod is why there is none.
+            // An unbound claim does not prevent pod creation, so a refusal of the pod takes precedence.
             return self
                 .refusal(slot)
                 .or_else(|| super::claims::pending_reason(self, &slot.pod));
@@ -139,13 +139,13 @@ impl<'a> ClusterView<'a> {
         Some(if is_quota { words + way_out } else { words })
     }
 
-    /// What the node in a pod says, if it answers.
+    /// The status of the pod's node, if it answered.
     pub fn node(&self, pod: &str) -> Option<&'a NodeStatus> {
         self.observed.nodes.get(pod)
     }
 
-    /// Whether the cluster was one node so far, without a ring, and is to be several: what was remembered as its id is the
-    /// resource's (`admin::standalone`).
+    /// Whether the cluster was one node so far, without a ring, and is to be several: its saved id is the resource's
+    /// (`admin::standalone`).
     pub fn was_alone(&self) -> bool {
         !self.cluster.is_single && was_alone(self.cluster, self.observed)
     }
@@ -210,14 +210,14 @@ impl<'a> ClusterView<'a> {
         self.pod(pod).is_some_and(|pod| pod.is_volume_lost) || self.claim(pod).is_some_and(|claim| claim.is_lost)
     }
 
-    /// The memory with what was noticed: since when volumes are gone, and what the load asks for.
+    /// The saved state, updated with the times at which volumes were lost and the autoscaling recommendation.
     pub(super) fn updated_state(&self) -> SavedState {
         let mut memory = self.observed.memory.clone();
         let now = self.observed.now;
         let mut lost: BTreeMap<String, Timestamp> = BTreeMap::new();
         for slot in &self.slots {
             let known = memory.lost_since.get(&slot.pod).copied();
-            // What cannot be seen stays as it was: not to see a pod is no sign that its volume is back.
+            // Without an observation the entry stays: a missing pod is no sign that its volume is back.
             let is_seen = self.pod(&slot.pod).is_some() || self.claim(&slot.pod).is_some();
             if self.is_volume_lost(&slot.pod) || (known.is_some() && !is_seen) {
                 lost.insert(slot.pod.clone(), known.unwrap_or(now));
@@ -235,7 +235,7 @@ impl<'a> ClusterView<'a> {
         self.unsettled().is_none() && self.slots.iter().all(|slot| self.is_current(slot) == Some(true))
     }
 
-    /// The first pod that is not ready or whose node is not a member that keeps up, and what it is waited for.
+    /// The first pod that is not ready or whose node is not a member that keeps up, with the reason.
     pub(crate) fn unsettled(&self) -> Option<String> {
         self.slots.iter().find_map(|slot| {
             let name = &slot.pod;
@@ -262,7 +262,7 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// The view of a leader that hears a majority, of this cluster. Of two that claim it the one of the later term.
+/// The view of this cluster's leader with a quorum. If two claim to lead, the later term wins.
 fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     // Before an id is remembered there is nothing to compare with.
     let is_unknown = observed.memory.cluster_id.is_none() || was_alone(cluster, observed);

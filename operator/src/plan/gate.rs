@@ -1,4 +1,4 @@
-//! The one gate before anything that disturbs a node that is well.
+//! The health gate that every disruption of a healthy node must pass.
 
 use super::ClusterView;
 use crate::admin::{Drain, MemberState, StorageProblem, StorageView};
@@ -8,7 +8,7 @@ use crate::admin::{Drain, MemberState, StorageProblem, StorageView};
 /// Closed while there is no quorum, a voter is behind, a shard lacks a copy or is on its way, the bucket cannot be used, or
 /// any other node is not entirely well. Pods that are not members yet hold nothing and do not count.
 pub fn closed(view: &ClusterView<'_>, except: Option<&str>) -> Option<String> {
-    // One node that is to become one of several is restarted once to do so; nobody else is there to be hurt.
+    // A standalone node restarts once to become clustered; there are no other nodes to protect.
     if view.cluster.is_single || (view.was_alone() && view.ring().is_none()) {
         return None;
     }
@@ -41,7 +41,7 @@ pub fn closed(view: &ClusterView<'_>, except: Option<&str>) -> Option<String> {
             None => return Some(format!("node {} does not answer", member.pod)),
             Some(node) if node.drain != Drain::None => return Some(format!("node {} is handing over", member.pod)),
             Some(node) => {
-                // Keys that are refused are mended by restarting nodes with others; that must not wait for itself.
+                // Rejected keys are fixed by restarting nodes with new ones, so they must not close the gate.
                 if let StorageView::Unusable { problem, message } = &node.storage
                     && *problem != StorageProblem::AccessDenied
                 {

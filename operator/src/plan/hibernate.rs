@@ -1,5 +1,5 @@
-//! A cluster that is asleep: no pods, and all that is needed to go on. Volumes and bucket stay as they are, and so does what is
-//! remembered, an operation that was under way included: when nodes are there again it goes on where things are then.
+//! Hibernation: scales a cluster to zero pods. Volumes, bucket and saved state are kept, including a running operation,
+//! which resumes from the observed state on wake-up.
 
 use super::{ClusterView, Decision, PlannedAction, RARELY, SOON, SavedState, acting};
 use crate::names;
@@ -16,7 +16,7 @@ pub fn applied_pods(cluster: &Cluster, wanted: u32, seen: Option<u32>) -> u32 {
     }
 }
 
-/// What to do next where the cluster is to sleep.
+/// The next step toward hibernation.
 pub(super) fn step(view: &ClusterView<'_>, memory: SavedState) -> Decision {
     let cluster = view.cluster;
     let awake = cluster.groups.iter().find_map(|group| {

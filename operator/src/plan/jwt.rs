@@ -1,11 +1,11 @@
-//! Who gets in without a token of ours: pods by their ServiceAccounts, people by their single sign-on, gateways by their certificates.
-//! What the nodes are told of them. Pure.
+//! Plans the nodes' settings for authentication without operator-issued tokens: ServiceAccount JWTs, OIDC single
+//! sign-on, client certificates. Pure.
 //!
 //! Pods show a token that Kubernetes has signed and made out to this cluster. Nodes never ask the API server: its keys stand beside
 //! their settings.
 //!
-//! **Always holds:** what a tenant writes holds up nobody but itself: what nodes would not take is left out and stands in the status,
-//! and the rest goes on.
+//! **Always holds:** a tenant's invalid spec affects only that tenant: grants that nodes would reject are omitted and
+//! reported in the status, and the rest are applied.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -24,14 +24,14 @@ use crate::plan::tokens::{role, settings_name};
 use crate::validate::Cluster;
 use crate::validate::tenants::{Candidate, Verdict};
 
-/// What grants call the API server. It is no entry of `auth.access.issuers`.
+/// The API server's issuer name in grants. It is no entry of `auth.access.issuers`.
 const KUBERNETES: &str = "kubernetes";
-/// Room for the grants of one tenant and of all together, as JSON. They stand in one ConfigMap with everybody's tokens, which may have
-/// 1 MiB.
+/// Room for the grants of one tenant and of all together, as JSON. They share one ConfigMap of at most 1 MiB with all
+/// token digests.
 const TENANT_BYTES_MAX: usize = 16 << 10;
 const TENANTS_BYTES_MAX: usize = 256 << 10;
 
-/// Who signs the tokens of ServiceAccounts, and with which keys.
+/// The issuer of ServiceAccount tokens, and its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceAccountIssuer {
     /// The claim `iss`.
@@ -40,7 +40,7 @@ pub struct ServiceAccountIssuer {
     pub keys: String,
 }
 
-/// Whom a token is made out to: what one cluster is shown opens no other.
+/// The token audience. Unique per cluster, so that a token for one is useless at another.
 pub fn audience(namespace: &str, cluster: &str) -> String {
     format!("{}/{namespace}/{cluster}", crds::GROUP)
 }
@@ -55,7 +55,7 @@ pub fn are_keys_needed(cluster: &Cluster, candidates: &[Candidate]) -> bool {
         || tenants.any(|access| !access.service_accounts.is_empty() || access.readers.iter().any(is_kubernetes))
 }
 
-/// Why somebody who is named does not get in.
+/// Why a configured identity cannot authenticate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AccessProblem {
     NoKeys,
@@ -112,7 +112,7 @@ impl fmt::Display for AccessProblem {
     }
 }
 
-/// Who is named and does not get in.
+/// The grants and tenants whose identities cannot authenticate.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessProblems {
     /// By the name in `auth.access.grants`.
@@ -121,7 +121,7 @@ pub struct AccessProblems {
     pub tenants: BTreeMap<String, AccessProblem>,
 }
 
-/// Lets them in.
+/// Adds the issuers and the JWT and certificate grants to the settings.
 pub(super) fn add(
     settings: &mut AccessSettings,
     cluster: &Cluster,
@@ -161,7 +161,7 @@ pub(super) fn add(
         });
         let checked = match &jwt {
             Some(jwt) => check(jwt),
-            // It has a token.
+            // This grant uses an operator-issued token.
             None if certificate.is_none() => continue,
             None if asks_certificates => Ok(()),
             None => Err(AccessProblem::CertificatesNotAsked),
@@ -269,7 +269,8 @@ pub fn place(verdict: &Verdict) -> String {
     format!("{}/{}", verdict.namespace, verdict.name)
 }
 
-/// Whom a tenant names, each with a name for the grant: ServiceAccounts of its own namespace to write, others to read.
+/// The identities that a tenant names, each with a name for the grant: ServiceAccounts of its own namespace to write,
+/// others to read.
 fn named_by(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Role)> {
     let accounts = access.service_accounts.iter().map(|account| {
         let jwt = JwtProof {
@@ -277,7 +278,7 @@ fn named_by(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, 
             subject: Some(format!("system:serviceaccount:{}:{account}", verdict.namespace)),
             ..JwtProof::default()
         };
-        // Nothing stands for all: names of grants have no *.
+        // The empty name stands for all accounts, because grant names cannot contain `*`.
         (account.trim_start_matches('*').to_owned(), jwt, Role::Write)
     });
     let readers = access.readers.iter().enumerate();

@@ -1,8 +1,8 @@
-//! What is told to members outside any operation.
+//! Commands sent to members outside any operation.
 //!
-//! Who joins, follows, votes and leads is the nodes' own affair: an empty node asks to be let in, the ring's leader lets it
-//! follow, gives it a vote when it has kept up, and gives its shards (`server::node::members`). The operator only says who
-//! is to hand over, and takes that back.
+//! The nodes manage membership and leadership themselves: an empty node asks to be let in, the ring's leader lets it
+//! follow, gives it a vote when it has kept up, and gives its shards (`server::node::membership::members`). The
+//! operator only drains and undrains nodes.
 
 use super::{ClusterView, PlannedAction};
 use crate::admin::{Command, Drain, MemberState};

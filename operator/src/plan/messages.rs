@@ -1,4 +1,4 @@
-//! What is going on, in words: one sentence for each act and each operation.
+//! Status messages: one sentence for each action and each operation.
 
 use crds::cluster::status::{Operation, OperationKind};
 
@@ -7,7 +7,7 @@ use crate::admin::{Command, DrainMode};
 use crate::plan::certificates::CertificateStep;
 use crate::quantity::written;
 
-/// What is done now.
+/// The message for an action in progress.
 pub(super) fn doing(act: &PlannedAction) -> String {
     match act {
         PlannedAction::Tell { pod, command } => match command {
@@ -40,7 +40,7 @@ pub(super) fn doing(act: &PlannedAction) -> String {
     }
 }
 
-/// What an operation is about.
+/// The message for a running operation.
 pub(super) fn describe_operation(operation: &Operation) -> String {
     let pod = operation.target.as_deref().unwrap_or("a node");
     match operation.kind {
@@ -56,7 +56,7 @@ pub(super) fn describe_operation(operation: &Operation) -> String {
     }
 }
 
-/// What an operation has come to.
+/// The message for a finished operation.
 pub(super) fn done(operation: &Operation) -> String {
     format!("done: {}", describe_operation(operation))
 }

@@ -1,4 +1,4 @@
-//! What objects depend on beside the checked resource: what was seen, and what is planned. Pure.
+//! Collects the observed and planned inputs that objects need besides the validated resource. Pure.
 
 use std::collections::BTreeMap;
 

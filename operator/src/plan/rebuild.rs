@@ -1,8 +1,8 @@
-//! A cluster whose volumes are all lost is made again from its bucket, when a person says so.
+//! Disaster recovery: on request, rebuilds a cluster that has lost all volumes from its bucket.
 //!
-//! The founder does it ([`crate::names`], `cluster.rebuild` in its settings): it comes up empty, finds that the bucket belongs to a
-//! cluster no node of which answers, says so and ends. A person answers with the uid of its new volume claim, so that what they
-//! wrote holds for this loss and no later one.
+//! The founder does it ([`crate::names`], `cluster.rebuild` in its settings): it comes up empty, finds that the bucket
+//! belongs to a cluster no node of which answers, says so and ends. A person answers with the uid of its new volume
+//! claim, so that the approval holds for this loss and no later one.
 
 use crds::cluster::status::OperationKind;
 
@@ -11,13 +11,14 @@ use crate::names;
 use crate::observe::state::Observed;
 use crate::validate::Cluster;
 
-/// What a node names as the way out where the bucket belongs to a cluster that it cannot find (`server::node::beginning`).
+/// The advice in a node's error when the bucket belongs to a cluster that it cannot find
+/// (`server::node::membership::bootstrap_mode`).
 const WAY_OUT: &str = "vivace catalog rebuild";
 
-/// What a node names as the way out where the copy of the catalog in the bucket cannot be used.
+/// The advice in a node's error when the catalog checkpoint in the bucket is unusable.
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 
-/// What a person has asked for.
+/// A rebuild requested by annotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rebuild {
     /// Do without the copy of the catalog in the bucket.
@@ -58,7 +59,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     }
 }
 
-/// What there is to do for a founder that cannot find its cluster.
+/// The next step for a founder that cannot find its cluster.
 pub(super) fn step(view: &ClusterView<'_>) -> Option<Next> {
     let founder = founder(view.cluster);
     if !is_lost(view, &founder) {
@@ -71,12 +72,12 @@ pub(super) fn step(view: &ClusterView<'_>) -> Option<Next> {
         }
         Some(_) => {}
     }
-    // It reads what it may do when it starts, and would wait longer each time.
+    // Restart the pod: the node reads the approval only at startup, and its crash-loop backoff keeps growing.
     let uid = view.pod(&founder)?.uid.clone();
     Some(Next::Do("Rebuild", PlannedAction::DeletePod { pod: founder, uid }))
 }
 
-/// Uid of the founder's claim, for which a person says what may be done.
+/// Uid of the founder's claim, which the approving annotation must name.
 fn uid<'a>(view: &'a ClusterView<'_>) -> &'a str {
     let claim = names::claim(&founder(view.cluster));
     view.observed.claims.get(&claim).map_or("", |claim| &claim.uid)

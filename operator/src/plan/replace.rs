@@ -1,8 +1,9 @@
-//! A node whose volume is gone becomes a new node under the old name.
+//! Node replacement: a node whose volume is gone becomes a new node under the old name.
 //!
-//! The new disk is a new id. It joins by itself and catches up; then the old id is said to be lost, the ring gives its vote and
-//! its shards to others, and it leaves when nothing names it any more. By itself this happens only where nothing is lost by
-//! it: every shard has a majority elsewhere. Otherwise a person is told what to write.
+//! The new disk is a new id. It joins by itself and catches up; then the old id is said to be lost, the ring gives its
+//! vote and its shards to others, and it leaves when nothing names it any more. By itself this happens only where
+//! nothing is lost by it: every shard has a majority elsewhere. Otherwise the status names the annotation that forces
+//! it.
 
 use crds::cluster::status::OperationKind;
 
@@ -96,7 +97,7 @@ fn volume_lost(view: &ClusterView<'_>, member: &Member, reason: &str) -> super::
     }
 }
 
-/// Without a majority nothing is known of what is lost with a volume, and nobody can go on: a person has to bring it back.
+/// Without a quorum the data loss cannot be assessed and no step is possible: manual recovery is needed.
 fn without_ring(view: &ClusterView<'_>) -> Due {
     if view.cluster.is_single || view.was_alone() || !view.observed.memory.bootstrapped {
         return Due::No;
@@ -132,7 +133,7 @@ pub(super) fn is_long_gone(view: &ClusterView<'_>, pod: &str) -> bool {
         .duration()
         .unwrap_or_default();
     let since = view.observed.memory.lost_since.get(pod).copied();
-    // What is remembered may be of the volume that was there before.
+    // The saved time may refer to an earlier volume.
     let since = since.max(since.and(view.claim(pod)).and_then(|claim| claim.made_at));
     let is_long = since.is_some_and(|since| {
         let age = view.observed.now.duration_since(since);
@@ -163,7 +164,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     };
     let id = operation.target_id.as_deref().and_then(|id| id.parse().ok());
     let Some(id) = id.map(RaftId) else {
-        // No member lives there: a new volume is all it needs, the rest it does itself.
+        // The pod holds no member, so it only needs a new volume; its node then joins on its own.
         let claim = view.claim(pod).map(|claim| claim.uid.as_str());
         let is_old = claim.is_some() && claim == operation.target_uid.as_deref();
         let is_left_behind = super::bootstrap::stale_claim(view) == Some(pod);
@@ -212,7 +213,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         tell(step, command)
     };
     if old.state == MemberState::Lost {
-        // The shards that it had are made anew where there is room; the lock stays taken meanwhile.
+        // The lost node's shards are re-replicated elsewhere; the lock is held meanwhile.
         return match node {
             None if view.is_volume_lost(pod) => delete_lost_claim(view, memory, pod),
             _ => Next::Wait("Remove", format!("{} shards that {pod} had are made anew", old.shards)),
@@ -220,7 +221,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     }
     match (node, new) {
         (Some(_), Some(new)) => {
-            // A person who has given it up does not wait for others.
+            // A forced removal skips the safety checks.
             let is_forced = is_forced(view.cluster, pod);
             if let Some(reason) = replacement_blocker(view, ring, old).filter(|_| !is_forced) {
                 return Next::Stall(volume_lost(view, old, &reason));
@@ -228,8 +229,8 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             if new.state == MemberState::Joining || !new.is_caught_up() {
                 return Next::Wait("CatchingUp", format!("{pod} catches up, {} entries behind", new.lag));
             }
-            // The old id is a vote that nobody casts any more. Others may be lost too, and wait for their turn: more than
-            // half of those that are left have to be well.
+            // The old id no longer votes. Other lost voters may be waiting their turn, so a majority of the remaining
+            // ones must be healthy.
             let others = view.voters().filter(|voter| voter.raft_id != id).count();
             let caught_up = view
                 .voters()
@@ -255,7 +256,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     }
 }
 
-/// The dead volume goes, if it is still the one that is meant and still dead.
+/// Deletes the claim if it is still the targeted one and still lost.
 fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> Next {
     let old_uid = memory.operation.target_uid.as_deref();
     let claim = view.claim(pod);
@@ -266,7 +267,7 @@ fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> 
         return Next::Remember("WaitingForNode", Box::new(memory));
     }
     if claim.is_some_and(|claim| Some(claim.uid.as_str()) == old_uid) {
-        // It may have been back since this began, and only be away again.
+        // The volume may have come back since the operation began, and be missing again only briefly.
         if !is_long_gone(view, pod) {
             return Next::Wait(
                 "WaitingForNode",
@@ -280,7 +281,7 @@ fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> 
     Next::Wait("WaitingForNode", format!("{pod} comes up with a new volume"))
 }
 
-/// A volume's claim and its pod go, in this order: a claim that a pod uses waits for the pod.
+/// Deletes a claim and then its pod: a claim in use is removed only once the pod is gone.
 pub(super) fn give_up(view: &ClusterView<'_>, pod: &str) -> Next {
     match (view.claim(pod), view.pod(pod)) {
         (Some(claim), _) if !claim.is_terminating => {

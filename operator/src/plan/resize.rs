@@ -1,5 +1,5 @@
-//! Growing volumes: every claim is asked to grow, then the StatefulSets are made anew around their pods, because a claim
-//! template cannot be changed. Claims that never got a volume cannot grow ([`super::claims`]).
+//! Volume expansion (PVC resize): every claim is asked to grow, then the StatefulSets are made anew around their pods,
+//! because a claim template cannot be changed. Claims that never got a volume cannot grow ([`super::claims`]).
 
 use crds::cluster::status::OperationKind;
 
@@ -33,7 +33,7 @@ fn growing<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
     slots.find(|pod| {
         view.claim(pod).is_some_and(|claim| {
-            // One that goes or is gone does not grow any more; what comes instead is made in the new size.
+            // A terminating or lost claim is not expanded; its replacement gets the new size.
             let is_there = !claim.is_terminating && !view.is_volume_lost(pod);
             let is_small = claim.capacity_bytes.is_some_and(|capacity| capacity < bytes);
             is_there && is_small && !claim.is_resize_pending

@@ -1,5 +1,5 @@
-//! Changing the CA while everybody goes on trusting everybody: first all believe both, then all show the new one, then the
-//! old one is forgotten. Nodes take certificates up without a restart.
+//! CA rotation without loss of trust: first all nodes trust both CAs, then all present a certificate of the new one,
+//! then the old one is removed. Nodes reload certificates without a restart.
 
 use crds::cluster::status::OperationKind;
 
@@ -53,8 +53,8 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             "the ring has no leader that hears a majority".to_owned(),
         );
     };
-    // A member that does not answer holds this up: it would come back believing only the old one. A pod that is made anew begins
-    // with what there is then, and one that has never come up too.
+    // A member that does not answer holds this up: it would come back trusting only the old CA. A recreated or
+    // never-started pod begins with the current Secret.
     let is_silent = |pod: &str| view.pod(pod).is_some() && view.node(pod).is_none();
     let mut members = ring.members.iter().filter(|member| member.state != MemberState::Lost);
     if let Some(member) = members.find(|member| is_silent(&member.pod)) {

@@ -1,9 +1,9 @@
-//! More nodes and fewer.
+//! Scale up and scale down: adds nodes, or drains and removes them.
 //!
-//! Up: a group gets a pod, whose empty node asks to be let in and is given shards, all by itself; the lock is held only while
-//! groups grow, so that pods that wait for a machine hold up nobody. Down: the node is told to hand over everything; when the
-//! ring has taken its vote and its shards are elsewhere it is taken out, and only then its group shrinks; until it has left,
-//! a change of mind takes it back.
+//! Up: a group gets a pod, whose empty node asks to be let in and is given shards, all by itself; the lock is held only
+//! while groups grow, so that pods that wait for a machine block no other operation. Down: the node is told to hand
+//! over everything; when the ring has taken its vote and its shards are elsewhere it is taken out, and only then its
+//! group shrinks; until it has left, reverting the spec cancels the removal.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             "the ring has no leader that hears a majority".to_owned(),
         );
     }
-    // Pods that somebody asked for by hand, and whose nodes are no members, make room for ours.
+    // Manually added pods whose nodes are not members are removed first.
     if let Some(act) = surplus_pods(view, memory) {
         return Next::Do("ShrinkSet", act);
     }
@@ -64,7 +64,7 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     }
     let mut grown = memory.clone();
     for _ in 0..missing {
-        // A person has to say what becomes of a volume that was kept; whoever else needs the lock has it meanwhile.
+        // A retained volume needs a manual decision; other operations may take the lock meanwhile.
         let Some(next) = next(view, &grown).filter(|next| volume_kept(view, &next.pod).is_none()) else {
             break;
         };
@@ -84,7 +84,7 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     Next::Remember("Grow", Box::new(grown))
 }
 
-/// The pod that comes next: of the group with the fewest pods, the first of several.
+/// The next pod to add: in the group with the fewest pods, the first such group on a tie.
 fn next(view: &ClusterView<'_>, memory: &SavedState) -> Option<Slot> {
     let pods = |name: &str| memory.groups.get(name).copied().unwrap_or_default();
     let groups = view.cluster.groups.iter();
@@ -98,7 +98,7 @@ fn next(view: &ClusterView<'_>, memory: &SavedState) -> Option<Slot> {
     })
 }
 
-/// What a person is told where a pod would come up with a volume that a node has left behind and that is kept.
+/// The stall to report if a pod would start on the retained volume of a removed node.
 fn volume_kept(view: &ClusterView<'_>, pod: &str) -> Option<Stall> {
     let claim = view.claim(pod)?;
     let is_kept = claim.retired.is_some() && !claim.is_terminating;
@@ -123,7 +123,7 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
         return Due::No;
     };
     let member = view.member_in(&slot.pod);
-    // One that never joined holds nothing, and may go whatever the others do.
+    // A node that never joined holds no data and may be removed regardless of the others' health.
     if member.is_some()
         && let Some(reason) = gate::closed(view, Some(&slot.pod))
     {
@@ -167,7 +167,7 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         // The group has shrunk already; the pod is on its way out.
         return match (surplus_pods(view, memory), view.pod(pod)) {
             (Some(act), _) => Next::Do("ShrinkSet", act),
-            // Somebody scaled the set up by hand, and nodes have joined behind it: they are taken in first.
+            // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
             (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::Done(Box::new(memory.clone())),
             (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} ends")),
             (None, None) => Next::Done(Box::new(memory.clone())),
@@ -246,8 +246,8 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         }
         return Next::Wait("Drain", left);
     }
-    // Its vote went to others; they have to be able to do without its log. One of them may be lost: its replacement waits for
-    // this to end.
+    // The leaving node's vote went to others; they have to be able to do without its log. One of them may be lost: its
+    // replacement waits for this to end.
     let voters = view.voters().count();
     let caught_up = view.voters().filter(|voter| voter.is_caught_up()).count();
     if caught_up * 2 <= voters {
@@ -284,8 +284,8 @@ fn shrink(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, id: Option<R
     Next::Remember("Shrink", Box::new(memory))
 }
 
-/// A StatefulSet with more pods than its group shall have: after a node has left, and where somebody scaled it by hand. It
-/// shrinks only while the ring says that nobody lives in the pods that go.
+/// A StatefulSet with more pods than its group shall have: after a node has left, and after manual scaling. It shrinks
+/// only while the ring shows no member in the surplus pods.
 pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Option<PlannedAction> {
     let cluster = view.cluster;
     cluster.groups.iter().find_map(|group| {
@@ -293,8 +293,8 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Optio
         let set = view.observed.sets.get(&name)?;
         let pods = memory.groups.get(&group.name).copied()?;
         let mut going = (pods..set.replicas).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
-        // Only who has joined is ready: the ring that was seen may be older than the pod. Not so where the claim says that its
-        // node has left.
+        // A ready pod has joined: the ring that was seen may be older than the pod. Not so where the claim says that
+        // its node has left.
         let has_joined = |pod: &str| {
             let claim = view.claim(pod).and_then(|claim| claim.retired.as_deref());
             claim.is_none_or(str::is_empty) && view.pod(pod).is_some_and(|pod| pod.is_ready)
@@ -345,7 +345,7 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
 
 /// A claim whose node was removed an hour ago. The note on it is the proof; a claim without one is never deleted here.
 pub(super) fn surplus_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
-    // A node that is a whole cluster has no ring to say that nothing is on a volume: there a person deletes it.
+    // A standalone node has no ring to prove a volume empty, so the user must delete it.
     if view.cluster.spec.persistence.when_scaled != VolumePolicy::Delete || view.cluster.is_single {
         return None;
     }

@@ -1,7 +1,7 @@
-//! Tokens: who has one, when it is replaced, and what the nodes are told of it. Pure.
+//! Issuing, rotation and revocation of access tokens, and the nodes' settings for them. Pure.
 //!
-//! Owns [`Grant`], somebody who shall have a token, and [`Ledger`], what is remembered of all tokens. It is kept in a Secret,
-//! since a token exists before anybody may have it:
+//! Owns [`Grant`], a token's intended holder, and [`Ledger`], the record of all tokens. It is kept in a Secret, since a
+//! token exists before it is published:
 //!
 //! ```text
 //! made ─► next ── its digest is in the settings, and every node has them ─► token ── replaced ─► former, for a week
@@ -9,10 +9,10 @@
 //! ```
 //!
 //! Invariants:
-//! - nobody gets a token that a node does not take yet: exporters drop spans that are refused;
-//! - a digest belongs to one grant, to whoever had it first: nobody gets at a neighbour's spans by writing the neighbour's token
-//!   into a Secret of his own;
-//! - a Secret that somebody else made is read and never written to.
+//! - no token is published before every node accepts it: exporters drop spans that are refused;
+//! - a digest belongs to the first grant that had it: a tenant cannot reach a neighbour's spans by copying the
+//!   neighbour's token into its own Secret;
+//! - a user-supplied Secret is read but never written.
 //!
 //! Not here: which of it is written in one run ([`super::access`]), reading and writing Secrets ([`crate::observe::tokens`],
 //! [`crate::apply::tokens`]).
@@ -40,13 +40,13 @@ use crate::token::Token;
 use crate::validate::Cluster;
 use crate::validate::tenants::Candidate;
 
-/// How long a replaced token is taken: pods read their environment once, when they start.
+/// How long a replaced token stays valid: pods read their environment once, when they start.
 const OVERLAP: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long nodes know a token that has ended.
 const REMEMBERED: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// A grant may have 16 digests; two are those in use and the next one.
 const FORMER_MAX: usize = 14;
-/// What the ledger and the nodes' settings have room for, both being objects of at most 1 MiB.
+/// The most grants that the ledger and the nodes' settings have room for, both being objects of at most 1 MiB.
 const GRANTS_MAX: usize = 2_500;
 /// Longest name of a grant in the nodes' settings.
 const NAME_MAX: usize = 150;
@@ -57,13 +57,13 @@ pub const READ: &str = "read";
 pub const METRICS: &str = "metrics";
 pub const OPERATOR: &str = "operator";
 
-/// Somebody who shall have a token.
+/// The intended holder of a token, with its rights.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Grant {
     pub namespace: String,
     /// The Secret with the token.
     pub secret: String,
-    /// `write`, `read`, or what it is called in spec.auth.access.grants.
+    /// `write`, `read`, or its name in spec.auth.access.grants.
     pub name: String,
     /// The resource that the token is for.
     pub owner: OwnerReference,
@@ -82,14 +82,14 @@ impl Grant {
         format!("{}/{}", self.namespace, self.secret)
     }
 
-    /// Its tenant, where it belongs to a TracingTenant.
+    /// The tenant id, if the grant belongs to a TracingTenant.
     pub(crate) fn tenant(&self) -> Option<&str> {
         let is_of_tenant = self.owner.kind == "TracingTenant";
         self.tenants.first().filter(|_| is_of_tenant).map(String::as_str)
     }
 }
 
-/// What nodes call a grant: where its token is, or who has it, cut to what they take.
+/// A grant's name in the nodes' settings: its Secret or its holder, shortened to the nodes' limit.
 pub(super) fn settings_name(place: String) -> String {
     if place.len() <= NAME_MAX {
         return place;
@@ -98,8 +98,8 @@ pub(super) fn settings_name(place: String) -> String {
     format!("{}-{hash:016x}", place.get(..NAME_MAX - 17).unwrap_or_default())
 }
 
-/// Everybody who shall have a token: the cluster's own, then two for each tenant that counts. Where there is not room for all, the
-/// youngest tenants go without.
+/// All grants: the cluster's own, then two for each tenant that counts. Where there is not room for all, the youngest
+/// tenants go without.
 pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     let asked = |notes: &BTreeMap<String, String>, key: &str| notes.get(key).filter(|value| !value.is_empty()).cloned();
     let own = |name: &str, tenants: &[String], roles: &[Role]| Grant {
@@ -158,20 +158,20 @@ pub(super) fn role(role: AccessRole) -> Role {
     }
 }
 
-/// What is in the place of a grant's Secret. Absent: nothing.
+/// The Secret found under a grant's Secret name, if any.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ExistingSecret {
-    /// What the operator made for the same resource.
+    /// Created by the operator for the same resource.
     Own(Option<Token>),
-    /// What the operator made for a tenant that is gone.
+    /// Created by the operator for a tenant that no longer exists.
     Left,
-    /// What somebody else made for this; `None`: nothing that nodes would take.
+    /// Supplied by the user; `None` if it holds no valid token.
     Foreign(Option<Token>),
-    /// What belongs to another cluster.
+    /// Owned by another cluster.
     Taken,
 }
 
-/// Why somebody has no token, or not the one in his Secret.
+/// Why a grant has no token, or not the one in its Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenProblem {
     Unusable,
@@ -207,7 +207,7 @@ impl fmt::Display for TokenProblem {
     }
 }
 
-/// What is remembered of all tokens, by the place of their Secrets.
+/// The record of all tokens, keyed by the location of their Secrets.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Ledger(BTreeMap<String, Entry>);
@@ -215,13 +215,13 @@ pub struct Ledger(BTreeMap<String, Entry>);
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Entry {
-    /// uid of the resource that the tokens are for. Another TracingTenant of the same name inherits no more than what the Secret shows,
-    /// if that stayed.
+    /// uid of the resource that the tokens are for. Another TracingTenant of the same name inherits no more than the
+    /// token in the Secret, if that stayed.
     owner: String,
     /// In the Secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<Token>,
-    /// Waits until every node takes it.
+    /// The new token, unpublished until every node accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Token>,
     /// Taken for a while yet; the newest first.
@@ -250,7 +250,7 @@ impl Entry {
         tokens.chain(self.former.iter().map(|former| former.sha256)).collect()
     }
 
-    /// Those and the ended ones.
+    /// The digests of the valid tokens and of the ended ones.
     fn known(&self) -> Vec<TokenDigest> {
         let ended = self.ended.iter().map(|ended| ended.sha256);
         self.digests().into_iter().chain(ended).collect()
@@ -261,7 +261,7 @@ impl Entry {
         if self.token == token {
             return;
         }
-        // Somebody may go back to a token that he has replaced, and nodes take each digest once.
+        // A user may return to a replaced token, and nodes accept each digest only once.
         if let Some(digest) = token.as_ref().map(Token::digest) {
             self.former.retain(|former| former.sha256 != digest);
             self.ended.retain(|ended| ended.sha256 != digest);
@@ -284,7 +284,7 @@ impl Entry {
         (self.former, self.ended) = (former, ended);
     }
 
-    /// Does what the annotations ask for, once for each value.
+    /// Applies the renew and revoke annotations, once for each value.
     fn follow(&mut self, grant: &Grant, is_foreign: bool, fresh: &mut dyn FnMut() -> Token) {
         if grant.renew.is_some() && self.renewed_for != grant.renew {
             self.renewed_for.clone_from(&grant.renew);
@@ -305,7 +305,7 @@ impl Entry {
 }
 
 impl Ledger {
-    /// Brings it up to what is wanted and what is in the Secrets. Says what is wrong with them, by place.
+    /// Reconciles the ledger with the grants and their Secrets. Returns the problems by Secret.
     pub fn update(
         &mut self,
         grants: &[Grant],
@@ -347,7 +347,7 @@ impl Ledger {
                 Some(ExistingSecret::Taken) => Some(TokenProblem::Taken),
                 Some(ExistingSecret::Foreign(None)) => Some(TokenProblem::Unusable),
                 Some(ExistingSecret::Foreign(Some(token))) if !is_free(token) => Some(TokenProblem::Duplicate),
-                // Who made it has the token already.
+                // The Secret's author already has the token.
                 Some(ExistingSecret::Foreign(Some(token))) => {
                     entry.next = None;
                     entry.put_in_use(Some(token.clone()), now);
@@ -359,7 +359,7 @@ impl Ledger {
                     None
                 }
                 Some(ExistingSecret::Own(_)) => None,
-                // Who deletes a Secret wants another token in it.
+                // Deleting a Secret requests a new token.
                 Some(ExistingSecret::Left) | None => {
                     entry.put_in_use(None, now);
                     None
@@ -384,7 +384,7 @@ impl Ledger {
         }
     }
 
-    /// What the nodes are told.
+    /// The nodes' access settings.
     pub fn settings(&self, mode: AccessMode, grants: &[Grant]) -> AccessSettings {
         let told = |grant: &Grant, name: String, token_sha256: Vec<TokenDigest>, expires: Option<Timestamp>| {
             (!token_sha256.is_empty()).then(|| settings::Grant {
@@ -404,7 +404,7 @@ impl Ledger {
             let ended = &self.0.get(&grant.place())?.ended;
             let digests = ended.iter().map(|ended| ended.sha256).collect();
             let end = ended.iter().map(|ended| ended.until).max()?;
-            // In whole seconds, for people.
+            // In whole seconds, for readability.
             let end = Timestamp::from_second(end.as_second()).unwrap_or(end);
             told(grant, format!("{}:former", grant.place()), digests, Some(end))
         });

@@ -1,8 +1,9 @@
-//! Bringing pods to the template that is wanted: a new version, new static settings, a restart that was asked for.
+//! Rolling upgrade and rolling restart: brings pods to the desired template for a new version, new static settings or a
+//! requested restart.
 //!
-//! One node at a time, each behind the gate; what is broken and out of date goes first and needs no gate, or a bad release
-//! could never be replaced by a good one; then those that only follow, then voters, the leader last. The lock is given back
-//! between two nodes, so that what is more urgent comes first. A node that does not come up stops everything.
+//! One node at a time, each behind the gate; a pod that is broken and out of date goes first and needs no gate, or a
+//! bad release could never be replaced by a good one; then learners, then voters, the leader last. The lock is given
+//! back between two nodes, so that a more urgent operation comes first. A node that does not come up stops everything.
 
 use std::time::Duration;
 
@@ -19,11 +20,11 @@ use crate::observe::state::SavedState;
 /// How long a node may take to give its leaderships away before it is restarted anyway; its log has everything.
 const HAND_OVER_MAX: Duration = Duration::from_secs(60);
 
-/// The restart that people ask for, where it is another one than pods are to carry.
+/// The restart requested by annotation, if it differs from the saved one.
 pub(super) fn restart_asked(view: &ClusterView<'_>) -> Option<String> {
     let ours = asked(view.cluster, names::RESTART);
     let kubectl = asked(view.cluster, names::KUBECTL_RESTART);
-    // Both are times as a rule, and the later one wins; any other text works as long as it is another.
+    // Both are times as a rule, and the later one wins; any other text works as long as it changes.
     let wanted = ours.into_iter().chain(kubectl).max()?;
     (view.observed.memory.restarted_at.as_deref() != Some(wanted)).then(|| wanted.to_owned())
 }
@@ -34,7 +35,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
     view.slots().iter().find_map(|slot| {
         let pod = view.pod(&slot.pod)?;
         let is_down = !pod.is_ready && !pod.is_terminating && view.node(&slot.pod).is_none();
-        // One that is silent because it reads its log back has taken the new keys up like all others.
+        // A node that is silent because it replays its log has loaded the new keys like the others.
         let has_old_keys =
             pod.last_words.is_some() && pod.credentials.is_some() && pod.credentials != view.cluster.credentials_hash;
         let is_old = view.is_current(slot) == Some(false) || has_old_keys;
@@ -57,7 +58,7 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     }
     match view.cluster.spec.upgrade.strategy {
         UpgradeStrategy::Automatic => true,
-        // Only those that have not seen the restart that was asked for.
+        // Only pods that predate the requested restart.
         UpgradeStrategy::Manual => {
             let wanted = view.observed.memory.restarted_at.as_ref();
             wanted.is_some()
@@ -210,7 +211,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     }
 }
 
-/// The pod is out of date: it hands over and goes.
+/// Drains and restarts an outdated pod.
 fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) -> Next {
     let node = view.node(&slot.pod);
     let member = view.member_in(&slot.pod);
@@ -256,7 +257,7 @@ fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) 
     )
 }
 
-/// The pod is of the template that is wanted: it has to be well, and stay so for a while.
+/// Waits until an updated pod is healthy and has stayed so for a while.
 fn wait_until_ready(
     view: &ClusterView<'_>,
     memory: &SavedState,
@@ -267,11 +268,12 @@ fn wait_until_ready(
 ) -> Next {
     let answers = view.node(&slot.pod).is_some();
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
-        // It has not joined, or has another disk now, and so cannot become ready: that is for other operations to mend.
+        // The node has not joined, or has another disk now, and so cannot become ready: that is for other operations to
+        // mend.
         return Next::Done(Box::new(memory.clone()));
     }
     if !view.cluster.is_single && super::replace::is_long_gone(view, &slot.pod) {
-        // It waits for a volume that does not come, which is for its replacement to mend.
+        // The pod waits for a volume that does not come, which is for its replacement to mend.
         return Next::Done(Box::new(memory.clone()));
     }
     if !is_ready {
@@ -300,8 +302,8 @@ fn wait_until_ready(
     Next::Done(Box::new(memory.clone()))
 }
 
-/// The leader and the level of formats to switch on: every node knows it, runs the version that is wanted, and nobody asked
-/// to wait.
+/// The leader and the level of formats to switch on: every node knows it, runs the version that is wanted, and
+/// finalization is not on hold.
 pub(super) fn finalize_due(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let cluster = view.cluster;
     let ring = view.ring().filter(|_| !cluster.is_single)?;

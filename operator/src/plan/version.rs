@@ -1,6 +1,6 @@
-//! Which version may follow which.
+//! Version skew policy: the permitted upgrades and downgrades.
 
-/// major, minor, patch of a version's text; a pre-release counts as its version. Text that is none comes first.
+/// major, minor, patch of a version's text; a pre-release counts as its version. Unparsable text sorts first.
 pub fn order(text: &str) -> (u64, u64, u64) {
     parse(text).unwrap_or_default()
 }
@@ -20,7 +20,7 @@ pub fn is_same(a: &str, b: &str) -> bool {
 /// The first version whose nodes can ask for tokens and speak TLS with clients.
 const PROTECTED_SINCE: (u64, u64, u64) = (0, 1, 0);
 
-/// Whether nodes of this version can keep strangers out. What is no version is not judged.
+/// Whether nodes of this version support access control and client TLS. True for text that does not parse as a version.
 pub fn can_protect(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= PROTECTED_SINCE)
 }
@@ -65,7 +65,7 @@ mod tests {
             ("0.5.0", "0.4.1", Some("0.5.0"), false),
             ("0.5.3", "0.5.0", Some("0.5.3"), true),
             ("v0.4.1", "0.5.0", Some("v0.4.1"), true),
-            // What is no version is not judged: a test build, an image by digest.
+            // Unparsable versions are allowed: a test build, an image by digest.
             ("dev", "0.4.1", None, true),
         ] {
             let refused = refused(running, wanted, finalized);

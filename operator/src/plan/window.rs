@@ -1,4 +1,4 @@
-//! Maintenance windows: a time that comes back, and how long it lasts.
+//! Maintenance windows: a cron schedule and a duration.
 //!
 //! Five fields as in crontab (minute, hour, day of month, month, day of week; lists, ranges and steps; 0 and 7 are Sunday),
 //! in UTC. Where both days are written either will do, as cron has it.
@@ -13,7 +13,7 @@ const LONGEST: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Which values a field takes, as bits.
 type Field = u64;
 
-/// Whether the window is open, or what is wrong with it.
+/// Whether the window is open; an error if it is invalid.
 pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, String> {
     let wrong = |what: &str| format!("spec.upgrade.maintenanceWindow.{what}");
     let fields: Vec<&str> = window.cron.split(' ').collect();

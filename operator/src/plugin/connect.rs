@@ -1,4 +1,5 @@
-//! `kubectl tracing connect`: what to write so that somebody's client gets in. Pure. It names Secrets and shows nothing of them.
+//! `kubectl tracing connect`: prints a client's configuration. Pure. It refers to Secrets by name and never shows their
+//! contents.
 
 use clap::ValueEnum;
 
@@ -31,7 +32,7 @@ pub enum Encryption {
     Own,
 }
 
-/// Whose client it is.
+/// The cluster and tenant that the client connects to.
 #[derive(Debug)]
 pub struct Target {
     pub cluster: String,
@@ -61,13 +62,13 @@ impl Target {
         }
     }
 
-    /// What is written only for clients that have to be given an authority.
+    /// `text` if clients need a custom CA, otherwise nothing.
     fn for_authority<'a>(&self, text: &'a str) -> &'a str {
         if self.encryption == Encryption::Own { text } else { "" }
     }
 }
 
-/// What to write.
+/// The configuration snippet for `client`.
 pub fn text(target: &Target, client: Client) -> String {
     match client {
         Client::Sdk => sdk(target),

@@ -1,4 +1,4 @@
-//! Another cluster beside one that there is, beginning with copies of its blocks. Pure.
+//! Clones a cluster: a new resource that restores from the blocks of an existing one. Pure.
 
 use crds::TracingCluster;
 use crds::cluster::DeletionPolicy;
@@ -6,8 +6,8 @@ use crds::cluster::storage::StorageType;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-/// The resource of a cluster by another name that begins with the blocks of `cluster`. What there can be only once, host names
-/// and the default data source, stays with the first. A `drill` takes everything that it has with it when it is deleted.
+/// The resource of a cluster by another name that begins with the blocks of `cluster`. Host names and the default data
+/// source must be unique and stay with the first. A `drill` takes everything that it has with it when it is deleted.
 ///
 /// Errors: in one sentence, why there can be none.
 pub fn restored_copy(cluster: &TracingCluster, name: &str, is_drill: bool) -> Result<TracingCluster, String> {
@@ -35,7 +35,7 @@ pub fn restored_copy(cluster: &TracingCluster, name: &str, is_drill: bool) -> Re
     Ok(beside)
 }
 
-/// A resource as a person would write it: what is not set is absent, not null.
+/// A resource as a person would write it: unset fields are absent, not null.
 pub fn written(cluster: &TracingCluster) -> Value {
     let mut value = serde_json::to_value(cluster).unwrap_or_default();
     drop_nulls(&mut value);

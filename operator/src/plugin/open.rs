@@ -1,4 +1,4 @@
-//! The page of a cluster in a browser on this machine, through `kubectl port-forward`. What is started and read, not who runs it.
+//! The page of a cluster in a browser on this machine, through `kubectl port-forward`.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -19,7 +19,7 @@ pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> 
         .spawn()
         .context("cannot start kubectl, which forwards the port")?;
     let output = kubectl.stdout.take().context("kubectl has no output")?;
-    // It says so for each address it listens on, and again for each connection.
+    // kubectl prints a line for each address it listens on, and again for each connection.
     let mut is_told = false;
     for line in BufReader::new(output).lines() {
         if let Some(port) = port_of(&line?).filter(|_| !is_told) {

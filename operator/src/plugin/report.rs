@@ -1,9 +1,9 @@
-//! What `kubectl tracing report` gives away, which people hand to strangers: no bucket, host, address or key. Pure.
+//! The support bundle of `kubectl tracing report`, redacted for sharing: no bucket, host, address or key. Pure.
 //!
-//! Owns [`report`]. **Always holds:** of the spec a text is shown only where it is known to be harmless: one of the words that the schema
-//! lists, an amount, or the value of a field in [`SHOWN`]. So a new field is hidden until somebody thinks of it. What others have
-//! written about the resource (annotations, managed fields) is left out as a whole. Texts of the status, of pods and of events may
-//! repeat what the spec hides; there it is taken out, with every address and every host of a URL.
+//! Owns [`report`]. **Always holds:** of the spec a text is shown only where it is known to be harmless: one of the
+//! words that the schema lists, an amount, or the value of a field in [`SHOWN`]. So a new field is hidden until it is
+//! allowlisted. Metadata written by others (annotations, managed fields) is left out as a whole. Texts of the status,
+//! of pods and of events may repeat hidden values; those are redacted, with every address and every host of a URL.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -35,7 +35,7 @@ const SHOWN: [&str; 13] = [
 /// Fields of the spec whose texts are names that may be in a message without a dot or a scheme that would give them away.
 const NAMES: [&str; 4] = ["account", "bucket", "container", "host"];
 
-/// Everything about a cluster that somebody needs to help.
+/// The redacted support report of a cluster.
 pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value {
     let mut hidden = Hidden::default();
     let written = serde_json::to_value(&cluster.spec).unwrap_or_default();
@@ -96,7 +96,7 @@ fn schema() -> Value {
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take()
 }
 
-/// The value without what may name something; that is noted in `hidden`.
+/// Redacts identifying text from the value and records it in `hidden`.
 fn public(value: &Value, schema: &Value, key: &str, hidden: &mut Hidden) -> Value {
     match value {
         Value::Object(fields) => {
@@ -119,7 +119,7 @@ fn public(value: &Value, schema: &Value, key: &str, hidden: &mut Hidden) -> Valu
             let is_word = schema["enum"].as_array().is_some_and(|words| words.contains(value));
             let is_amount =
                 Period::new(text).duration().is_ok() || Size::new(text).bytes().is_ok() || text.parse::<f64>().is_ok();
-            // Of what has no schema nobody knows what a field means.
+            // Without a schema a field's meaning is unknown, so its name allows nothing.
             if text.is_empty() || is_word || is_amount || (!schema.is_null() && SHOWN.contains(&key)) {
                 return value.clone();
             }
@@ -223,7 +223,7 @@ fn without_addresses(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! A resource and what is said of it in, what strangers see out.
+    //! Tests the redaction of a resource and its status.
 
     use super::*;
 
@@ -299,7 +299,7 @@ status:
         }
     }
 
-    /// Or nobody could help with it.
+    /// A report without these values would be useless.
     #[test]
     fn what_names_nothing_is_shown() {
         let text = said();

@@ -1,7 +1,7 @@
-//! Which conditions hold, why not, and what to do next. Pure.
+//! Status conditions with their reasons and remedies. Pure.
 //!
-//! Owns [`Conditions`], which keeps the rules of conditions, and what each of ours says: what was observed, never what was
-//! wished.
+//! Owns [`Conditions`], which keeps the rules of conditions, and the meaning of each of ours: always observed state,
+//! never desired state.
 
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::security::TlsMode;
@@ -26,7 +26,7 @@ mod storage;
 
 /// Longest message of a condition.
 const MESSAGE_MAX: usize = 1_000;
-/// Reason where nobody who could know has answered.
+/// The reason if no node that could know has answered.
 pub(super) const UNSEEN: &str = "NodesUnseen";
 
 /// Conditions of one object, on their way to its status.
@@ -77,7 +77,7 @@ impl<'a> Conditions<'a> {
         self.list.extend(former);
     }
 
-    /// Leaves those as they were of which nothing is said, but for these.
+    /// Carries over the conditions that were not set in this run, except `left_out`.
     pub(super) fn keep_others(&mut self, left_out: &[&str]) {
         let is_said = |old: &Condition| self.list.iter().any(|said| said.type_ == old.type_);
         let others = self
@@ -116,7 +116,7 @@ impl<'a> Conditions<'a> {
 /// How the message of a condition begins whose text stands in another one.
 const SEE: &str = "see condition ";
 
-/// How closely a condition is about what it says. Tools that wait show the text of Stalled or Reconciling.
+/// How specific a condition is to its message. Tools that wait show the text of Stalled or Reconciling.
 fn rank(kind: &str) -> u8 {
     match kind {
         "Available" | "Bootstrapped" => 0,
@@ -144,7 +144,7 @@ pub(super) fn conditions_of(
     let (cluster, observed) = (view.cluster, view.observed);
     let memory = &decision.memory;
     let kind = memory.operation.kind;
-    // Who has asked for pods to be left as they are waits for nothing.
+    // Updates that are deliberately held back do not count as pending.
     let is_settled = (view.is_settled() || (decision.held.is_some() && view.unsettled().is_none()))
         && kind == OperationKind::None
         && !decision.is_due;
@@ -185,7 +185,7 @@ pub(super) fn conditions_of(
     };
     // A leader that does not answer the operator may well serve everybody else.
     let blind = view.ring_unknown_reason().filter(|_| !is_available);
-    // Clients ask for these names and reach somebody else.
+    // Clients that use these names reach a foreign object.
     let taken = (!applied.taken().is_empty()).then(|| Stall {
         reason: "NameTaken",
         message: ownership::advice(applied.taken()),
@@ -197,7 +197,7 @@ pub(super) fn conditions_of(
     };
     let mut is_ready = false;
     if let Some(stall) = &stalled {
-        // What waits for a person is not as the resource asks, whether it serves or not.
+        // A stalled cluster is not in its desired state, even if it serves.
         conditions.set("Ready", false, stall.reason, stall.message.clone());
     } else if is_settled && is_available && has_storage {
         let held = decision
@@ -236,7 +236,8 @@ pub(super) fn conditions_of(
     }
     // Where nothing can be seen, nothing is known to be on its way.
     let is_unseen = blind.is_some() && kind == OperationKind::None;
-    // One of them: whoever waits as kstatus does goes by the first, and would wait for what only a person can do.
+    // Never both: kstatus goes by the first of Stalled and Reconciling, and would wait for a step that needs manual
+    // intervention.
     if let Some(stall) = &stalled {
         conditions.set("Stalled", true, stall.reason, stall.message.clone());
     } else if !is_settled && !is_paused && !is_unseen {
@@ -385,7 +386,7 @@ fn replication(conditions: &mut Conditions<'_>, cluster: &Cluster, ring: &RingVi
     }
 }
 
-/// Whether nodes have certificates, why not, and what to do; nothing where they need none.
+/// Whether nodes have certificates, why not, and the remedy; nothing where they need none.
 fn certificates(cluster: &Cluster, observed: &Observed, applied: &Applied<'_>) -> Option<(bool, &'static str, String)> {
     if !cluster.has_certificates() {
         return None;
@@ -421,7 +422,7 @@ fn certificates(cluster: &Cluster, observed: &Observed, applied: &Applied<'_>) -
     })
 }
 
-/// Whether a kind, or what is said of one, is Grafana's.
+/// Whether a kind, or a message about one, is Grafana's.
 fn is_of_grafana(said: &str) -> bool {
     said.starts_with("grafana.")
 }
@@ -453,7 +454,7 @@ fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     }
 }
 
-/// Whether data sources lack the token that they need, because everybody may read where they are written.
+/// Whether data sources lack the token that they need, because they are written to objects that are not secret.
 fn datasources_are_public(objects: &Objects) -> bool {
     let needs_token = objects.datasources.iter().any(|source| source.token.is_some());
     let names = objects.config_maps.iter().filter_map(|map| map.metadata.name.as_ref());
@@ -464,7 +465,7 @@ fn not_served(kind: &str) -> String {
     format!("{kind} was asked for and is not served here: install it, or write Auto or take it back")
 }
 
-/// What the nodes do without, and a person has asked for: routes, an Ingress, scrape objects.
+/// Reports requested optional objects that were not applied: routes, an Ingress, scrape objects.
 fn refused_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep("ObjectsRefused");

@@ -1,4 +1,4 @@
-//! What people are told once: one event per transition, never one per look. Pure.
+//! Kubernetes Events: one per transition, never one per reconciliation. Pure.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,8 @@ pub struct NewEvent {
     pub is_warning: bool,
     /// CamelCase, for machines.
     pub reason: String,
-    /// What was being done.
+    /// The event's `action` field: the operation in progress.
     pub action: String,
-    /// For people.
     pub message: String,
     /// The pod it is about. Events that differ in nothing but their text are merged into the first one.
     pub pod: Option<String>,
@@ -40,7 +39,7 @@ fn about(pod: &str, reason: &str, action: &str, message: &str) -> NewEvent {
     }
 }
 
-/// That an operation has begun.
+/// The event for the start of an operation.
 fn begun(operation: &Operation, status: &TracingClusterStatus) -> Option<NewEvent> {
     let action = format!("{:?}", operation.kind);
     let all = |reason: &str, message: &str| Some(event(false, reason, &action, message));
@@ -62,9 +61,8 @@ fn begun(operation: &Operation, status: &TracingClusterStatus) -> Option<NewEven
     }
 }
 
-/// That an operation has ended. One may end with nothing done, because somebody has changed their mind: that nodes came and
-/// went is
-/// told by the ring.
+/// The event for the end of an operation. It may have done nothing because the spec was reverted, so join and leave
+/// events come from the ring instead.
 fn ended(operation: &Operation) -> Option<NewEvent> {
     let action = format!("{:?}", operation.kind);
     let all = |reason: &str, message: &str| Some(event(false, reason, &action, message));
@@ -80,7 +78,7 @@ fn ended(operation: &Operation) -> Option<NewEvent> {
     }
 }
 
-/// Who has joined the ring, and who has left it for good.
+/// Events for members that joined the ring or left it permanently.
 fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<NewEvent> {
     let ids = |status: &TracingClusterStatus| -> BTreeMap<String, String> {
         let members = status.members.iter();
@@ -90,7 +88,7 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
     };
     let (known, are) = (ids(before), ids(after));
     let mut were = known.clone();
-    // Whoever is taken out is no member any more when that is noted; the operation that did it knows its pod.
+    // A removed node is no longer a member when its removal is recorded; the operation still knows its pod.
     if let Some(operation) = &before.operation
         && let (Some(id), Some(pod)) = (&operation.target_id, &operation.target)
     {
@@ -111,7 +109,7 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
     joined.chain(left).collect()
 }
 
-/// What changed between two statuses that people want to hear of.
+/// The events for the transitions between two statuses.
 pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<NewEvent> {
     let mut told = Vec::new();
     let operation = |status: &TracingClusterStatus| status.operation.clone().unwrap_or_default();
@@ -189,7 +187,7 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
     told
 }
 
-/// What is told of a tenant: that it does not count, once. Not while that is only waiting for the nodes.
+/// One event when a tenant is rejected, unless it is only waiting for the nodes.
 pub fn of_tenant(before: Option<&TracingTenantStatus>, after: &TracingTenantStatus) -> Option<NewEvent> {
     let refusal = |status: &TracingTenantStatus| {
         let conditions = by_type(&status.conditions);
@@ -294,7 +292,7 @@ mod tests {
             }
         };
         let before = status(OperationKind::ScaleDown, &["1", "2", "3"], &[]);
-        // Somebody has changed their mind: nobody has left.
+        // The spec was reverted, so no node left.
         assert_eq!(
             between(&before, &status(OperationKind::None, &["1", "2", "3"], &[])),
             []
@@ -320,7 +318,7 @@ mod tests {
         };
         let after = TracingClusterStatus {
             members: vec![member("main-a-1", "8"), member("main-a-2", "9")],
-            // It was no member any more when the status before was written.
+            // The node had already left the members in the previous status.
             retired: vec!["7".to_owned()],
             ..before.clone()
         };

@@ -1,4 +1,4 @@
-//! What is said of a cluster that sleeps: that nothing is wrong, and that nothing is known of what only nodes know. Pure.
+//! The status of a hibernated cluster: no faults, and unknown for everything that only nodes report. Pure.
 
 use super::Conditions;
 use crate::observe::state::Observed;

@@ -93,7 +93,7 @@ pub(super) fn members(
             let claim = names::claim(&slot.pod);
             let former = before.iter().find(|member| member.pod == slot.pod);
             if let Some(former) = former.filter(|_| view.ring().is_none() && !view.cluster.is_single) {
-                // Only a leader knows who is a member, and of what.
+                // Only the leader knows the members and their roles.
                 return MemberStatus {
                     state: if node.is_some() {
                         former.state
@@ -222,7 +222,7 @@ pub fn synced(cluster: &Cluster, observed: &Observed) -> (usize, usize) {
     (have, observed.memory.pods() as usize)
 }
 
-/// What a leader says; without one what the last one said stays, with the time since when.
+/// Copies the leader's view. Without a leader the last view stays, marked with `unseen_since`.
 pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, now: Timestamp) {
     let Some(ring) = view.ring() else {
         if let Some(raft) = &mut status.raft {
@@ -236,7 +236,7 @@ pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, no
     status.raft = Some(RaftStatus {
         leader: view.leader().map(str::to_owned),
         term: Some(whole(ring.term)),
-        // The index moves with every entry; what a person compares is the term.
+        // The commit index changes with every entry; the term is enough for comparison.
         commit_index: None,
         learners: number(ring.members.len() - voters.len()),
         voters,

@@ -1,4 +1,4 @@
-//! What is said of metrics from spans: whether receivers take them, in their own words. Pure.
+//! The status of span metrics: whether remote-write receivers accept them, with their error messages. Pure.
 
 use crds::cluster::access::AccessMode;
 use crds::cluster::observability::When;
@@ -17,7 +17,7 @@ use crate::validate::Cluster;
 const CONDITION: &str = "SpanMetricsWritten";
 /// The time of the last write is told in steps, so that a settled cluster's status does not change.
 const STEP_SECONDS: i64 = 600;
-/// That of a tenant moves once in so long: there may be a thousand, and each is a write.
+/// Granularity of the time in a tenant's status: there may be a thousand, and each is a write.
 const TENANT_STEP: SignedDuration = SignedDuration::from_hours(1);
 
 /// Receivers as the nodes see them, of all tenants or of one.
@@ -30,7 +30,7 @@ fn receivers<'a>(observed: &'a Observed, tenant: Option<&'a str>) -> impl Iterat
     all.filter(move |(_, receiver)| receiver.tenant.as_deref() == tenant)
 }
 
-/// Something that one of these receivers has to be shown and is not there, and what to do.
+/// A missing credential of one of these receivers, with the remedy.
 fn missing(cluster: &Cluster, receivers: &[RemoteWriteSettings]) -> Option<String> {
     let mut files = receivers.iter().flat_map(|receiver| receiver.files());
     let missing = files.find_map(|file| cluster.span_metrics_missing.get(file.file_name()?.to_str()?))?;
@@ -96,7 +96,7 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
     );
 }
 
-/// The same for a tenant with receivers of its own.
+/// The span metrics condition of a tenant with its own receivers.
 pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: &str) {
     if let Some(why) = cluster.span_metrics.refused.get(tenant) {
         return conditions.set(CONDITION, false, "TargetNotAllowed", why.clone());
@@ -143,7 +143,7 @@ pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Option<SpanMetri
     ))
 }
 
-/// The same for a tenant; none where no node says anything of it. `before` is what was said last.
+/// A tenant's span metrics status; `None` if no node reports it. `before` is the previous status.
 pub(super) fn tenant_status(
     observed: &Observed,
     tenant: &str,
@@ -174,8 +174,8 @@ pub(super) fn tenant_status(
     Some(status)
 }
 
-/// Says what was said `before` while the true `number` is less than two steps from it, so that one at the border of two steps
-/// does not go to and fro.
+/// Hysteresis: keeps `before` while `number` is less than two steps from it, so that a value on a boundary does not
+/// flap.
 fn keep_while_close(said: &mut i64, before: i64, number: u64) {
     let step = step(before.unsigned_abs());
     if step > 1 && whole(number).abs_diff(before) < 2 * step {

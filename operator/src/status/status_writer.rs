@@ -1,4 +1,4 @@
-//! Writing what is said: the status of the cluster, with its events, and of its tenants.
+//! Writes the status of the cluster, with its events, and of its tenants.
 //!
 //! **Always holds:** nothing is written that says nothing new; a cluster's status is written with the version that was read,
 //! because it is also the memory of a decision.
@@ -23,7 +23,7 @@ use crate::status::rollouts::publish_failures;
 use crate::status::tenant_status;
 use crate::status::{is_news, refused_by_api};
 
-/// Writes a status if it says anything new, with the version that was read; says false where somebody was quicker.
+/// Writes a changed status, conditional on the version that was read; returns false on a conflict.
 pub(crate) async fn write_status(
     context: &Context,
     api: &Api<TracingCluster>,
@@ -81,7 +81,7 @@ async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
     }
 }
 
-/// Says that an API server refuses what the cluster needs.
+/// Records an API server's refusal in the status.
 pub(crate) async fn write_refusal(
     context: &Context,
     resource: &TracingCluster,
@@ -89,7 +89,7 @@ pub(crate) async fn write_refusal(
 ) -> Result<(), kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let api = Api::<TracingCluster>::namespaced(context.client.clone(), &namespace);
-    // The one that the run began with may have a status from before.
+    // Read the resource again: the run's copy may have an outdated status.
     let Some(resource) = api.get_opt(&resource.name_any()).await? else {
         return Ok(());
     };
@@ -194,7 +194,7 @@ pub(crate) async fn write_tenant_status(
     Ok(())
 }
 
-/// Adds null for what is stored and not wanted any more, which a merge patch would leave as it is.
+/// Adds null for obsolete stored fields, which a merge patch would otherwise keep.
 fn add_nulls(patch: &mut Value, stored: &Value) {
     if let (Value::Object(patch), Value::Object(stored)) = (patch, stored) {
         for (key, former) in stored {

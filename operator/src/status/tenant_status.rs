@@ -1,4 +1,4 @@
-//! What a TracingTenant is told: whether it counts, what holds for it, how many nodes have it. Pure.
+//! The status of a TracingTenant: whether it is accepted, its effective limits, how many nodes have them. Pure.
 
 use crds::TracingTenant;
 use crds::cluster::access::AccessMode;
@@ -20,7 +20,7 @@ use crate::validate::adoption::accepted_at;
 use crate::validate::tenants::{Rejection, Verdict};
 use crate::validate::{Cluster, retention_rules};
 
-/// Whether the tenant's Secrets show tokens that nodes take, and whoever else it names gets in; nothing where none are asked for.
+/// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
     let mode = cluster.spec.auth.access.as_ref()?.mode;
     if mode == AccessMode::Open {
@@ -88,7 +88,7 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
     }
 }
 
-/// The status of one tenant after a look.
+/// The status of one tenant after a reconciliation.
 pub fn of_tenant(
     tenant: &TracingTenant,
     verdict: &Verdict,

@@ -1,7 +1,7 @@
-//! Tenants of other namespaces whose id has spans already. Pure.
+//! Tenant adoption: guards existing spans against TracingTenants of other namespaces. Pure.
 //!
-//! Where nodes ask for tokens, a TracingTenant is given those of its tenant. So nobody who may create one in a namespace of his
-//! own gets at spans that were there before it, until the cluster's `auth.tenancy.adopt` names it. One that was accepted once
+//! Where nodes ask for tokens, a TracingTenant is given those of its tenant. So the right to create one in a namespace
+//! gives no access to existing spans until the cluster's `auth.tenancy.adopt` names it. One that was accepted once
 //! stays so: it would lose its limits, and spans with its retention.
 
 use std::collections::BTreeSet;
@@ -17,12 +17,12 @@ use crate::validate::tenants::Rejection;
 /// Which tenants have spans, as far as that is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum StoredTenants {
-    /// Nobody was asked yet, so that what was decided last holds.
+    /// No node has been asked yet, so the last decision holds.
     #[default]
     NotAsked,
-    /// Nobody who knows has answered.
+    /// No node that knows has answered.
     Unknown,
-    /// These and no others.
+    /// Exactly these tenants have spans.
     Known(BTreeSet<String>),
 }
 

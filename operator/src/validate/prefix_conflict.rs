@@ -69,7 +69,7 @@ pub fn conflicting_cluster(cluster: &TracingCluster, others: &[TracingCluster]) 
 
 #[cfg(test)]
 mod tests {
-    //! Clusters in, who was there first out.
+    //! Tests which of several clusters owns a prefix.
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The settings of the nodes, from the same type that the node parses.
 //!
-//! **Always holds:** what comes out has passed the node's own validation; what a pod needs to find itself (folders,
-//! addresses, the bucket) is never taken from the raw overlay.
+//! **Always holds:** the result has passed the node's own validation; a pod's wiring (folders, addresses, the bucket)
+//! is never taken from the raw overlay.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
@@ -135,7 +135,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
         message: problem.message,
     }));
     if let Err(error) = settings.validate() {
-        // That there are no certificates is said above, in the resource's words.
+        // Missing certificates are reported above, in terms of the resource.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");
         problems.extend(other.map(|problem| Problem {
             field: said_in(&problem.field),
@@ -159,7 +159,8 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     let with_port = |host: String| format!("{host}:{}", names::PEER);
     settings.listen.peer = listen(names::PEER);
     settings.listen.admin = listen(names::ADMIN);
-    // Whom to ask is the same however many nodes there are: pods that stay as long as the cluster is one of several.
+    // The seed addresses are the same however many nodes there are: pods that stay as long as the cluster is one of
+    // several.
     let groups = u32::try_from(cluster.groups.len()).unwrap_or(1).max(1);
     let ordinals = 0..SEEDS.div_ceil(groups);
     let seeds = ordinals.flat_map(|ordinal| {
@@ -212,7 +213,7 @@ fn said_in(field: &str) -> String {
     found.map_or_else(|| format!("spec.config.{field}"), |(_, said)| (*said).to_owned())
 }
 
-/// Disk, from what one node is given.
+/// Derives the disk budgets from one node's volume.
 fn budgets(settings: &mut NodeSettings, cluster: &Cluster) {
     let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
     // The log shares the volume with blocks that wait for the bucket, and with the bucket itself where it is a folder.

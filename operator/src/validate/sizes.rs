@@ -1,4 +1,4 @@
-//! What a size fills in, as one table.
+//! The defaults of each size preset, as one table.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(super) fn of(size: ClusterSize) -> Sizes {
     }
 }
 
-/// What is written, with the size's CPU and memory where nothing is. A memory request that is written without a limit is
+/// The spec's resources, defaulting to the size's CPU and memory. A memory request that is written without a limit is
 /// its own limit: a node takes its budgets from the limit, and one that is below the request would be refused.
 pub(super) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequirements {
     let quantity = |text: &str| Quantity(text.to_owned());
@@ -47,7 +47,7 @@ pub(super) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequireme
     requests.entry("cpu".to_owned()).or_insert_with(|| quantity(sizes.cpu));
     requests.entry("memory".to_owned()).or_insert_with(|| {
         let usual = quantity(sizes.memory);
-        // A limit below the size's request is what the node shall get.
+        // A limit below the size's request also lowers the request.
         if units(&limit) < units(&usual) { limit } else { usual }
     });
     ResourceRequirements {

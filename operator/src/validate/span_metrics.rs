@@ -1,8 +1,8 @@
-//! Metrics from spans as nodes are told: whose are made, and where they are sent.
+//! The nodes' span metrics settings: which tenants get metrics, and where they are sent.
 //!
-//! Owns [`SpanMetricsPlan`]. Pure. **Always holds:** a receiver that a TracingTenant names is used only if its host matches
-//! `spec.spanMetrics.tenantTargets` of the TracingCluster, so that who writes tenants cannot make nodes call any address;
-//! secrets are files of one Secret that the nodes mount, and never part of the settings.
+//! Owns [`SpanMetricsPlan`]. Pure. **Always holds:** a receiver that a TracingTenant names is used only if its host
+//! matches `spec.spanMetrics.tenantTargets` of the TracingCluster, so that tenant authors cannot make nodes call
+//! arbitrary addresses; secrets are files of one Secret that the nodes mount, and never part of the settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,7 +31,7 @@ pub(crate) const SECRETS: &str = "/etc/vivace/span-metrics";
 /// Stands for the cluster where files of tenants have the tenant's id, none of which begins like this.
 const CLUSTER: &str = "_";
 
-/// What nodes are told, and what did not become part of it.
+/// The nodes' span metrics settings, and the rejected parts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SpanMetricsPlan {
     pub settings: SpanMetricsSettings,
@@ -134,8 +134,8 @@ pub fn sources(
 ) -> BTreeMap<String, Source> {
     let own = spec.span_metrics.remote_write.iter();
     let mut found: BTreeMap<_, _> = own.flat_map(|receiver| files(CLUSTER, namespace, receiver)).collect();
-    // Of several resources for one tenant id only the one that counts may say what its receivers are shown.
-    // Nodes are asked later, so whoever is new waits for a run: his Secret must not stand in the place of another one's.
+    // Among resources with one tenant id, only the accepted one supplies credentials. Nodes are asked later, so a new
+    // resource waits one run: its Secret must not replace another's.
     let tenants = resolve(
         cluster,
         namespace,
@@ -233,7 +233,7 @@ fn processors(wanted: &[MetricsProcessor]) -> Option<Vec<Processor>> {
     (!wanted.is_empty()).then(|| processors.collect())
 }
 
-/// What is made where nothing is said and there has to be something.
+/// The default processors.
 fn usual() -> Vec<Processor> {
     vec![Processor::SpanMetrics, Processor::ServiceGraphs]
 }
@@ -242,7 +242,7 @@ fn count(number: i32) -> u32 {
     u32::try_from(number).unwrap_or(1)
 }
 
-/// What the nodes of this cluster are told.
+/// Derives the cluster's span metrics settings.
 pub(super) fn plan(
     spec: &TracingClusterSpec,
     tenants: &Tenants,
@@ -276,7 +276,7 @@ pub(super) fn plan(
             Ok(patch) => patch,
             Err(why) => {
                 plan.refused.insert(verdict.tenant_id.clone(), why);
-                // Who names a receiver does not want another one to have them.
+                // A tenant that names its own receiver must not fall back to the cluster's.
                 TenantGeneratorSettings {
                     remote_write: Some(Vec::new()),
                     ..TenantGeneratorSettings::default()
@@ -295,7 +295,7 @@ pub(super) fn plan(
     settings.remote_write = wanted.remote_write.iter().map(|one| receiver(CLUSTER, one)).collect();
     settings.defaults.processors = match wanted.enabled {
         When::Always => Some(processors.unwrap_or_else(usual)),
-        // Without a receiver there is nobody to make them for.
+        // Without a receiver, no metrics are generated.
         _ if wanted.remote_write.is_empty() => None,
         _ => processors,
     };
@@ -309,7 +309,7 @@ pub(super) fn plan(
     plan
 }
 
-/// What a tenant has otherwise, or why its receivers are not used.
+/// A tenant's overrides, or why its receivers are not used.
 fn tenant(
     id: &str,
     written: &TenantSpanMetrics,
@@ -339,7 +339,7 @@ fn tenant(
         remote_write: has_receivers.then(|| written.remote_write.iter().map(|one| receiver(id, one)).collect()),
         ..TenantGeneratorSettings::default()
     };
-    // What nodes would refuse must not keep the others' settings from them.
+    // Validate the tenant alone, so that its invalid settings cannot block the others'.
     let alone = NodeSettings {
         span_metrics: SpanMetricsSettings {
             tenants: [(id.to_owned(), patch.clone())].into(),

@@ -1,4 +1,4 @@
-//! Which tenants there are, what each may do and how long its spans are kept.
+//! Resolves a cluster's tenants with their limits and retention.
 //!
 //! Owns [`resolve`], which turns a cluster's limits and all TracingTenants that name it into the node's limit settings and
 //! one verdict per TracingTenant. Pure. **Always holds:** of two resources for one tenant id the older one counts; no
@@ -35,7 +35,7 @@ pub struct Candidate {
 /// Why a TracingTenant does not count; the name is the condition's reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
-    /// Its namespace may not hold tenants of this cluster.
+    /// The resource's namespace may not hold tenants of this cluster.
     NamespaceNotAllowed,
     /// An older resource has the same tenant id.
     Conflict,
@@ -43,15 +43,15 @@ pub enum Rejection {
     ReservedId,
     /// The cluster knows one tenant only.
     SingleTenant,
-    /// What it asks for is not a quantity.
+    /// A requested value is not a valid quantity.
     Invalid,
-    /// It is from another namespace, and its id has spans already.
+    /// The resource is from another namespace, and its id has spans already.
     Claimed,
-    /// It is from another namespace, and nobody says yet whether its id has spans.
+    /// The resource is from another namespace, and no node has reported yet whether its id has spans.
     NodesUnseen,
 }
 
-/// What became of one TracingTenant.
+/// The result of validating one TracingTenant.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
     pub namespace: String,
@@ -61,7 +61,7 @@ pub struct Verdict {
     pub display_name: Option<String>,
     pub grafana: TenantGrafana,
     pub outcome: Result<TenantEffective, (Rejection, String)>,
-    /// What was cut to the cluster's bounds.
+    /// Describes values that were clamped to the cluster's bounds.
     pub note: Option<String>,
     /// Whether it is being deleted together with its spans.
     pub is_leaving: bool,
@@ -72,13 +72,13 @@ pub struct Verdict {
 pub struct Tenants {
     /// Limits where no TracingTenant says otherwise.
     pub defaults: Limits,
-    /// What TracingTenants say otherwise, by tenant id.
+    /// The TracingTenants' overrides, by tenant id.
     pub patches: BTreeMap<String, LimitsPatch>,
     /// In the order of namespace and name.
     pub verdicts: Vec<Verdict>,
 }
 
-/// Id of a tenant: what is written, or the resource's name.
+/// Id of a tenant: from the spec, or the resource's name.
 pub fn tenant_id(tenant: &TracingTenant) -> String {
     tenant.spec.tenant_id.clone().unwrap_or_else(|| tenant.name_any())
 }
@@ -90,7 +90,8 @@ pub fn names(tenant: &TracingTenant, cluster: &str, namespace: &str) -> bool {
     reference.name == cluster && reference.namespace.as_deref().unwrap_or(&own) == namespace
 }
 
-/// Tenants of a cluster; `stored` are those that have spans, and `problems` takes what is wrong with the cluster's own limits.
+/// Tenants of a cluster; `stored` are those that have spans, and `problems` collects errors in the cluster's own
+/// limits.
 pub(crate) fn resolve(
     cluster: &str,
     namespace: &str,
@@ -158,7 +159,7 @@ pub(crate) fn resolve(
         }
         let id = tenant_id(tenant);
         let own = tenant.namespace().unwrap_or_default();
-        // Before the id counts as taken: a refused TracingTenant is in nobody's way.
+        // Before the id counts as taken: a refused TracingTenant blocks no other.
         let admitted = admit(candidate, &own, namespace, &id, spec, selector.as_ref(), &taken)
             .and_then(|()| adoption::check(tenant, namespace, (&id, accepted.contains(&id)), spec, stored));
         let (outcome, note) = match admitted.and_then(|()| wanted(tenant, &tenants.defaults, maximum, is_leaving)) {
@@ -238,7 +239,7 @@ fn admit(
     Ok(())
 }
 
-/// What a TracingTenant says otherwise than the cluster, and what was cut.
+/// A TracingTenant's overrides, and a note on clamped values.
 fn wanted(
     tenant: &TracingTenant,
     defaults: &Limits,

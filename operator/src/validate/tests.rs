@@ -1,4 +1,4 @@
-//! Specs in, what holds or what is wrong out.
+//! Tests the effective values and the validation errors of specs.
 
 use settings::ByteSize;
 use settings::memory::Budgets;

@@ -1,4 +1,4 @@
-//! A cluster that asks for tokens: who is given one, and where tokens stand.
+//! Tests which grants get tokens, and where the tokens are stored.
 
 use std::collections::BTreeMap;
 
@@ -177,7 +177,7 @@ fn grafana_and_prometheus_show_their_tokens() {
     }
 }
 
-/// What everybody may read has no token, and Grafana is not told to send a header without a value.
+/// Only Secrets contain tokens, and Grafana is not told to send a header without a value.
 #[test]
 fn tokens_are_in_secrets_alone() {
     let sidecar = "  grafana: {sidecar: {kind: ConfigMap}}\n";
@@ -197,7 +197,7 @@ fn tokens_are_in_secrets_alone() {
     }
 }
 
-/// Grafana never shows what it keeps secret, so a renewed token has to be seen by something else.
+/// Grafana never returns secure fields, so a renewed token has to be seen by something else.
 #[test]
 fn a_renewed_token_is_written_through_grafanas_api() {
     let (cluster, mut input) = protected(ONE_TENANT);
@@ -217,7 +217,7 @@ fn a_renewed_token_is_written_through_grafanas_api() {
     assert!(!grafana_api::is_same(&wanted(&input), &found));
 }
 
-/// Whether a TracingTenant of another namespace counts, by what the cluster says and the nodes know.
+/// Whether a TracingTenant of another namespace is accepted, given the cluster's spec and the nodes' reports.
 #[test]
 fn spans_that_are_there_are_given_to_nobody_by_themselves() {
     let (_, _, mut observed) = at_rest();
@@ -253,7 +253,7 @@ spec:
     let protected = "tenancy: {namespaceSelector: {}}, access: {mode: Required}";
     let accepted = "status: {conditions: [{type: Accepted, status: 'True', reason: Accepted, message: '', \
                     lastTransitionTime: '2026-12-01T00:00:00Z'}]}\n";
-    // Its namespace has lost its label for a moment.
+    // The tenant's namespace has lost its label for a moment.
     let accepted_before = "status: {acceptedAt: '2026-12-01T00:00:00Z', conditions: [{type: Accepted, status: 'False', reason: \
                            NamespaceNotAllowed, message: '', lastTransitionTime: '2026-12-02T00:00:00Z'}]}\n";
     assert_eq!(refusal(protected, "", &observed), None);
@@ -272,18 +272,18 @@ spec:
     for tenant in [accepted, accepted_before] {
         assert_eq!(refusal(protected, tenant, &observed), None);
     }
-    // Nodes of an older version do not say whose spans they have; who was accepted stays so.
+    // Older nodes do not report their tenants; an accepted tenant stays accepted.
     name(&mut observed, None);
     assert_eq!(refusal(protected, "", &observed), Some(Rejection::NodesUnseen));
     assert_eq!(refusal(protected, accepted, &observed), None);
-    // Whose claim was refused has it refused for the same reason while nobody answers.
+    // A rejected tenant keeps its reason while no node answers.
     observed.nodes.clear();
     let claimed = accepted.replace("'True', reason: Accepted", "'False', reason: Claimed");
     assert_eq!(refusal(protected, "", &observed), Some(Rejection::NodesUnseen));
     assert_eq!(refusal(protected, &claimed, &observed), Some(Rejection::Claimed));
 }
 
-/// What is planned for a cluster, which nodes always take, and what the file says that they read.
+/// Plans a cluster's access settings, checking that nodes accept them and that the settings file has them.
 fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, AccessProblems) {
     let input = input(text);
     let cluster = validated(&input);
@@ -316,7 +316,7 @@ fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, Acces
     (planned, plan.state.jwt)
 }
 
-/// Who gets in by a JWT, a line each.
+/// The JWT grants, one per line.
 fn by_jwt(access: &AccessSettings) -> Vec<String> {
     let line = |grant: &settings::Grant| {
         let jwt = grant.jwt.as_ref()?;
@@ -367,7 +367,7 @@ fn service_accounts_and_people_show_their_own_tokens() {
     assert_eq!(problems.tenants[shop], AccessProblem::UnknownIssuer("other".to_owned()));
     assert!(problems.grants.is_empty());
 
-    // Where the API server does not say who signs, people get in all the same; nor is it taken twice.
+    // Single sign-on works even if the API server's issuer is unknown, and one issuer is not added twice.
     let twice = AccessProblem::IssuerTwice("sso".to_owned());
     for (issuer, problem) in [(None, AccessProblem::NoKeys), (Some("https://sso.example/dev"), twice)] {
         let (access, problems) = planned(&text, issuer);
@@ -395,7 +395,7 @@ fn the_only_tenant_names_accounts_too() {
     assert_eq!(problems, AccessProblems::default());
 }
 
-/// What one tenant writes neither stops the nodes' settings nor takes the room of others.
+/// One tenant's spec neither stops the nodes' settings nor takes the room of others.
 #[test]
 fn a_tenant_that_names_too_many_is_alone_with_it() {
     let claims = (0..8).map(|index| format!("c{index}: {}", "a".repeat(256)));

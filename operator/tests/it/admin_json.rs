@@ -1,5 +1,5 @@
-//! What nodes and the operator say to each other is one JSON: the documents here are those that the node's own tests hold
-//! its answers against.
+//! Contract test of the admin API's JSON: the documents here are those that the node's own tests hold its answers
+//! against.
 
 use serde_json::Value;
 use vivace_operator::admin::{Command, NodeStatus};

@@ -1,4 +1,4 @@
-//! Alerts and dashboards: every metric that they name exists, and every alert has a section that says what to do.
+//! Alerts and dashboards: every metric that they name exists, and every alert has a runbook section.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -79,7 +79,7 @@ pub(crate) fn part(secret: &Secret, key: &str) -> String {
     String::from_utf8(secret.data.as_ref().unwrap()[key].0.clone()).unwrap()
 }
 
-/// Whether one who has this Secret believes one who has that.
+/// Whether a node with the Secret `one` trusts a node with `other`.
 fn believes(one: &Secret, other: &Secret) -> bool {
     const END: &str = "-----END CERTIFICATE-----\n";
     let signed_by = &other.annotations()["tracing.vivace.dev/signed-by"];
@@ -87,7 +87,7 @@ fn believes(one: &Secret, other: &Secret) -> bool {
     bundle.split_inclusive(END).any(|pem| trust_hash(pem) == *signed_by)
 }
 
-/// What a run does before it decides anything: what is missing is made.
+/// Creates missing certificates, as a reconciliation does first.
 async fn keep(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<CertificateState, Box<dyn Error>> {
     let secrets = certificates::read(client, cluster).await?;
     let renewal = certificates_plan::renewal(cluster, &secrets, now);
@@ -130,7 +130,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
             match decision.act {
                 Some(PlannedAction::Certificates(step)) => ca::step(&client, &cluster, step, observed.now).await?,
                 Some(other) => panic!("{other:?}"),
-                // Who waits gives one more of them time.
+                // While the operator waits, one more node loads the current Secret.
                 None => {
                     let next = now_is(&vault);
                     if let Some(late) = nodes.values_mut().find(|secret| **secret != next) {
@@ -143,7 +143,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
         if run.await.is_err() {
             vault.lock().unwrap().left = usize::MAX;
         }
-        // A pod that starts now has what there is now.
+        // A pod that starts now gets the current Secret.
         let all: Vec<Secret> = nodes.values().cloned().chain([now_is(&vault)]).collect();
         for one in &all {
             let stranger = all.iter().find(|other| !believes(one, other));

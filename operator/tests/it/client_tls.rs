@@ -1,4 +1,4 @@
-//! TLS between clients and nodes: certificates over the years, and what clients are told.
+//! TLS between clients and nodes: certificates over the years, and the clients' configuration.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
     verifier.verify_server_cert(&leaf, &[], &name, &[], now).is_ok()
 }
 
-/// What runs of the operator do, until there is nothing to do or one of them is killed.
+/// Repeats the operator's runs until there is nothing to do or one of them is killed.
 async fn keep(client: &Client, cluster: &Cluster, observed: &mut Observed) -> Result<(), Box<dyn Error>> {
     loop {
         *observed.client_tls_secrets = client_tls::read(client, cluster).await?;
@@ -131,7 +131,7 @@ fn foreign<'a>(objects: &'a Objects, kind: &str) -> &'a Value {
     &found.unwrap().data["spec"]
 }
 
-/// Every way to Grafana says the same: https, the token as password of basic auth, whom to believe.
+/// Every way to Grafana says the same: https, the token as password of basic auth, the CA to trust.
 #[test]
 fn grafana_and_prometheus_speak_tls_as_soon_as_every_node_does() {
     let (_, early) = built(SELF_SIGNED, None);
@@ -225,7 +225,7 @@ fn nodes_that_run_are_told_when_they_can_follow() {
     assert_eq!(observed.client_ca(), None, "no pod speaks TLS yet");
     let silent = observed.nodes.pop_first().unwrap();
     assert!(is_too_early(&observed), "{} may be too old", silent.0);
-    // What stands in the settings is not taken back for a node that is away.
+    // TLS that is already in the settings is not withdrawn because a node is down.
     observed.client_tls.is_in_settings = true;
     assert!(!is_too_early(&observed));
     observed.pods.values_mut().for_each(|pod| pod.has_client_tls = true);
@@ -269,7 +269,7 @@ async fn missing_authorities_of_clients_hold_no_pod_up() {
     kubernetes.runs("a", "main", 3).await;
     assert_eq!(found(), (clients.clone(), "Offered".to_owned()));
 
-    // Those that nodes have are not taken from them.
+    // Nodes keep the client CAs that they already have.
     name("others");
     kubernetes.runs("a", "main", 3).await;
     assert_eq!(found(), (clients.clone(), "ConfigMapNotFound".to_owned()));
@@ -279,7 +279,7 @@ async fn missing_authorities_of_clients_hold_no_pod_up() {
     assert_eq!(found(), (clients, "ConfigMapNotFound".to_owned()));
 }
 
-/// Who has a grant for a certificate gets no token, and nodes take their settings also while they ask for no certificates.
+/// A grant for a certificate gets no token, and nodes take their settings also while they ask for no certificates.
 #[test]
 fn gateways_get_in_by_their_certificates() {
     let auth = "{mode: Header, access: {mode: Required, issuers: [{name: sso, issuer: 'https://sso.example', audiences: [vivace], \

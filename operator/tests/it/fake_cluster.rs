@@ -1,11 +1,11 @@
-//! A small world for the plan: an API server's objects, StatefulSets that make pods, disks, nodes with a ring, a bucket's
-//! owner. It does what Kubernetes and nodes would do, in steps, and watches what the operator does to it: the first pod's node
-//! makes the ring where the bucket belongs to nobody, empty nodes join it, the ring gives votes and moves shards; a node that
-//! has not joined does not answer, and one that would lose data by a command refuses it.
+//! A small world for the plan: an API server's objects, StatefulSets that make pods, disks, nodes with a ring, a
+//! bucket's owner. It emulates Kubernetes and the nodes step by step, and checks the operator's actions: the first
+//! pod's node makes the ring where the bucket belongs to nobody, empty nodes join it, the ring gives votes and moves
+//! shards; a node that has not joined does not answer, and one that would lose data by a command refuses it.
 //!
-//! Acts are judged, not refused: what would be a disaster is noted as a [`Violation`], so that a planted bug shows. An act
-//! is judged twice, by how things were when the operator began to look and by how they are; it is wrong only if it was wrong
-//! both times, because nobody can see what happens a moment later.
+//! Acts are judged, not refused: a harmful one is noted as a [`Violation`], so that a planted bug shows. An act is
+//! judged twice, by how things were when the operator began to look and by how they are; it is wrong only if it was
+//! wrong both times, because the operator cannot foresee later changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use vivace_operator::plan::certificates::{CertificateState, CertificateStep};
 use vivace_operator::plan::client_certificates::ClientTlsState;
 use vivace_operator::validate::Lookups;
 
-/// What must never happen.
+/// A violated invariant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Violation {
     /// A node that was well was disturbed while another was.
@@ -39,7 +39,7 @@ pub(crate) enum Violation {
     GivenUpTooEarly,
     /// The world did not come to rest.
     NoRest,
-    /// It came to rest and was written to all the same.
+    /// The cluster was written to after it had settled.
     Restless,
     /// A certificate was changed that somebody would not have believed, or not have shown yet.
     Distrust,
@@ -61,13 +61,14 @@ struct Pod {
     /// Looks until it is up.
     starts_in: u32,
     ready_since: Option<Timestamp>,
-    /// Somebody cut it off for so many steps.
+    /// The pod is partitioned off for this many steps.
     away: u32,
     /// The certificates that its node has taken up last.
     certificates: Certificates,
 }
 
-/// The two Secrets: which CA there is, whether the one before is believed too, and which one has signed what nodes show.
+/// The two Secrets: which CA there is, whether the one before is trusted too, and which one has signed the nodes'
+/// certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Certificates {
     authority: u32,
@@ -76,7 +77,7 @@ struct Certificates {
 }
 
 impl Certificates {
-    /// Whether nodes that have these and those take each other for what they are.
+    /// Whether nodes with these two sets of certificates trust each other.
     fn get_on_with(self, other: Self) -> bool {
         let believes = |of: Self, shown: u32| shown == of.authority || (of.has_previous && shown + 1 == of.authority);
         believes(self, other.signed_by) && believes(other, self.signed_by)
@@ -93,7 +94,7 @@ struct Claim {
     disk: u64,
     made_at: Timestamp,
     is_lost: bool,
-    /// It cannot be had for so many steps, as where the machine is away that it is bound to.
+    /// The volume is unavailable for this many steps, as when its machine is down.
     away: u32,
     /// Since when it cannot be had.
     gone_since: Option<Timestamp>,
@@ -129,7 +130,7 @@ struct Seat {
 }
 
 impl Seat {
-    /// Whether what it has goes elsewhere.
+    /// Whether the member's shards are being moved away.
     fn goes(&self) -> bool {
         matches!(self.state, MemberState::Leaving | MemberState::Lost)
     }
@@ -169,7 +170,7 @@ pub(crate) struct FakeCluster {
     /// The cluster that the bucket belongs to, and how often one was made.
     owner: Option<String>,
     made: u32,
-    /// What the founder is told: that it may make the bucket's cluster again where it finds nobody of it.
+    /// Whether the founder may rebuild the bucket's cluster if it finds none of its nodes.
     pub(crate) is_rebuild_asked: bool,
     pub(crate) is_bucket_away: bool,
     /// A person has put it to sleep: every pod goes, and no node with its disk.
@@ -228,7 +229,7 @@ impl FakeCluster {
         quiet
     }
 
-    /// Who sits in the ring and which pods there are, for people.
+    /// The ring's members and the pods, for failure reports.
     pub(crate) fn told(&self) -> String {
         let seats = self
             .ring
@@ -262,7 +263,7 @@ impl FakeCluster {
         self.log.push(line);
     }
 
-    // ---- what is true
+    // ---- ground truth
 
     fn disk_of(&self, pod: &str) -> Option<u64> {
         let claim = self.claims.get(&names::claim(pod)).filter(|claim| !claim.is_gone())?;
@@ -348,7 +349,7 @@ impl FakeCluster {
             && self.ring.seats.iter().all(is_gone)
     }
 
-    // ---- what the operator sees
+    // ---- the operator's observations
 
     pub(crate) fn observe(&self) -> Observed {
         let pods = self.pods.iter().map(|(name, pod)| {
@@ -403,7 +404,7 @@ impl FakeCluster {
         let nodes = self
             .pods
             .keys()
-            // One that has not joined says nothing.
+            // A node that has not joined does not answer.
             .filter(|pod| self.is_up(pod) && self.disk_of(pod).is_some_and(|id| self.disks[&id].raft_id.is_some()))
             .map(|pod| (pod.clone(), self.status(pod)));
         Observed {
@@ -499,7 +500,7 @@ impl FakeCluster {
         }
     }
 
-    // ---- what the operator does
+    // ---- the operator's actions
 
     /// Applies StatefulSets as they are wanted; they never shrink by it.
     pub(crate) fn apply_set(&mut self, name: &str, replicas: u32, template: &str, template_bytes: u64) {
@@ -533,12 +534,12 @@ impl FakeCluster {
         }
     }
 
-    /// Does what was decided. `began` is the world when the operator began to look.
+    /// Performs an action. `began` is the world when the operator began to look.
     pub(crate) fn act(&mut self, act: &PlannedAction, began: &FakeCluster) {
         self.note(format!("act {act:?}"));
         for violation in self.wrong(act) {
-            // What was right when the operator began to look is nobody's fault, unless somebody has written to the resource
-            // since, which it could have known.
+            // An action that was right at observation time is excused, unless the resource has been written since,
+            // which the operator could have detected.
             let is_late = began.version + 1 < self.version;
             if is_late || began.wrong(act).contains(&violation) {
                 self.note(format!("VIOLATION: {violation:?}"));
@@ -590,11 +591,11 @@ impl FakeCluster {
         }
     }
 
-    /// Every node that is up or cut off goes on with what it has until it takes up what there is.
+    /// Running and partitioned nodes keep their certificates until they reload the Secret.
     fn certify(&mut self, step: CertificateStep) {
         let next = &mut self.certificates;
         match step {
-            // Each names what it expects by the version of the Secret; one that comes late does nothing.
+            // Each step is conditional on the Secret's version, so a late one does nothing.
             CertificateStep::NewCa if !next.has_previous => {
                 (next.authority, next.has_previous) = (next.authority + 1, true);
                 self.is_authority_asked = false;
@@ -641,7 +642,7 @@ impl FakeCluster {
         (!claim.is_lost).then_some(claim.disk)
     }
 
-    /// What is wrong with doing this now.
+    /// The invariants that this action would violate now.
     fn wrong(&self, act: &PlannedAction) -> BTreeSet<Violation> {
         let mut wrong = BTreeSet::new();
         match act {
@@ -699,7 +700,7 @@ impl FakeCluster {
                     let (others, caught_up) = others.fold((0, 0), |(others, caught_up), other| {
                         (others + 1, caught_up + usize::from(self.is_caught_up(other)))
                     });
-                    // Those that are left have to be able to do without it.
+                    // The remaining voters must have a quorum without it.
                     if caught_up * 2 <= others || (seat.role == Role::Voter && !lost) {
                         wrong.insert(Violation::VoteTooEarly);
                     }
@@ -751,7 +752,7 @@ impl FakeCluster {
                     }
                 }
                 DrainMode::Restart if own == Some(*member) && self.has_quorum() => {
-                    // One at a time, and whoever is back has to say so.
+                    // One at a time, and a returned node must have reported back.
                     let mut others = self.ring.seats.iter().filter(|seat| seat.id != *member);
                     let is_taken = others.any(|seat| {
                         let disk = self.disks.get(&seat.disk);
@@ -874,7 +875,7 @@ impl FakeCluster {
         }
     }
 
-    // ---- what happens by itself
+    // ---- background progress
 
     /// Kubernetes and the nodes go on a little.
     pub(crate) fn tick(&mut self) {
@@ -882,7 +883,7 @@ impl FakeCluster {
         let known = &self.memory.lost_since;
         for (name, claim) in &mut self.claims {
             claim.away = claim.away.saturating_sub(1);
-            // That it was back between two looks nobody knows.
+            // A return between two observations goes unnoticed.
             if !claim.is_gone() && !known.contains_key(name.trim_start_matches("data-")) {
                 claim.gone_since = None;
             }
@@ -937,7 +938,7 @@ impl FakeCluster {
                         made_at: self.now,
                         is_lost: false,
                         away: 0,
-                        // Whoever knows of the loss of its predecessor has yet to see that it is there.
+                        // An operator that recorded the previous volume's loss has yet to observe this one.
                         gone_since: self.memory.lost_since.contains_key(pod).then_some(self.now),
                         is_terminating: false,
                         bytes: *bytes,
@@ -1121,7 +1122,7 @@ impl FakeCluster {
         }
     }
 
-    // ---- what befalls it
+    // ---- faults
 
     pub(crate) fn pod_names(&self) -> Vec<String> {
         self.pods.keys().cloned().collect()
@@ -1184,7 +1185,7 @@ impl FakeCluster {
         self.note("fault: every disk is empty".to_owned());
     }
 
-    /// Somebody deletes every claim and every pod; they are made anew.
+    /// Deletes every claim and pod; they are then recreated.
     pub(crate) fn delete_everything(&mut self) {
         self.claims.values_mut().for_each(|claim| claim.is_terminating = true);
         self.pods.values_mut().for_each(|pod| pod.is_terminating = true);
@@ -1207,7 +1208,8 @@ impl FakeCluster {
         self.made
     }
 
-    /// Whether a volume may go for good and leave the ring and every shard a majority: what nobody can mend is not asked for.
+    /// Whether a volume may go for good and leave the ring and every shard a majority: unrecoverable faults are not
+    /// injected.
     pub(crate) fn can_lose(&self, pod: &str) -> bool {
         let Some(disk) = self.pod_disk(pod) else {
             return true;
@@ -1235,7 +1237,6 @@ impl FakeCluster {
         !claim.is_some_and(|claim| claim.is_terminating) || self.can_lose(pod)
     }
 
-    /// Somebody scales a StatefulSet by hand.
     pub(crate) fn scale_by_hand(&mut self, set: &str, replicas: u32) {
         if let Some(found) = self.sets.get_mut(set) {
             found.replicas = replicas;
@@ -1275,7 +1276,7 @@ impl FakeCluster {
         if self.is_authority_asked || self.certificates.has_previous {
             return Some(format!("the authority is half changed: {:?}", self.certificates));
         }
-        // A claim that nobody uses and that says nothing would be taken for a node's by whoever starts from the volumes.
+        // An unused, unmarked claim would be mistaken for a node's by an operator that starts from the volumes.
         let is_stray = |name: &str, claim: &Claim| {
             claim.retired.is_none() && !self.pods.contains_key(name.trim_start_matches("data-"))
         };

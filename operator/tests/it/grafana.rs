@@ -1,4 +1,4 @@
-//! Objects for Grafana: what they are named, and which series their queries ask for.
+//! Objects for Grafana: their names, and which series their queries ask for.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -135,8 +135,8 @@ impl Store {
         json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}).to_string()
     }
 
-    /// Removes what is deleted and held by nobody any more, and what that owned. What has lost its owner before stays: the garbage
-    /// collector is late.
+    /// Removes deleted objects that have no finalizers, and their dependents. Objects orphaned earlier stay, as with a
+    /// lagging garbage collector.
     fn collect(&mut self) {
         let is_gone = |object: &Value| {
             let finalizers = object["metadata"]["finalizers"].as_array();
@@ -280,7 +280,7 @@ impl Kubernetes {
         (parts.next().unwrap(), namespace, resource, name)
     }
 
-    /// Somebody makes an object, or changes what is written.
+    /// Creates or updates an object, as a user would.
     pub(crate) fn put(&self, path: &str, object: Value) {
         let (mut store, key) = (self.store.lock().unwrap(), Self::key(path));
         match store.objects.get(&key).cloned() {
@@ -293,7 +293,6 @@ impl Kubernetes {
         }
     }
 
-    /// Somebody deletes one.
     pub(crate) fn delete(&self, path: &str) {
         let target = Target {
             key: Self::key(path),
@@ -309,7 +308,6 @@ impl Kubernetes {
         self.store.lock().unwrap().objects.get(&Self::key(path)).cloned()
     }
 
-    /// What a run of the operator is given.
     pub(crate) fn context(&self) -> &Context {
         &self.context
     }
@@ -334,7 +332,7 @@ impl Kubernetes {
         names.collect()
     }
 
-    /// Reasons, notes and what they are about.
+    /// The recorded events.
     pub(crate) fn events(&self) -> Vec<Value> {
         self.store.lock().unwrap().events.clone()
     }
@@ -349,7 +347,7 @@ impl Kubernetes {
         for _ in 0..times {
             let Some(resource) = self.get(&path) else { return };
             let resource: TracingCluster = serde_json::from_value(resource).unwrap();
-            // One that fails is tried again, as it is in a cluster.
+            // A failed run is retried, as in a real cluster.
             let run = Box::pin(reconcile(Arc::new(resource), Arc::clone(&self.context)));
             if let Err(error) = run.await {
                 println!("{name}: {error}");

@@ -1,4 +1,4 @@
-//! What people get wrong, as an operator meets it: the status names it, and it goes on once that is put right.
+//! Common user mistakes: the status names each, and the operator continues once it is corrected.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ fn demo(more: Value) -> Value {
     cluster
 }
 
-/// What the StatefulSet controller makes of a template.
+/// The claim that the StatefulSet controller makes of a template.
 fn claim(size: &str, class: &str) -> Value {
     let labels = json!({"tracing.vivace.dev/cluster": "main", "app.kubernetes.io/managed-by": "tracing-operator"});
     json!({
@@ -110,6 +110,6 @@ async fn a_namespace_that_is_deleted_is_not_held_up_by_its_bucket() {
         .collect();
     let note = told[0]["note"].as_str().unwrap();
     assert!(note.contains("bucket traces") && note.contains("run-1/"), "{note}");
-    // It can be read when the namespace is gone.
+    // The event must outlive the namespace.
     assert_eq!((told.len(), &told[0]["metadata"]["namespace"]), (1, &json!("default")));
 }

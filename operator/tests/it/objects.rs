@@ -1,6 +1,7 @@
-//! What a cluster is made of: a resource (with its tenants) in, every object out, as YAML beside it.
+//! Golden tests of a cluster's objects: a resource (with its tenants) in, every object out, as YAML beside it.
 //!
-//! The first comment of an input says what else is given: `pods`, `served` (all or none), `sidecar`, ports of `receivers`, `client_ca`.
+//! The first comment of an input lists further inputs: `pods`, `served` (all or none), `sidecar`, ports of `receivers`,
+//! `client_ca`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub(crate) fn environment() -> Environment {
     }
 }
 
-/// What is in an input: the cluster, its tenants, and what the comment gives.
+/// A test input: the cluster, its tenants, and the values from its comment.
 pub(crate) struct Input {
     pub(crate) cluster: TracingCluster,
     pub(crate) lookups: Lookups,
@@ -142,7 +143,7 @@ fn printed(objects: &Objects) -> String {
         .iter()
         .map(|document| format!("---\n{}", serde_saphyr::to_string(document).unwrap()))
         .collect();
-    // Hashes say that something changed; what it was is in the rest.
+    // Hashes only show that something changed; the other lines show the change.
     let is_hash =
         |line: &&str| line.contains("/pod-hash: ") || line.contains("/settings: ") || line.contains("/immutable: ");
     text = text
@@ -179,7 +180,7 @@ fn objects_are_as_expected() {
     }
 }
 
-/// The node reads what we write with the very same code; this says so for what went through YAML and a ConfigMap.
+/// The node parses its settings with the same code; this checks the round trip through YAML and a ConfigMap.
 #[test]
 fn nodes_understand_their_settings() {
     for (name, text) in cases() {
@@ -191,7 +192,7 @@ fn nodes_understand_their_settings() {
     }
 }
 
-/// The restricted standard, and what we promise beyond it.
+/// The restricted Pod Security Standard, and our additional guarantees.
 #[test]
 fn pods_are_restricted() {
     for (name, text) in cases() {
@@ -225,7 +226,7 @@ fn pods_are_restricted() {
     }
 }
 
-/// What empties the bucket goes its way with the nodes' own means, and takes nothing of the nodes' along.
+/// The purge Job uses the nodes' access to the bucket and nothing else of theirs.
 #[test]
 fn the_job_that_empties_the_bucket_has_the_nodes_way_to_it() {
     for (name, text) in cases() {
@@ -391,7 +392,7 @@ fn other_keys_of_s3_restart_nobody() {
     }
 }
 
-/// A pod overlay gets everything but what makes the pod our node.
+/// A pod overlay can change everything except the operator-owned fields.
 #[test]
 fn an_overlay_cannot_break_the_node() {
     let text = std::fs::read_to_string(testdata("objects/overlay.yaml")).unwrap();

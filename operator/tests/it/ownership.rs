@@ -71,7 +71,7 @@ async fn of_two_clusters_that_want_one_name_the_older_has_it() {
         let kubernetes = Kubernetes::new().await;
         kubernetes.put(&format!("{CLUSTERS}/{older}"), cluster());
         kubernetes.put(&format!("{CLUSTERS}/{younger}"), cluster());
-        // Whoever is looked after first.
+        // The order of reconciliation must not matter.
         for _ in 0..8 {
             kubernetes.runs("a", younger, 1).await;
             kubernetes.runs("a", older, 1).await;
@@ -116,7 +116,8 @@ async fn a_name_that_is_taken_from_a_running_cluster_is_said_and_comes_back() {
     assert_eq!(kubernetes.condition("a", "shop", "Stalled").0, "");
 }
 
-/// An operator of another version finds what the one before made; and what a resource left behind is the next one's.
+/// Another operator version recognises its predecessor's objects, and a deleted resource's leftovers belong to the next
+/// one.
 #[tokio::test]
 async fn what_a_cluster_made_is_its_own_for_ever() {
     let kubernetes = Kubernetes::new().await;
@@ -126,7 +127,7 @@ async fn what_a_cluster_made_is_its_own_for_ever() {
     let writes = kubernetes.writes();
     kubernetes.runs("a", "shop", 3).await;
     assert_eq!(kubernetes.writes(), writes, "a settled cluster is written to");
-    // Its status is lost: everything is looked at as in the beginning.
+    // With the status lost, all initial checks run again.
     let resource = kubernetes.get(&path).unwrap();
     kubernetes.put(&path, json!({"status": null}));
     kubernetes.runs("a", "shop", 3).await;

@@ -1,4 +1,5 @@
-//! A resource that is deleted and applied again: what its clients hold copies of is there still, and tenants hold up nobody.
+//! A resource that is deleted and applied again: the Secrets that its clients have copied survive, and its tenants
+//! block nothing.
 
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ async fn whoever_keeps_the_volumes_keeps_the_secrets() {
     kubernetes.runs("a", "shop", 8).await;
     let before = KEPT.map(|name| secret(&kubernetes, name).unwrap_or_else(|| panic!("{name}"))["data"].take());
     let token = remembered(&kubernetes, "a/trc-shop-read");
-    // As an earlier release left them: the garbage collector takes what has an owner.
+    // As an earlier release left them: the garbage collector deletes owned objects.
     let uid = kubernetes.get(CLUSTER).unwrap()["metadata"]["uid"].take();
     let owner = json!([{"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "name": "shop", "uid": uid, "controller": true}]);
     for name in KEPT {
@@ -102,7 +103,7 @@ async fn secrets_go_where_the_volumes_go() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, cluster(json!({"deletionPolicy": "DeletePVCs"})));
     kubernetes.runs("a", "shop", 8).await;
-    // Of another cluster, and of a person.
+    // Secrets of another cluster and of a user.
     let other = json!({"metadata": {"labels": {"tracing.vivace.dev/cluster": "shop-eu", "app.kubernetes.io/instance": "shop-eu"}}});
     kubernetes.put("v1/a/secrets/shop-eu-ca", other);
     kubernetes.put("v1/a/secrets/trc-shop-write", json!({"data": {"token": ""}}));
@@ -143,7 +144,7 @@ fn ready(kubernetes: &Kubernetes) -> Value {
 
 #[tokio::test]
 async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
-    // Deleted before the cluster, which is what happens when their namespace is deleted, or after it.
+    // Deleted before the cluster, as happens when their namespace is deleted, or after it.
     for is_first in [true, false] {
         let kubernetes = Kubernetes::new().await;
         kubernetes.put(CLUSTER, cluster(json!({"auth": {"mode": "Header"}})));
@@ -153,7 +154,7 @@ async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
             kubernetes.get(TENANT).unwrap()["metadata"]["finalizers"],
             json!([FINALIZER])
         );
-        // It may have spans.
+        // A bootstrapped cluster may have spans.
         kubernetes.put(CLUSTER, json!({"status": {"bootstrapped": true}}));
         if is_first {
             kubernetes.delete(TENANT);

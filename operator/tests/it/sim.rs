@@ -1,10 +1,10 @@
 //! The plan against a world that does not wait for it.
 //!
-//! A run is a seed: two operators look and act in turn with Kubernetes, the nodes and misfortune; they are killed between
-//! any two writes, read what is no longer so, and lose their connection to each other. At the end misfortune stops, and the
-//! world must come to rest as it is wanted, and then not be written to any more.
+//! A run is a seed: two operators look and act in turn with Kubernetes, the nodes and faults; they are killed between
+//! any two writes, read stale state, and lose their connection to each other. At the end faults stop, and the world
+//! must come to rest as it is wanted, and then not be written to any more.
 //!
-//! `SIM_SEED=n` runs one seed and prints what happened; `SIM_SEEDS=n` runs more of them. [`Plant`] is a list of bugs; each
+//! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs more of them. [`Plant`] is a list of bugs; each
 //! must be found, or the invariant that it breaks is not watched.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ enum Plant {
     NoLock,
     /// Groups are as large as the pods that were seen.
     SizeFromPods,
-    /// What is remembered is written without looking whether somebody else has.
+    /// The saved state is written without a version check.
     NoCompare,
     /// A node that leaves counts as drained at once.
     NothingToHandOver,
@@ -57,14 +57,14 @@ impl Dice {
     }
 }
 
-/// What is wanted of the world now.
+/// The current desired state.
 #[derive(Debug, Clone, PartialEq)]
 struct Wish {
     replicas: u32,
     zones: u32,
     template: String,
     volume: String,
-    /// What a person has written on the resource.
+    /// The user's annotations on the resource.
     annotations: BTreeMap<String, String>,
     is_hibernated: bool,
 }
@@ -93,7 +93,7 @@ impl Wish {
     }
 }
 
-/// One operator process: what it has seen last.
+/// One operator process, with its cached observation.
 #[derive(Default)]
 struct Operator {
     /// An old look at the world, which it may still be working with.
@@ -109,9 +109,9 @@ struct Run {
     plant: Option<Plant>,
     operators: [Operator; 2],
     faults: bool,
-    /// What is looked for; anything ends the run where nothing is.
+    /// The violation to look for; with `None`, any violation ends the run.
     sought: Option<Violation>,
-    /// What a person has written last.
+    /// The user's latest annotations.
     written: BTreeMap<String, String>,
 }
 
@@ -160,7 +160,7 @@ impl Run {
         }
     }
 
-    /// What an operator sees: now, or for a while what it saw before.
+    /// An operator's observation: current, or stale for a while.
     fn look(&mut self, who: usize) -> (u64, Observed, FakeCluster) {
         if let Some((version, observed, began)) = self.operators[who].cached.clone()
             && self.faults
@@ -263,7 +263,7 @@ impl Run {
         observed
     }
 
-    /// One look and what follows; the operator may be killed after any write. Says whether anything was written.
+    /// One reconciliation; the operator may be killed after any write. Says whether anything was written.
     fn reconcile(&mut self, who: usize) -> bool {
         let (version, observed, began) = self.look(who);
         let observed = self.misled(observed);
@@ -438,7 +438,7 @@ impl Run {
             self.world.violations.insert(Violation::NoRest);
             return;
         }
-        // What is left to tidy up is tidied up; then nothing is written any more.
+        // Let cleanup finish; afterwards nothing may be written.
         for _ in 0..20 {
             self.reconcile(0);
             self.world.tick();
@@ -453,8 +453,8 @@ impl Run {
         }
     }
 
-    /// A person reads what the operator says, waits a while whether it goes on by itself, and then does as it says. Nothing
-    /// else helps: every misfortune has to be mended by what is written in a message.
+    /// Simulates a user who reads the status, waits a while, and then follows its advice. Nothing else helps: every
+    /// fault must be recoverable from the messages alone.
     fn help(&mut self, waited: u32) -> u32 {
         let cluster = self.cluster();
         let hashes = self.wish.hashes(&cluster);
@@ -462,7 +462,7 @@ impl Run {
         let said = decide(&cluster, &observed, &hashes).stalled.map(|stall| stall.message);
         let advice = said.as_deref().and_then(advice);
         let Some((key, value)) = advice else {
-            // It is over: what was written is taken back, or it would hold for whoever comes under that name later.
+            // Remove the annotation afterwards, or it would apply to a later node of the same name.
             let is_over = self.world.memory.operation.kind != OperationKind::Bootstrap;
             if !self.wish.annotations.is_empty() && said.is_none() && is_over {
                 self.wish.annotations.clear();
@@ -497,7 +497,7 @@ impl Run {
     }
 }
 
-/// Three nodes or more that have come to rest: what is wanted, the hashes of their templates, and what is seen.
+/// A settled cluster of three or more nodes: desired state, template hashes, and observed state.
 pub(crate) fn at_rest() -> (Cluster, BTreeMap<String, String>, Observed) {
     let mut run = Run::new(1, None);
     run.come_to_rest();
@@ -641,12 +641,12 @@ fn a_lost_cluster_is_made_again_when_a_person_says_so() {
             run.world.memory = Default::default();
             run.world.version += 1;
         }
-        // A person follows what the operator says.
+        // The user follows the operator's advice.
         run.come_to_rest();
         assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
         assert_eq!(run.world.made(), 2, "{}", run.world.log.join("\n"));
         assert_eq!(run.world.memory.cluster_id, cluster);
-        // What was written is for that loss alone.
+        // The annotation applied to that loss only.
         run.wish.annotations = run.written.clone();
         run.world.lose_everything();
         for _ in 0..200 {
@@ -671,7 +671,7 @@ fn a_lost_majority_has_a_way_back_that_is_said() {
     let said = decide_message(&run);
     let command = "kubectl delete pvc,pod -l tracing.vivace.dev/cluster=main,app.kubernetes.io/component=storage";
     assert!(said.contains("QuorumLost") && said.contains(command), "{said}");
-    // A person does it, and then what is said next.
+    // The user does so, then follows the next advice.
     run.world.delete_everything();
     run.come_to_rest();
     assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
@@ -696,7 +696,7 @@ fn a_volume_that_was_kept_waits_for_a_person_and_holds_up_nobody() {
         stall.message
     );
     assert_eq!(decision.memory.operation, Operation::default());
-    // It goes on when the volume may go.
+    // The operation continues once the volume may be deleted.
     cluster.spec.persistence.when_scaled = VolumePolicy::Delete;
     let decision = decide(&cluster, &observed, &hashes);
     assert_eq!(decision.memory.operation.kind, OperationKind::ScaleUp);

@@ -1,4 +1,4 @@
-//! What is said of a cluster from one look to the next: nothing new where nothing has changed, and nothing that was not seen.
+//! A cluster's status across reconciliations: nothing new where nothing has changed, and nothing that was not seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ struct Operator {
     cluster: Cluster,
     hashes: BTreeMap<String, String>,
     observed: Observed,
-    /// What stands in the API server.
+    /// The resource as the API server stores it.
     resource: TracingCluster,
     /// The same of one of its tenants.
     tenant: TracingTenant,
@@ -69,7 +69,7 @@ impl Operator {
         }
     }
 
-    /// A run, some seconds after the last; says whether the status was written, and what people were told.
+    /// A run, some seconds after the last; says whether the status was written, and which events were emitted.
     async fn look(&mut self) -> (bool, Vec<String>) {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
@@ -134,11 +134,11 @@ fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str
     }
 }
 
-/// What holds of every status, whatever has happened.
+/// Checks the invariants of every status.
 pub(crate) fn check(status: &TracingClusterStatus) {
     let conditions = by_type(&status.conditions);
     let is_true = |kind: &str| conditions.get(kind).is_some_and(|condition| condition.status == "True");
-    // kstatus goes by the first that it finds, and Flux would wait for what only a person can do.
+    // kstatus goes by the first that it finds, and Flux would wait for a manual step.
     let [is_ready, is_stalled, is_reconciling] = ["Ready", "Stalled", "Reconciling"].map(is_true);
     let said = u8::from(is_ready) + u8::from(is_stalled) + u8::from(is_reconciling);
     assert!(said <= 1, "{:#?}", status.conditions);
@@ -174,7 +174,7 @@ async fn who_looks_twice_writes_once() {
     let mut operator = Operator::new().await;
     assert!(operator.look().await.0);
     assert_eq!(operator.condition("Ready").status, "True", "{:#?}", operator.said());
-    // What moves in a quiet cluster.
+    // Values that change even in an idle cluster.
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         view.commit_index += 7;
@@ -188,7 +188,7 @@ async fn who_looks_twice_writes_once() {
     assert_eq!(written, (false, vec![]), "{before:#?}\n{:#?}", operator.said());
 }
 
-/// What is asked for meanwhile is not there yet.
+/// Spec changes made during the pause are not applied yet.
 #[tokio::test]
 async fn a_paused_cluster_is_as_it_was_written_last() {
     let mut operator = Operator::new().await;
@@ -199,7 +199,8 @@ async fn a_paused_cluster_is_as_it_was_written_last() {
     operator.has_grafana = false;
     operator.look().await;
     assert_eq!(operator.condition("Paused").status, "True");
-    // Or who waits for Ready after the pause would be told so before anything is done. The alert VivaceClusterNotReady knows the reason.
+    // Otherwise a tool that waits for Ready after the pause would be told so before anything is done. The alert
+    // VivaceClusterNotReady knows the reason.
     let ready = operator.condition("Ready");
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Paused"));
     assert_eq!(
@@ -242,7 +243,7 @@ async fn a_tenants_data_source_is_said_for_as_long_as_it_is_there() {
     assert_eq!(kubernetes.writes(), writes, "what is gone is taken away once");
 }
 
-/// What a receiver of metrics answers stands where people look.
+/// A remote-write receiver's error appears in the status.
 #[tokio::test]
 async fn a_receiver_that_refuses_metrics_has_its_words_in_a_condition() {
     let mut operator = Operator::new().await;
@@ -327,7 +328,7 @@ async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
     operator.look().await;
     assert_eq!(operator.said_to_tenant().span_metrics, None);
     let mut writes = operator.tenant_writes;
-    // What each of two nodes says of the tenant, what the status says then, and whether that is news.
+    // Each row: two nodes' reports on the tenant, the resulting status, and whether it changed.
     for (nodes, expected, is_news) in [
         (
             [
@@ -402,7 +403,7 @@ async fn a_leader_that_was_not_seen_is_no_loss_of_the_quorum() {
     assert_eq!(ids(now), ids(&seen));
     let since = now.raft.as_ref().unwrap().unseen_since.clone();
     assert!(since.is_some());
-    // It stays with that for as long as it lasts.
+    // The status stays unchanged while the problem lasts.
     assert_eq!(operator.look().await, (false, vec![]));
     operator.observed.nodes.insert(leader, silent);
     operator.look().await;
@@ -587,7 +588,7 @@ async fn other_settings_are_no_upgrade() {
     assert_eq!(begun(&mut operator).await, upgrade);
 }
 
-/// Nobody is told that it runs while its bucket refuses it, nor that something goes on while a person is waited for.
+/// The status never claims health while the bucket refuses, nor progress while a manual step is pending.
 #[tokio::test]
 async fn what_is_in_the_way_is_said_in_every_place_alike() {
     let mut operator = Operator::new().await;
@@ -614,7 +615,7 @@ async fn what_is_in_the_way_is_said_in_every_place_alike() {
     assert_eq!(operator.condition("Available").status, "True");
 }
 
-/// Who wants pods to stay as they are waits for nothing.
+/// Updates that are deliberately held back do not count as pending.
 #[tokio::test]
 async fn pods_that_are_held_back_do_not_make_a_cluster_unready() {
     let mut operator = Operator::new().await;

@@ -1,4 +1,4 @@
-//! Another size of volumes: what happens first, and what nodes count on meanwhile.
+//! Volume resizing: the order of steps, and the capacity that nodes assume meanwhile.
 
 use crds::cluster::status::OperationKind;
 use vivace_operator::objects::build;
@@ -21,7 +21,7 @@ fn volumes_grow_before_nodes_restart() {
         "{decision:?}"
     );
     assert!(decision.message.contains("grows to"), "{}", decision.message);
-    // Where the class forbids it, what else is to be done is done.
+    // If the storage class forbids expansion, other operations proceed.
     observed.memory.operation = Default::default();
     observed.expandable = Some(false);
     let decision = decide(&cluster, &observed, &hashes);
@@ -44,6 +44,6 @@ fn the_log_may_take_its_part_of_the_volume_that_there_is() {
     assert_eq!(of("100Gi", Some(10 << 30)), small);
     assert_eq!(of("100Gi", Some(100 << 30)), large);
     assert!(small.0 < 10 << 30 && large.0 > 50 << 30);
-    // A disk of the machine is larger than what was asked for; that is no reason for anything.
+    // A local disk may be larger than requested, which changes nothing.
     assert_eq!(of("10Gi", Some(900 << 30)), small);
 }

@@ -1,4 +1,4 @@
-//! Nodes that answer in every way they may, over plain HTTP and over TLS, and what the operator makes of it.
+//! Tests the operator's handling of every kind of node response, over plain HTTP and TLS.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const HOST: &str = "main-a-0.main-peers.tracing.svc";
 fn node() -> NodeAddress {
     NodeAddress {
         pod: "main-a-0".to_owned(),
-        // No resolver is asked: the pod's own address is what counts.
+        // No DNS lookup: the pod's IP is used.
         host: HOST.to_owned(),
         ip: "127.0.0.1".to_owned(),
         client_host: None,
@@ -69,7 +69,7 @@ async fn a_status_is_read_and_nonsense_is_no_answer() {
     }
 }
 
-/// As a node of several writes it. What it leaves out is not known, and nothing is concluded from it.
+/// A status as a clustered node writes it. Omitted fields are unknown, and nothing is concluded from them.
 #[tokio::test]
 async fn a_nodes_own_words_are_understood() {
     let said = r#"{
@@ -159,7 +159,7 @@ async fn a_node_that_hangs_is_not_waited_for() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let admin = plain(listener.local_addr().unwrap().port());
     let began = std::time::Instant::now();
-    // It is connected to and never accepted.
+    // The connection is opened but never accepted.
     let error = admin.status(&node()).await.unwrap_err();
     assert!(matches!(error, AdminError::Unreachable { .. }), "{error}");
     assert!(began.elapsed() < TIMEOUT * 3, "{:?}", began.elapsed());
@@ -198,7 +198,7 @@ impl Authority {
     }
 }
 
-/// A node that shows a certificate for a name, and believes only what `believes` has signed.
+/// A node that shows a certificate for a name, and trusts only certificates that `believes` has signed.
 async fn serve_tls(shows: (String, String), believes: &Authority) -> u16 {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();

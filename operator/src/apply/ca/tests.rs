@@ -1,4 +1,4 @@
-//! Times in; Secrets out, and whether a TLS stack believes what is in them.
+//! Tests the Secrets issued at given times, and that a TLS stack accepts their certificates.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ fn at(days: i64) -> Timestamp {
     START.parse::<Timestamp>().unwrap() + jiff::SignedDuration::from_hours(24 * days)
 }
 
-/// Whether somebody who believes a PEM bundle believes a node that shows a certificate.
+/// Whether a client that trusts a PEM bundle accepts a node's certificate.
 fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
@@ -89,9 +89,9 @@ fn nodes_are_believed_under_their_names_and_for_their_time() {
             "{name} {now}"
         );
     }
-    // What is read off a certificate that somebody else keeps.
+    // The expiry as it is parsed from externally managed certificates.
     assert_eq!(not_after(&shown), time(&leaf, NOT_AFTER));
-    // One that is made late in its authority's life ends with it.
+    // A certificate issued late in its CA's life expires with the CA.
     let late = new_leaf(&cluster, &ca, at(90)).unwrap();
     assert_eq!(time(&late, NOT_AFTER), Some(at(100)));
     assert!(!believes(
@@ -118,7 +118,7 @@ fn an_authority_is_due_when_it_is_old_or_asked_for() {
     assert!(state(&again, &renewed, &leaf, at(1)).is_ca_due);
 }
 
-/// What is written without anybody asking for it.
+/// Creation and renewal happen automatically.
 #[test]
 fn what_is_missing_or_ends_is_made() {
     let cluster = cluster("");
@@ -165,7 +165,7 @@ fn at_every_step_of_a_change_everybody_believes_everybody() {
     assert!(believes(&old_bundle, &old_shown, HOST, now));
     assert!(believes(&both_bundle, &old_shown, HOST, now));
     assert!(believes(&both_bundle, &new_shown, HOST, at(86)));
-    // That is why the new one is shown only when all believe it.
+    // Hence the new certificate is presented only once all nodes trust its CA.
     assert!(!believes(&old_bundle, &new_shown, HOST, at(86)));
 
     // At the end the old one is forgotten.

@@ -1,4 +1,4 @@
-//! Grants and Secrets in, what the nodes take out.
+//! Tests which tokens the nodes accept, given grants and Secrets.
 
 use jiff::ToSpan as _;
 
@@ -59,7 +59,7 @@ impl Scenario {
         self.ledger.update(&self.grants, &self.found, self.now, &mut fresh)
     }
 
-    /// A look, and what follows where every node has the policy.
+    /// One reconciliation, followed by all nodes loading the policy.
     fn look(&mut self) -> BTreeMap<String, TokenProblem> {
         let troubles = self.update();
         let before = self.ledger.settings(AccessMode::Required, &self.grants).hash();
@@ -131,7 +131,7 @@ fn a_former_token_is_taken_for_a_week() {
     assert_eq!(story.taken(SHOP), [2]);
 }
 
-/// Whoever shows it is told when it ended, and the nodes' log and metrics name the grant.
+/// A client with an ended token is told when it ended, and the nodes' log and metrics name the grant.
 #[test]
 fn a_token_that_has_ended_is_known_for_a_month_if_there_is_room() {
     let mut story = Scenario::of(&[SHOP]);
@@ -152,7 +152,7 @@ fn a_token_that_has_ended_is_known_for_a_month_if_there_is_room() {
     story.now += 719.hours();
     story.look();
     assert_eq!(former(&story), ended);
-    // Those who have a token go first.
+    // Valid tokens take priority.
     let (ledger, now) = (story.ledger.clone(), story.now);
     let others = (1..GRANTS_MAX).map(|index| grant(&format!("other/{index}")));
     story.grants.extend(others);
@@ -209,7 +209,7 @@ fn tokens_outlive_the_ledger_and_not_their_resource() {
     assert_eq!(story.ledger, Ledger::default());
 }
 
-/// It is deleted and applied again, and its volumes and Secrets have stayed.
+/// The resource is deleted and applied again, and its volumes and Secrets have stayed.
 #[test]
 fn a_cluster_that_comes_back_has_the_tokens_that_its_clients_have() {
     let mut story = Scenario::of(&[SHOP]);

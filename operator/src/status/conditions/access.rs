@@ -1,4 +1,4 @@
-//! Whether the store asks for tokens, and what to write if it does not. Pure.
+//! The access control condition: whether tokens are required, and how to enable that. Pure.
 
 use crds::cluster::access::AccessMode;
 use crds::cluster::exposure::ServiceType;
@@ -10,7 +10,7 @@ use crate::validate::Cluster;
 /// Reason where everybody outside Kubernetes may read and write; it is told as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";
 
-/// It does not count for Ready: an open store works, as it did before there was access control.
+/// This condition does not affect Ready: an open store works, as it did before there was access control.
 pub(super) fn access_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, state: &AccessState) {
     let (is_protected, reason, message) = evaluate(cluster, state);
     conditions.set("AccessProtected", is_protected, reason, message);

@@ -1,4 +1,4 @@
-//! Whether clients can speak TLS with the nodes, and what to do if tokens travel readable. Pure.
+//! The client TLS condition, with a remedy if tokens travel in plaintext. Pure.
 
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::{ClientPlaintext, ClientTlsMode};
@@ -10,8 +10,8 @@ use crate::observe::state::Observed;
 use crate::plan::client_certificates::ClientTlsState;
 use crate::validate::Cluster;
 
-/// It does not count for Ready: nodes serve clients by plain text meanwhile. Absent where nobody has asked for TLS and nothing is
-/// to be kept secret.
+/// This condition does not affect Ready: nodes serve clients by plain text meanwhile. Absent where TLS is not
+/// configured and nothing is to be kept secret.
 pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed) {
         conditions.set("ClientTlsReady", is_ready, reason, message);

@@ -1,14 +1,14 @@
-//! What is known of the bucket: from the Secret, from the nodes, or from what a node said before it ended.
+//! The storage condition: the bucket's health according to the Secret, the nodes, or a node's termination message.
 
 use crate::admin::{StorageProblem, StorageView, names_prefix_owner};
 use crate::observe::state::Observed;
 
-/// Reason while nobody knows how the bucket is: nothing to blame it for.
+/// The reason while the bucket's health is unknown; not a storage fault.
 pub(super) const NOT_LOOKED: &str = "WaitingForNodes";
-/// How nodes begin what they say of their store; what to do is in it (`server::storage::advice`).
+/// Prefix of a node's storage errors, which already include a remedy (`server::storage::advice`).
 const BY_NODE: &str = "object store: ";
 
-/// Reason of the condition for what is wrong with the bucket.
+/// The condition's reason for a storage problem.
 fn storage_reason(problem: StorageProblem) -> &'static str {
     match problem {
         StorageProblem::AccessDenied => "AccessDenied",
@@ -17,7 +17,7 @@ fn storage_reason(problem: StorageProblem) -> &'static str {
     }
 }
 
-/// What to do where nobody has said it.
+/// The default remedy, for messages that include none.
 fn remedy(problem: StorageProblem) -> &'static str {
     match problem {
         StorageProblem::AccessDenied => "correct the Secret's keys, or what the bucket's policy grants them",
@@ -56,7 +56,7 @@ pub(super) fn storage_condition(observed: &Observed, last_words: Option<&str>) -
 
 #[cfg(test)]
 mod tests {
-    //! Words of a store in, a reason and what to do out.
+    //! Tests the reason and remedy for object store errors.
 
     use super::*;
     use crate::observe::state::nothing_seen;

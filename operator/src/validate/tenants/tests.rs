@@ -99,7 +99,7 @@ fn other_namespaces_need_the_clusters_leave() {
     assert_eq!(outcome(&tenants, "b"), Err(Rejection::NamespaceNotAllowed));
     let tenants = resolved(HEADER, &[candidate("team-a/a 01", &[("tracing", "allowed")])]);
     assert_eq!(outcome(&tenants, "a"), Err(Rejection::NamespaceNotAllowed));
-    // One that names another cluster is nobody's business here.
+    // A tenant of another cluster is ignored.
     let mut other = candidate("tracing/other 01", &[]);
     other.tenant.spec.cluster_ref.name = "second".to_owned();
     assert_eq!(resolved(HEADER, &[other]).verdicts, Vec::new());
@@ -158,7 +158,7 @@ fn limits_are_spelled_as_the_node_spells_them() {
     assert_eq!(tenants.defaults.trace_bytes_max, ByteSize::mib(10));
     let limits = tenants.defaults.patched(&tenants.patches["a"]);
     assert_eq!(limits.ingest_rate, Some(ByteSize::mib(100)));
-    // A burst below the rate would refuse what the rate allows.
+    // A burst below the rate would refuse traffic that the rate allows.
     assert_eq!(limits.ingest_burst, ByteSize::mib(100));
     assert_eq!(limits.trace_bytes_max, ByteSize::mb(5));
     assert_eq!((limits.live_traces_max, limits.queries_concurrent_max), (9, 7));
