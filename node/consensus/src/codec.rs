@@ -1,4 +1,5 @@
-//! Our own bytes for what Raft keeps on disk and sends to peers. openraft's types are never serialised by anyone else.
+//! The binary encoding of Raft's state on disk and of its messages. openraft's types are never serialised by anyone
+//! else.
 //!
 //! Everything is little-endian. Each form opens with a format byte; a reader that meets a newer one says so instead of
 //! guessing. Integrity is the carrier's: the log checks every record, [`crate::snapshot`] its files, the transport its
@@ -29,7 +30,7 @@ use openraft::vote::RaftVote;
 use crate::payload::{GroupId, Payload};
 use crate::raft::{Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote, index_of, raft_index};
 
-/// The one format there is.
+/// The only format version so far.
 const FORMAT: u8 = 1;
 const SNAPSHOT_MAGIC: &[u8; 7] = b"VIVSNAP";
 const CRC_BYTES: usize = 4;
@@ -41,13 +42,13 @@ const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_CONTROL: u8 = 3;
 
-/// Why bytes are not what they should be.
+/// Why bytes could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// They end too early.
+    /// The input ends too early.
     #[error("ends inside {0}")]
     Truncated(&'static str),
-    /// They go on after the end.
+    /// Bytes remain after the value.
     #[error("{0} bytes too many")]
     Trailing(usize),
     /// Written by a newer program.
@@ -59,7 +60,7 @@ pub enum CodecError {
     /// A tag that no version wrote.
     #[error("unknown {what} {found}")]
     Tag {
-        /// What the tag chooses.
+        /// The name of the tagged type.
         what: &'static str,
         /// The tag.
         found: u8,
@@ -264,7 +265,7 @@ pub(crate) fn put_membership(out: &mut BytesMut, membership: &Membership) {
     membership.nodes().for_each(|(node, _)| out.put_u64_le(*node));
 }
 
-/// Reads what the `put_` functions wrote, and names what the bytes ended in.
+/// Reads the output of the `put_` functions; a truncation error names the field.
 pub(crate) struct Reader<'a> {
     bytes: ByteReader<'a>,
 }

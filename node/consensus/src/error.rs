@@ -1,4 +1,4 @@
-//! What can go wrong in a group, worded by what the caller does next.
+//! Errors of a Raft group, classified by the caller's next step.
 
 use std::error::Error;
 use std::io;
@@ -11,10 +11,10 @@ use wal::WalError;
 use crate::codec::CodecError;
 use crate::payload::GroupId;
 
-/// An error of somebody else's type.
+/// A boxed error from another crate.
 pub type Source = Box<dyn Error + Send + Sync + 'static>;
 
-/// What to do about a [`ConsensusError`].
+/// How to handle a [`ConsensusError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// Fix the request; it would fail again.
@@ -52,7 +52,7 @@ pub enum ConsensusError {
     /// The log has no room or its queue is full.
     #[error("the log takes no more entries now")]
     LogThrottled { source: WalError },
-    /// Another member leads, or nobody that we know of (`None`).
+    /// Another member leads, or the leader is unknown (`None`).
     #[error("group {group} is led by {leader:?}")]
     NotLeader { group: GroupId, leader: Option<NodeId> },
     /// The leader changed while the entry was under way: it may be committed or void.
@@ -71,7 +71,6 @@ pub enum ConsensusError {
     /// This node has no such group open.
     #[error("group {group} is not open here")]
     NotOpen { group: GroupId },
-    /// It is open already.
     #[error("group {group} is open already")]
     AlreadyOpen { group: GroupId },
     /// The group was shut down.
@@ -102,7 +101,7 @@ pub enum ConsensusError {
         purged: LogIndex,
         snapshot: LogIndex,
     },
-    /// Stored bytes are not what we wrote.
+    /// Stored bytes cannot be decoded.
     #[error("group {group}: stored bytes do not decode")]
     Codec { group: GroupId, source: CodecError },
     /// The group's log was damaged: it may have promised a vote or an entry that is gone. It must not take part.
@@ -129,7 +128,7 @@ impl ConsensusError {
         )
     }
 
-    /// What to do about it.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
             Self::EntryTooLarge { .. }

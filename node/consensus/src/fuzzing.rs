@@ -1,7 +1,8 @@
-//! One entry per reader of stored or received bytes, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
+//! Fuzz targets: one per reader of stored or received bytes, for the fuzzer (`fuzz/`) and for the test that replays its
+//! corpus.
 //!
-//! Each takes any bytes, must not panic, and holds what was read to a property of its own. Checksums would turn nearly
-//! every mutation away, so they are made right.
+//! Each takes any bytes, must not panic, and checks a property of the decoded value. Checksums would turn nearly every
+//! mutation away, so they are made right.
 
 use bytes::Bytes;
 use model::{Generation, LogIndex, ShardId};
@@ -18,7 +19,7 @@ use crate::payload::{Applied, GroupId, Payload};
 use crate::ring::{RingCommand, RingMachine, RingState};
 use crate::state_machine::Machine;
 
-/// A command of the ring; what was read is written and read as the same, and is taken or refused.
+/// A decoded ring command must round-trip, and be applied or refused.
 pub fn ring_command(bytes: &[u8]) {
     let Ok(command) = RingCommand::decode(bytes) else {
         return;
@@ -36,14 +37,14 @@ pub fn ring_command(bytes: &[u8]) {
     ring_state(&machine.snapshot().state);
 }
 
-/// The ring's state; what was read is written and read as the same.
+/// A decoded ring state must round-trip.
 pub fn ring_state(bytes: &[u8]) {
     let Ok(state) = RingState::decode(bytes) else { return };
     let again = state.encode();
     assert_eq!(RingState::decode(&again).expect("we wrote it").encode(), again);
 }
 
-/// What the log keeps: an entry, a vote, a position.
+/// The log's records: an entry, a vote, a position.
 pub fn log_entry(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     if let Ok(entry) = decode_entry(LogIndex(7), 3, &bytes) {

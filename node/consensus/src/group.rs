@@ -1,13 +1,14 @@
-//! The handle of one Raft group: propose, read, watch who leads, keep the log short.
+//! The handle of one Raft group: propose, linearizable read (ReadIndex), watch leadership, compact the log.
 //!
-//! Owned by whoever opened it through [`crate::Groups`]; clones share it. Invariants:
+//! Owned by the caller that opened it through [`crate::Groups`]; clones share it. Invariants:
 //! - [`Group::propose`] answers after the entry is synced on a majority and applied here.
 //! - An error says whether the entry may be committed all the same ([`ConsensusError::may_have_taken_effect`]); then a
 //!   second try needs its own way to be recognised.
 //! - No bytes are accepted without a share of the budgets of the group and the node.
 //! - Entries leave the log only in [`Group::snapshot_and_purge`], and only below a snapshot that is on disk.
 //!
-//! Out of scope: how peers are reached ([`crate::network`]), what entries mean ([`crate::Machine`]), who should lead.
+//! Out of scope: how peers are reached ([`crate::network`]), the meaning of entries ([`crate::Machine`]), leader
+//! placement.
 
 mod core;
 mod inbound;
@@ -36,13 +37,13 @@ use crate::payload::{Applied, GroupId, Payload};
 use crate::raft::{Types, index_of, raft_index};
 use crate::state_machine::{Machine, StateMachine};
 
-/// Longest an entry may be. Longer requests are split by who proposes them.
+/// Maximum entry size. The proposer splits longer requests.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// Bytes of proposals a group may have under way.
 pub const GROUP_IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
 /// Bytes of proposals a node may have under way in all its groups.
 pub const NODE_IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
-/// What an entry costs beyond its data: headers in memory, log and messages. Keeps a flood of empty entries bounded.
+/// An entry's overhead beyond its data: headers in memory, log and messages. Keeps a flood of empty entries bounded.
 const ENTRY_OVERHEAD_BYTES: usize = 512;
 /// How long to wait for openraft to take a snapshot before asking again; it ignores a request while one is being built.
 const SNAPSHOT_ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -182,7 +183,7 @@ impl<M: Machine> Group<M> {
     /// Committed entries above `after`, up to and including `upto`, oldest first, and how far they reach: all of them,
     /// or the first ones up to about `bytes_max`. Entries without payload are skipped but count as reached.
     ///
-    /// `upto` must not be above what was applied; what was handed to [`Machine::publish`] is not.
+    /// `upto` must not exceed the applied index; any index passed to [`Machine::publish`] is safe.
     ///
     /// Errors: `Rejected` when entries above `after` were purged.
     pub fn committed_entries(
@@ -211,7 +212,8 @@ impl<M: Machine> Group<M> {
             .first()
             .is_some_and(|entry| entry.log_id.index == first_above(after));
         if !begins_there && after < upto {
-            // Purged between the two looks, or the group was dropped with its log: whoever asks again would ask for ever.
+            // Purged between the two reads, or the group was dropped with its log: without an error the caller would
+            // retry for ever.
             return Err(ConsensusError::Purged {
                 group: core.id,
                 purged: core.status().purged,
@@ -269,7 +271,7 @@ impl<M: Machine> Group<M> {
         Ok(true)
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.leadership().current().leader
     }
@@ -280,7 +282,7 @@ impl<M: Machine> Group<M> {
         self.leadership().current().is_leader
     }
 
-    /// A view of who leads that can be awaited.
+    /// A watch on leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
         LeadershipWatch::new(self.core.node, self.core.raft.server_metrics())
     }
@@ -336,8 +338,8 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// What is wrong with this member's copy of the log; `None` while every read of it went well. The group may go on all the
-    /// same: a follower seldom reads, and the entry may leave the log before anybody needs it.
+    /// The corruption in this member's copy of the log; `None` while every read of it went well. The group may go on
+    /// all the same: a follower seldom reads, and the entry may leave the log before anybody needs it.
     pub fn damage(&self) -> Option<ConsensusError> {
         let source = self.core.log.failure()?;
         let group = self.core.id;
@@ -350,7 +352,7 @@ impl<M: Machine> Group<M> {
         self.core.resign(within).await;
     }
 
-    /// Stops taking part. What was proposed and not answered yet has an unknown outcome.
+    /// Stops the group. Unanswered proposals have an unknown outcome.
     pub async fn shutdown(&self) {
         self.core.shutdown().await;
     }

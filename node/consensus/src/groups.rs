@@ -1,4 +1,4 @@
-//! All groups of one node: one log, one directory of snapshots, one budget, one door for peers.
+//! Multi-Raft: all groups of one node share one log, one directory of snapshots, one budget, one entry point for peers.
 //!
 //! After a restart [`Groups::on_disk`] says which groups this node was a member of; each is opened with a new machine and
 //! comes back as far as it can alone. A group whose log was damaged refuses to open with [`crate::Kind::Corrupt`]: it
@@ -37,7 +37,7 @@ const ENTRY_CACHE_BYTES_MAX: usize = GROUP_IN_FLIGHT_BYTES_MAX;
 /// For a whole snapshot, at 2 MB/s for the largest ring.
 const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(30);
 
-/// What a node decides once about its groups.
+/// Options shared by all groups of a node.
 #[derive(Debug, Clone)]
 pub struct GroupsOptions {
     /// This node.
@@ -52,8 +52,8 @@ pub struct GroupsOptions {
     pub group_in_flight_bytes_max: usize,
     /// Bytes of proposals under way in all groups.
     pub node_in_flight_bytes_max: usize,
-    /// While this is true, shards here apply nothing of what is committed, as on a machine that is too busy. For
-    /// simulations; `None` on a node.
+    /// While this is true, shards here apply no committed entries, as on a machine that is too busy. For simulations;
+    /// `None` on a node.
     pub applying_waits: Option<watch::Receiver<bool>>,
 }
 
@@ -136,7 +136,7 @@ impl Groups {
         self.inner.budget.in_flight_bytes()
     }
 
-    /// Opens a group: installs its snapshot into `machine`, applies what is known to be committed, and takes part.
+    /// Opens a group: installs its snapshot into `machine`, applies the entries known to be committed, and takes part.
     ///
     /// A group that never was is empty and waits for [`Group::found`] or for a leader. A group of one voter leads, with
     /// everything applied, within milliseconds; await [`Group::wait_recovered`] before serving from any group.
@@ -245,8 +245,8 @@ impl Groups {
             .ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
     }
 
-    /// Gives away every leadership that another voter can take; for a planned stop. Groups that nobody can take, such
-    /// as those of one voter, keep it.
+    /// Gives away every leadership that another voter can take; for a planned stop. Groups without a successor, such as
+    /// those of one voter, keep it.
     pub async fn resign(&self, within: Duration) {
         let cores = self.cores();
         join_all(cores.iter().map(|core| core.resign(within))).await;
@@ -281,7 +281,7 @@ impl Groups {
         SnapshotFile::remove(&*inner.vfs, &inner.options.snapshot_dir, id)
     }
 
-    /// Closes all groups. The log stays open: it belongs to who opened it.
+    /// Closes all groups. The log stays open: it belongs to the caller.
     pub async fn shutdown(&self) {
         let slots = std::mem::take(&mut *self.inner.open.lock());
         let cores = slots.into_values().filter_map(|slot| match slot {

@@ -23,7 +23,7 @@ pub(crate) const SNAPSHOT_DIR: &str = "/data/snapshots";
 /// For everything that should take milliseconds; only a failing test waits this long.
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 
-/// What one machine has seen. The test keeps a clone.
+/// The record of one state machine's input. The test keeps a clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Journal(Arc<Mutex<Seen>>);
 
@@ -230,7 +230,7 @@ impl Node {
         (group, journal)
     }
 
-    /// What the disk holds if the power goes now.
+    /// The disk's contents after a power failure now.
     pub(crate) fn disk_after(&self, crash: Crash) -> SimVfs {
         self.vfs.crashed_copy(1, crash)
     }

@@ -1,6 +1,6 @@
 //! Raft for one node: many groups on one log, each replicating a small state machine of its own.
 //!
-//! Called by `server`. Everything of openraft stays in here; what goes to disk and to peers is our own bytes.
+//! Called by `server`. Everything of openraft stays in here; disk and network use our own encoding.
 //!
 //! ```text
 //! propose ─► Group ─► openraft ─► LogStore ─► wal (one segmented log for all groups)
@@ -69,11 +69,11 @@
 //! - Every member applies the same entries in the same order; a machine that is new after a restart sees each committed
 //!   entry once, on top of its last snapshot.
 //! - Nothing is accepted without a share of a byte budget: 32 MiB in flight per group, 256 MiB per node.
-//! - [`ConsensusError::kind`] says what to do next, [`ConsensusError::may_have_taken_effect`] whether a second try may
-//!   double what the first one did.
+//! - [`ConsensusError::kind`] gives the caller's next step, [`ConsensusError::may_have_taken_effect`] whether a retry
+//!   may apply the request twice.
 //!
-//! Out of scope: TCP and TLS (`server` implements [`PeerNetwork`]), what a span is, clocks and randomness (openraft takes
-//! both from its runtime).
+//! Out of scope: TCP and TLS (`server` implements [`PeerNetwork`]), spans, clocks and randomness (openraft takes both
+//! from its runtime).
 
 mod codec;
 mod error;

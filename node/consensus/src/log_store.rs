@@ -1,4 +1,4 @@
-//! One group's part of the node's log, as openraft wants to see it.
+//! openraft's log storage for one group, on the node's shared write-ahead log.
 //!
 //! Invariants:
 //! - An entry is readable when [`LogStore::append`] returns, and its callback runs after the sync, on the log's writer
@@ -8,8 +8,8 @@
 //! - Positions are counted from 1 in the log and from 0 in openraft; the conversion is in this file and in
 //!   [`crate::codec`].
 //!
-//! An error of the log stops the group: openraft cannot go on without it. Space must therefore be refused earlier, which
-//! is what [`crate::Group::propose`] does.
+//! An error of the log stops the group: openraft cannot go on without it. Space must therefore be refused earlier, as
+//! [`crate::Group::propose`] does.
 //!
 //! # Reads that end early
 //! openraft's state machine worker asks for a range of committed entries and counts all of it as applied when the stream
@@ -74,7 +74,7 @@ struct Shared {
 /// Recognises entries that this node proposed since it opened the group.
 ///
 /// Entries name their leader. A restarted leader does not resume its term but stands for election in a newer one
-/// (`enable_leader_restore`), so terms tell what it proposed before and after.
+/// (`enable_leader_restore`), so terms separate its proposals before and after the restart.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnEntries {
     node: NodeId,
@@ -114,7 +114,7 @@ impl LogStore {
         })
     }
 
-    /// Tells apart what `node` proposes from now on.
+    /// Identifies the entries that `node` proposes from now on.
     pub(crate) fn own_entries(&self, node: NodeId) -> OwnEntries {
         let after_term = self.shared.opened_in_term;
         OwnEntries { node, after_term }
@@ -130,7 +130,7 @@ impl LogStore {
         }
     }
 
-    /// The same; `None` when entries left the log meanwhile, so that what was read has a hole.
+    /// Reads entries; `None` if some left the log meanwhile, leaving a gap in the result.
     fn read_unless_changed(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Option<Vec<Entry>>> {
         let shared = &*self.shared;
         let state = shared.wal.state(shared.key);
@@ -146,7 +146,7 @@ impl LogStore {
         if cached_from == from {
             return Ok(Some(cached));
         }
-        // Older entries come from the log; what the cache has of the newer ones keeps its hints.
+        // Older entries come from the log; newer ones come from the cache, with their hints.
         let stored_end = cached_from.min(end);
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -212,7 +212,7 @@ impl LogStore {
         )
     }
 
-    /// What went wrong, if the group was stopped by its log.
+    /// The log error that stopped the group, if any.
     pub(crate) fn failure(&self) -> Option<WalError> {
         self.shared.failure.lock().clone()
     }
@@ -294,7 +294,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-/// What an entry counts for in the bounds of cache and reads.
+/// An entry's weight in the bounds of cache and reads.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => ENTRY_HEADER_BYTES + payload.data().len(),
@@ -345,9 +345,9 @@ impl RaftLogReader<Types> for LogStore {
         Ok(*self.shared.vote.lock())
     }
 
-    /// Nothing when the first entry asked for has left the log meanwhile: what is behind it does not follow what the reader,
-    /// a replication to a member that is far behind, has sent before. Sent all the same, it would end the group there.
-    /// openraft itself drops what a former leader's replication reads.
+    /// Returns nothing if the first requested entry was purged meanwhile: later entries would not follow those already
+    /// sent to a lagging member, and the gap would stop the group there. openraft itself discards reads by a former
+    /// leader's replication.
     async fn limited_get_log_entries(&mut self, from: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut entries = self.read(from, end, READ_BYTES_MAX)?;
         if entries.first().is_some_and(|first| first.log_id.index != from) {
@@ -428,7 +428,7 @@ impl RaftLogStorage<Types> for LogStore {
             .map_err(|error| self.shared.failed(error))
     }
 
-    /// Never above the last entry: openraft would look for what is between.
+    /// Never above the last entry: openraft would look for the entries in between.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let state = self.shared.wal.state(self.shared.key);
         let saved = state

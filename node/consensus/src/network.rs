@@ -1,15 +1,15 @@
-//! How members of a group reach each other: bytes in, bytes out.
+//! The transport interface between members of a group: opaque bytes in both directions.
 //!
-//! [`PeerNetwork`] is what `server` implements over HTTP/2, tests in memory ([`MemoryNetwork`]) and a single node not at
-//! all ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] is what openraft sees of it.
+//! `server` implements [`PeerNetwork`] over HTTP/2, tests in memory ([`MemoryNetwork`]) and a single node not at all
+//! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
-//! What an implementation must do:
+//! Requirements on an implementation:
 //! - Deliver to the member it was told to, or fail. Never answer for it: a made-up answer to a vote loses data.
 //! - [`PeerNetwork::stream`] keeps requests in order and many of them under way at once, answers in the same order,
 //!   and ends its answers when the requests end.
 //! - Keep [`TrafficClass::Control`] off the connection that carries entries, so that a large append cannot delay a heartbeat.
 //!
-//! Out of scope: who may connect, and where a node lives (`server` asks the ring).
+//! Out of scope: authentication and address lookup (`server` asks the ring).
 
 mod client;
 mod memory;
@@ -36,7 +36,7 @@ pub struct Peer {
     pub group: GroupId,
 }
 
-/// What kind of traffic a message is.
+/// The class of a message, by which the transport separates traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TrafficClass {
     /// Votes, heartbeats, transfers of leadership: small and urgent.
@@ -61,7 +61,7 @@ pub enum PeerError {
     Refused(#[source] Source),
 }
 
-/// Carries messages between nodes. See the header of this file for what it must do.
+/// Carries messages between nodes. See the header of this file for the requirements.
 pub trait PeerNetwork: Debug + Send + Sync + 'static {
     /// Sends one message and waits for its answer, at most `within`.
     fn call(

@@ -1,9 +1,10 @@
-//! What is proposed to a group, and where it came to stand.
+//! The payload of a proposal, and its position in the log.
 //!
-//! A [`Payload`] is bytes that travel and are stored, plus an optional hint that does neither: the object the bytes were
-//! made from. A leader that proposes an entry gets the same object back when the entry is applied a few milliseconds
-//! later, so that it need not decompress and decode what it has just encoded. A hint is never the only copy of anything:
-//! after a restart, on a follower, or when the cache of recent entries was full, an entry arrives without it.
+//! A [`Payload`] is bytes that travel and are stored, plus an optional hint that does neither: the object the bytes
+//! were made from. A leader that proposes an entry gets the same object back when the entry is applied a few
+//! milliseconds later, so that it need not decompress and decode the bytes that it has just encoded. A hint is never
+//! the only copy of anything: after a restart, on a follower, or when the cache of recent entries was full, an entry
+//! arrives without it.
 
 use std::any::Any;
 use std::fmt;
@@ -33,12 +34,12 @@ impl fmt::Display for GroupId {
 /// Where an entry stands in the log of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Applied {
-    /// Its position, counted from 1.
+    /// The entry's index, counted from 1.
     pub index: LogIndex,
     /// The term of the leader that proposed it.
     pub term: u64,
-    /// Whether this node proposed it, and since it opened the group. Of everybody who ever applies an entry, at most one
-    /// sees true: an entry that is read back after a restart is nobody's.
+    /// Whether this node proposed the entry since it opened the group. True for at most one application of an entry,
+    /// and never for one replayed after a restart.
     pub is_own: bool,
 }
 

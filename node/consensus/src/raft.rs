@@ -1,10 +1,11 @@
-//! Which openraft this is: its type parameters and its timings. No other crate sees an openraft name.
+//! openraft's configuration: its type parameters and its heartbeat and election timeouts. No other crate sees an
+//! openraft name.
 //!
 //! Leader ids carry the node (openraft's "advanced" form, which its own fuzzer, Jepsen suite and largest user run), so two
 //! candidates of one term are ordered and a split vote cannot tie.
 //!
 //! openraft counts entries from 0 and we count from 1, so that 0 can mean "before the first entry". The conversion is
-//! [`index_of`] and [`raft_index`] and happens only at the edge of this crate, and once more in what goes to disk.
+//! [`index_of`] and [`raft_index`] and happens only at the edge of this crate, and once more in the on-disk encoding.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The ring: the one group that knows who is in the cluster, who has which shard, and which blocks exist.
+//! The ring: the metadata Raft group, which holds the members, the shard map and the block catalog.
 //!
 //! [`RingState`] is pure: a command and the time stamp that came with it in, a changed state or a refusal out, the same
 //! on every member. [`RingMachine`] lets a [`crate::Group`] replicate it and gives readers an immutable copy after every
@@ -11,11 +11,11 @@
 //!   never lose sight of entries that an unaware leader still acknowledged.
 //! - Ring time never goes backwards by itself, only by [`Body::ResetClock`]. A jump of more than [`JUMP_NANOS`] makes it
 //!   untrusted until it has gone on calmly for as long: then nothing may be deleted for its age.
-//! - Whoever holds a lease has a fence number that nobody had before.
+//! - Every lease holder has a fencing token that was never issued before.
 //! - A command that carries a [`Guard`] does nothing once that lease has passed on.
 //! - Equal states encode to equal bytes; a snapshot taken and installed changes nothing.
 //!
-//! Out of scope: who decides what to propose (`server`), the catalog's rules ([`catalog`]).
+//! Out of scope: choosing the commands (`server`), the catalog's rules ([`catalog`]).
 
 mod clock;
 mod command;
@@ -42,7 +42,7 @@ pub use self::state::{RingState, SETTINGS_BYTES_MAX, TENANTS_MAX, TenantRecord};
 use crate::payload::{Applied, Payload};
 use crate::state_machine::{Machine, MachineError, MachineSnapshot, SnapshotPoint};
 
-/// What the ring answers to a command.
+/// The result of applying a ring command.
 pub type RingResponse = Result<RingChange, RingCommandError>;
 
 /// The ring's state at some point of its log.
@@ -50,15 +50,15 @@ pub type RingResponse = Result<RingChange, RingCommandError>;
 pub struct RingView {
     /// Which entries are in it.
     pub applied: LogIndex,
-    /// What they add up to.
+    /// The state after the applied entries.
     pub state: RingState,
 }
 
-/// Answers that a member remembers. Whoever had a command proposed by the leader waits for it here for seconds; the ring
-/// agrees on some tens of commands in a second.
+/// Answers that a member remembers. A node that forwarded a command to the leader waits for the answer here for
+/// seconds; the ring agrees on some tens of commands in a second.
 const ANSWERS_MAX: usize = 4_096;
 
-/// What the ring answered to its latest commands, on this member.
+/// The results of the ring's latest commands, on this member.
 ///
 /// The same commands give the same answers everywhere, so a node that had another one propose for it learns the answer by
 /// applying the command itself; then its own view shows the change too.

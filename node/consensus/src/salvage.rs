@@ -1,8 +1,8 @@
-//! What is left of a group whose log is damaged, read past Raft.
+//! Salvages the intact entries of a group with a corrupt log, bypassing Raft.
 //!
-//! A group that lost an entry must neither vote nor answer, but what is intact may be nowhere else: the copy of a group of one
-//! voter, or the only disk that was found again. Each entry read here was appended once; whether it was committed, nobody
-//! says.
+//! A group that lost an entry must neither vote nor answer, but its intact entries may exist nowhere else: the copy of
+//! a group of one voter, or the only disk that was found again. Each entry read here was appended once; whether it was
+//! committed is unknown.
 
 use model::LogIndex;
 use openraft::EntryPayload;
@@ -16,7 +16,7 @@ use crate::payload::{Applied, GroupId, Payload};
 /// A part of a group's log.
 #[derive(Debug, Clone, Default)]
 pub struct Salvaged {
-    /// What is intact, oldest first, without entries that carry no payload.
+    /// The intact entries that carry a payload, oldest first.
     pub entries: Vec<(Applied, Payload)>,
     /// How far this part reaches; `None` when there was nothing left.
     pub reached: Option<LogIndex>,
@@ -29,12 +29,12 @@ pub fn groups_in(wal: &Wal) -> Vec<GroupId> {
     wal.groups().into_iter().filter_map(group_of).collect()
 }
 
-/// Reads what is intact above `after`, about `bytes_max` of it and at least one entry.
+/// Reads intact entries above `after`, about `bytes_max` of them and at least one entry.
 ///
 /// Errors: there is no such group.
 pub fn salvage(wal: &Wal, group: GroupId, after: LogIndex, bytes_max: usize) -> Result<Salvaged, ConsensusError> {
     let key = group_key(group)?;
-    // What was purged is in blocks, not lost.
+    // Purged entries are in blocks, not lost.
     let purged = wal.state(key).purged.map_or(0, |mark| mark.index);
     let after = after.0.max(purged);
     let found = wal.salvage(key, after + 1, bytes_max);

@@ -1,4 +1,4 @@
-//! The snapshot file of one group: its newest one, replaced as a whole.
+//! The Raft snapshot file of one group, the basis of log compaction: its newest one, replaced as a whole.
 //!
 //! A snapshot is small (a watermark and dedup headers, or the ring's state of at most 20 MB), so it is written in one go
 //! beside the log: to a temporary name, synced, renamed, directory synced. Only then may the log below it be purged.
@@ -10,7 +10,7 @@
 //! - A snapshot from the leader is on disk before openraft hears of it: for openraft a snapshot that cannot be installed
 //!   is the end of the group, while one that is refused before comes again when there is room.
 //!
-//! Out of scope: what is in a snapshot (the machine), when one is taken ([`crate::Group::snapshot_and_purge`]).
+//! Out of scope: a snapshot's contents (the machine), when one is taken ([`crate::Group::snapshot_and_purge`]).
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -26,7 +26,7 @@ use crate::error::ConsensusError;
 use crate::payload::GroupId;
 use crate::raft::{SnapshotMeta, index_of};
 
-/// Largest snapshot that is read back: ten times what the ring may grow to.
+/// Largest snapshot that is read back: ten times the ring's maximum size.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The newest snapshot of one group, on disk.
@@ -34,14 +34,14 @@ pub(crate) struct SnapshotFile {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     group: GroupId,
-    /// What the file describes; `None` until the first one. Held while writing, so writers take turns.
+    /// The current snapshot's metadata; `None` until the first one. Held while writing, so writers take turns.
     current: Mutex<Option<SnapshotMeta>>,
-    /// What the file of a received snapshot describes that is not installed yet.
+    /// The metadata of a snapshot that is received but not yet installed.
     received: Mutex<Option<SnapshotMeta>>,
 }
 
 impl SnapshotFile {
-    /// Finds the group's snapshot in `dir`, checks it, and removes what an interrupted write left.
+    /// Finds the group's snapshot in `dir`, checks it, and removes leftovers of an interrupted write.
     pub(crate) fn open(vfs: Arc<dyn Vfs>, dir: &Path, group: GroupId) -> Result<Self, ConsensusError> {
         let file = Self {
             vfs,
@@ -82,12 +82,12 @@ impl SnapshotFile {
         ConsensusError::Snapshot { path, source }
     }
 
-    /// What the newest snapshot describes.
+    /// The newest snapshot's metadata.
     pub(crate) fn current(&self) -> Option<SnapshotMeta> {
         self.current.lock().clone()
     }
 
-    /// Writes a snapshot unless a newer one is there; returns what is current afterwards.
+    /// Writes a snapshot unless a newer one is there; returns the metadata that is current afterwards.
     pub(crate) fn store(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<SnapshotMeta> {
         let mut current = self.current.lock();
         if let Some(there) = current.as_ref()
@@ -111,10 +111,10 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Forgets what was received and not installed.
+    /// Discards a received snapshot that was not installed.
     pub(crate) fn forget_received(&self) {
         if self.received.lock().take().is_some() {
-            // What cannot be removed is written over by the next one.
+            // If the removal fails, the next snapshot overwrites the file.
             let _ = self.vfs.remove(&self.received_path());
         }
     }
@@ -151,7 +151,7 @@ impl SnapshotFile {
         };
         let written = write();
         if written.is_err() {
-            // A full disk needs the room; what cannot be removed goes with the next attempt or the next start.
+            // A full disk needs the room; if the removal fails, the file goes with the next attempt or the next start.
             let _ = self.vfs.remove(path);
         }
         written

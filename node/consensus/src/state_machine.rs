@@ -1,8 +1,8 @@
-//! From openraft's state machine to ours.
+//! Adapts our state machine trait to openraft's.
 //!
 //! A [`Machine`] is a plain synchronous object that turns committed entries into state, in order, once each. This file
 //! feeds it: in runs, giving the runtime back between them, and answering proposers only after the machine had the
-//! chance to publish a run to its readers, so that whoever was answered can read what was written.
+//! chance to publish a run to its readers, so that a proposer can read its own writes.
 //!
 //! A snapshot may describe an older state than the one applied ([`SnapshotPoint::At`]): a shard's snapshot stands at its
 //! flush watermark and the log keeps the live tail above it. To label such a snapshot, [`History`] remembers which
@@ -31,15 +31,15 @@ use crate::snapshot::SnapshotFile;
 
 /// After this many bytes applied in one go the runtime gets a turn: a machine that decodes spends about 2 ms on them.
 const RUN_BYTES: usize = 512 << 10;
-/// And after this many entries.
+/// A run also ends after this many entries.
 const RUN_ENTRIES: usize = 64;
 
-/// What a group replicates.
+/// The replicated state machine of a group.
 ///
 /// Called from one task at a time, always in log order. After a restart the machine is new: it gets
 /// [`Machine::install`] with the last snapshot if there is one, then every committed entry above it again.
 pub trait Machine: Send + 'static {
-    /// What [`crate::Group::propose`] answers.
+    /// The result type of [`crate::Group::propose`].
     type Response: Send + Sync + 'static;
 
     /// Takes in one committed entry. Must depend on nothing but the state and the arguments.
@@ -75,8 +75,8 @@ pub struct MachineSnapshot {
 pub enum SnapshotPoint {
     /// All that were applied.
     Applied,
-    /// Those up to this index and none above; must not be above what was applied. Index 0 means that there is nothing
-    /// to keep yet.
+    /// The entries up to this index and none above; must not exceed the applied index. Index 0 means that there is
+    /// nothing to keep yet.
     At(LogIndex),
 }
 
@@ -116,7 +116,7 @@ impl<M: Machine> ErasedMachine for M {
     }
 }
 
-/// Which leader wrote what, and who the members were, from the last snapshot to the last applied entry.
+/// The leaders and memberships by log index, from the last snapshot to the last applied entry.
 #[derive(Debug, Default)]
 struct History {
     /// (first openraft index, leader), ascending. Grows by one per change of leader.
@@ -161,7 +161,7 @@ impl History {
             .unwrap_or_default()
     }
 
-    /// Forgets what lies below a snapshot.
+    /// Drops the history below a snapshot.
     fn trim(&mut self, raft_index: u64) {
         let leaders = self
             .leaders
@@ -188,7 +188,7 @@ pub(crate) struct StateMachine {
     history: History,
     file: Arc<SnapshotFile>,
     cache: Arc<EntryCache>,
-    /// Whoever waits for the end of the group waits for this one and for its snapshots too.
+    /// Makes the group's shutdown wait for this state machine and its snapshots.
     alive: Option<TaskTrackerToken>,
     /// See [`crate::GroupsOptions::applying_waits`].
     waits: Option<watch::Receiver<bool>>,
@@ -215,13 +215,13 @@ impl StateMachine {
         }
     }
 
-    /// The same, which tells its machine what this node proposed.
+    /// Lets the machine know which entries this node proposed.
     pub(crate) fn knowing(mut self, own: OwnEntries) -> Self {
         self.own = Some(own);
         self
     }
 
-    /// The same, which `ends` waits for, and which applies nothing while `waits` is true.
+    /// Makes `ends` wait for this state machine, and pauses applying while `waits` is true.
     pub(crate) fn run_by(mut self, ends: &TaskTracker, waits: Option<watch::Receiver<bool>>) -> Self {
         self.alive = Some(ends.token());
         self.waits = waits;
@@ -267,7 +267,7 @@ impl StateMachine {
         next.or_else(|| self.file.current().and_then(|meta| meta.last_log_id))
     }
 
-    /// What a snapshot taken now would be; `None` if it would not be newer than the current one.
+    /// Takes a snapshot; `None` if it would not be newer than the current one.
     fn next_snapshot(&mut self) -> Option<(SnapshotMeta, Bytes)> {
         let taken = self.machine.get_mut().snapshot();
         let applied = self.applied?;
@@ -322,7 +322,7 @@ impl RaftStateMachine<Types> for StateMachine {
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + Send,
     {
         if let Some(waits) = &mut self.waits {
-            // An error: who made it wait is gone.
+            // An error means that the sender is gone, which also ends the wait.
             let _ = waits.wait_for(|waits| !waits).await;
         }
         let mut run = Vec::new();
@@ -390,7 +390,7 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Writes a snapshot whose content was taken when the builder was made.
 pub(crate) struct SnapshotBuilder {
     file: Arc<SnapshotFile>,
-    /// `None` when there is nothing newer than what the file holds.
+    /// `None` when there is nothing newer than the stored snapshot.
     next: Option<(SnapshotMeta, Bytes)>,
     /// A snapshot that is written after its group was removed would stay for ever.
     _alive: Option<TaskTrackerToken>,
@@ -401,8 +401,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     /// Writes on a thread that may wait for the disk: a few megabytes and a sync would hold up one of few workers.
     ///
-    /// A disk that does not take the snapshot is no error: to openraft that would be the end of the group, and all that is
-    /// lost is that the log stays as long as it is. Whoever waits for the snapshot asks again.
+    /// A disk that does not take the snapshot is no error: to openraft that would be the end of the group, and all that
+    /// is lost is that the log stays as long as it is. A caller that waits for the snapshot asks again.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>> {
         let (file, next) = (self.file.clone(), self.next.take());
         let write = move || {

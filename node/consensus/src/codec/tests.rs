@@ -1,4 +1,4 @@
-//! What is written is read back; nothing else panics. One line of each form is frozen.
+//! Encoded values round-trip, and other input never panics. One line of each form is frozen.
 
 use std::collections::BTreeSet;
 

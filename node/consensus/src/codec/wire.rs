@@ -16,7 +16,7 @@ use crate::raft::{Types, Vote};
 /// One message between two members of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerMessage {
-    /// What it is.
+    /// The encoded message header.
     pub head: Bytes,
     /// The data of the entries it carries, or a snapshot; empty for most kinds.
     pub parts: Vec<Bytes>,
@@ -36,7 +36,7 @@ impl PeerMessage {
     }
 }
 
-/// What one member asks of another.
+/// A Raft RPC between members.
 #[derive(Debug)]
 pub(crate) enum Request {
     Vote(VoteRequest<Types>),

@@ -1,4 +1,4 @@
-//! What a group is made of, whatever its machine, and what openraft's errors mean to us.
+//! The parts of a group that do not depend on its state machine, and the translation of openraft's errors.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::payload::GroupId;
 use crate::raft::{LogId, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
-/// What a group is made of, whatever its machine.
+/// The parts of a group that do not depend on its state machine.
 pub(crate) struct Core {
     pub(crate) id: GroupId,
     pub(crate) node: NodeId,
@@ -34,14 +34,14 @@ pub(crate) struct Core {
     pub(crate) receiving: tokio::sync::Mutex<()>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) node_budget: Arc<Budget>,
-    /// Somebody asked for the end; without it, an end is a failure.
+    /// Shutdown was requested; otherwise a stop is a failure.
     pub(crate) closing: AtomicBool,
-    /// It never stands for election again.
+    /// This member never stands for election again.
     pub(crate) has_resigned: AtomicBool,
 }
 
 impl Core {
-    /// Ends the group. Afterwards nothing of it reads the log or writes a snapshot: what was committed is applied.
+    /// Ends the group. Afterwards nothing of it reads the log or writes a snapshot: committed entries are applied.
     pub(crate) async fn shutdown(&self) {
         self.closing.store(true, Ordering::Release);
         if self.raft.shutdown().await.is_err() {
@@ -59,7 +59,8 @@ impl Core {
         GroupStatus::new(&metrics, self.budget.in_flight_bytes())
     }
 
-    /// The same, asked of the group itself: right after opening, the metrics are not filled yet.
+    /// Whether this node is the sole voter, read from Raft's state: right after opening, the metrics are not filled
+    /// yet.
     pub(crate) async fn knows_it_is_sole_voter(&self) -> Result<bool, ConsensusError> {
         let node = self.node.0;
         let only_me = move |state: &openraft::RaftState<Types>| {
@@ -191,7 +192,7 @@ impl Core {
     }
 }
 
-/// Why a group stopped by itself. openraft keeps only the text of what the log said, so the log is asked.
+/// Why a group stopped by itself. openraft keeps only the text of the log's error, so the log is asked.
 pub(crate) fn stopped_by(group: GroupId, log: &LogStore, fatal: Fatal<Types>) -> ConsensusError {
     match log.failure() {
         Some(source) => ConsensusError::Log { group, source },

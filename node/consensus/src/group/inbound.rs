@@ -1,4 +1,4 @@
-//! What peers ask of this member.
+//! Handles inbound Raft RPCs from peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::raft::{LeaderId, Types, Vote};
 
 /// How often a full queue of the log is looked at again; it drains at the speed of the disk.
 const ROOM_RETRY: Duration = Duration::from_millis(5);
-/// For one second in all, well within what the leader waits for an answer.
+/// One second in total, well within the leader's RPC timeout.
 const ROOM_TRIES: u32 = 200;
 
 type Snapshot = openraft::Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>;
@@ -97,13 +97,13 @@ impl Core {
             Ok(result) => Ok(encode_append_response(&result)),
             Err(fatal) => Err(PeerError::Refused(fatal.into())),
         });
-        // What could not be taken ends the requests and is then said as the last answer.
+        // A rejected request ends the input stream; its error becomes the last response.
         let last =
             stream::once(async move { bad.lock().take() }).filter_map(|bad| futures::future::ready(bad.map(Err)));
         Box::pin(answers.chain(last))
     }
 
-    /// Puts a snapshot on disk, and then in the place of what the group holds.
+    /// Persists a snapshot, then installs it in place of the group's state.
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<SnapshotResponse<Types>, PeerError> {
         let _one_at_a_time = self.receiving.lock().await;
         let (file, meta, state) = (self.snapshots.clone(), snapshot.meta.clone(), snapshot.snapshot.clone());
@@ -121,7 +121,8 @@ impl Core {
     /// Waits until the log takes these entries without holding up its caller, and refuses them when it cannot.
     ///
     /// For openraft a refused append is the end of the group here; refused before that, the leader tries again later.
-    /// The limit is higher for longer than that of [`super::Group::propose`], so that what a leader has accepted finds room.
+    /// The limit is higher for longer than that of [`super::Group::propose`], so that an entry that a leader has
+    /// accepted finds room.
     async fn make_room(&self, request: &AppendEntriesRequest<Types>) -> Result<(), PeerError> {
         if request.entries.is_empty() || space_for(&request.entries) == Space::Reserved {
             return Ok(());

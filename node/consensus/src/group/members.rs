@@ -1,4 +1,4 @@
-//! Who is in a group. Shard groups are told once, at their birth; only the ring changes its members later.
+//! Raft membership changes. A shard group's members are set once, at creation; only the ring's change later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,14 +55,14 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// openraft stands once when a group is founded, and again after its election timeout. Members open a group at different
-    /// times, and one that has not yet cannot vote. So the founder asks whether it would be elected, which disturbs nobody,
-    /// until a majority says so: then an election begins, and is given its time.
+    /// openraft stands once when a group is founded, and again after its election timeout. Members open a group at
+    /// different times, and one that has not yet cannot vote. So the founder asks whether it would be elected
+    /// (pre-vote), which is not disruptive, until a majority says so: then an election begins, and is given its time.
     async fn stand_until_heard(&self) -> Result<(), ConsensusError> {
         let (core, mut leadership) = (&self.core, self.leadership());
         let mut term = u64::MAX;
         for _ in 0..ASKS_MAX {
-            // In term 0 the founder is named, who leads nobody.
+            // In term 0 the founder is reported as leader although it was not elected.
             let is_over = |now: Leadership| now.term > term || now.term > 0 && now.leader.is_some();
             if let Ok(over) = tokio::time::timeout(ASK_AGAIN, leadership.wait_for(is_over)).await {
                 return over.map(|_| ()).ok_or_else(|| core.stopped());

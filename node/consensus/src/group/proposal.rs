@@ -1,4 +1,4 @@
-//! A proposal on its way: its share of the byte budgets, and the way back to whoever waits.
+//! An in-flight proposal: its share of the byte budgets, and the channel to the proposer.
 //!
 //! openraft bounds messages, not bytes: with 64 KiB entries its queues would hold gigabytes. So every proposal first takes
 //! a [`Permit`] from its group's [`Budget`] and from its node's. The permit travels with the responder and is given back
@@ -95,7 +95,7 @@ impl Permit {
     }
 }
 
-/// What openraft calls when it is done with a proposal.
+/// The callback by which openraft completes a proposal.
 pub(crate) struct ProposalResponder<T> {
     done: oneshot::Sender<T>,
     permit: Option<Permit>,

@@ -1,4 +1,4 @@
-//! One voter: what a laptop runs, and what every shard of a single node is.
+//! Single-voter groups, as on a standalone node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -162,7 +162,7 @@ async fn the_log_can_be_read_back_above_the_watermark() {
     node.stop().await;
 }
 
-/// Who reads a tail back asks for the rest until it has all: an answer without entries would keep it asking for ever.
+/// A tail replay asks for the rest until it has all: an answer without entries would keep it asking for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_was_forgotten_is_not_an_empty_one() {
     let (node, group, _) = single().await;
@@ -227,7 +227,7 @@ async fn a_disk_without_room_for_a_snapshot_stops_no_group() {
         ),
         "{error:?}"
     );
-    // It goes on, keeps what it has, and takes the snapshot when there is room.
+    // The group goes on, keeps its log, and takes the snapshot when there is room.
     let third = propose(&group, "c").await.unwrap();
     assert_eq!(group.status().snapshot, first);
     node.vfs.set_capacity(None);

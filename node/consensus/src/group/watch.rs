@@ -1,4 +1,4 @@
-//! Who leads and how far everyone is, without openraft's names.
+//! Leadership and replication progress, without openraft's types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +13,7 @@ use openraft::{RaftMetrics, ServerState};
 
 use crate::raft::{Types, index_of};
 
-/// Who leads a group, as one node sees it.
+/// A group's leadership, as one node sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// `None` while an election is on, or when the leader has not been heard of yet.
@@ -36,7 +36,7 @@ impl LeadershipWatch {
         Self { node, metrics }
     }
 
-    /// What is true now.
+    /// The latest known leadership.
     pub fn current(&self) -> Leadership {
         let metrics = self.metrics.borrow_watched();
         let leader = metrics.current_leader.map(NodeId);
@@ -76,7 +76,6 @@ impl fmt::Debug for LeadershipWatch {
 /// Where a group stands on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Who leads.
     pub leadership: Leadership,
     /// The last entry in the log here.
     pub last: LogIndex,
@@ -88,9 +87,9 @@ pub struct GroupStatus {
     pub snapshot: LogIndex,
     /// Up to where entries have left the log.
     pub purged: LogIndex,
-    /// Who votes, in both halves of a change that is under way.
+    /// The voters, of both configurations during joint consensus.
     pub voters: BTreeSet<NodeId>,
-    /// Who follows without a vote.
+    /// Non-voting members.
     pub learners: BTreeSet<NodeId>,
     /// How far each other member has the log on disk; only on the leader.
     pub matched: BTreeMap<NodeId, LogIndex>,

@@ -1,11 +1,11 @@
-//! Who stands for election when a leader has fallen silent, and when.
+//! Raft leader election and failover: which member starts an election when the leader falls silent, and when.
 //!
 //! openraft waits until the leader's lease is over and then for a time it draws, 4.5 to 6 s in all with
 //! [`Timing::default`]: the drawn time keeps followers from standing against each other. Here they take turns instead: the
 //! first one stands when the lease is over, the next one a moment later. openraft's own timeouts go on behind it.
 //!
-//! Invariants: a member first asks whether it would be elected, and nobody who has heard of the leader within its
-//! lease says so. A slow disk silences no leader: heartbeats are sent and noted without a sync.
+//! Invariants: a member first asks whether it would be elected (pre-vote), and a member that has heard from the leader
+//! within its lease refuses. A slow disk silences no leader: heartbeats are sent and noted without a sync.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -78,8 +78,8 @@ impl Core {
     }
 }
 
-/// How many others stand before `me`; `None` for who has no vote. The order differs from group to group, so that what one
-/// node led does not all go to one other.
+/// How many others stand before `me`; `None` for a non-voter. The order differs from group to group, so that one node's
+/// leaderships do not all go to one other.
 fn place_among_heirs(voters: impl Iterator<Item = u64>, leader: u64, me: u64, salt: u64) -> Option<u32> {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15; // Knuth's multiplicative hash
     let rank = |node: u64| ((node ^ salt).wrapping_mul(ODD), node);

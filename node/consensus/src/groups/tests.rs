@@ -1,4 +1,4 @@
-//! Restarts: what was acknowledged is applied again, once, in order.
+//! Restarts: acknowledged entries are applied again, once, in order.
 
 use std::collections::BTreeSet;
 
@@ -97,7 +97,7 @@ async fn groups_of_one_log_do_not_mix() {
     node.stop().await;
 }
 
-/// Its state machine found the log empty, and took everything for applied.
+/// Regression: the state machine found the log empty, and took everything for applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_is_forgotten_when_what_it_committed_is_applied() {
     let (waits, applying_waits) = tokio::sync::watch::channel(false);

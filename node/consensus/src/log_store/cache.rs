@@ -1,7 +1,8 @@
-//! The newest entries of one group, until they are applied.
+//! The Raft entry cache: the newest entries of one group, until they are applied.
 //!
-//! They are kept here as objects so that applying an entry on the node that proposed it gets the proposer's hint back and
-//! decodes nothing. What was applied is let go at once: a follower that lags reads bytes from the log's own cache.
+//! Entries are kept here as objects so that applying an entry on the node that proposed it gets the proposer's hint
+//! back and decodes nothing. Applied entries are evicted at once: a follower that lags reads bytes from the log's own
+//! cache.
 //!
 //! Invariants: the entries are contiguous, and the newest one here is the newest of the log unless the cache is
 //! empty. Losing an entry costs a decode, never an answer.

@@ -80,8 +80,8 @@ async fn texts(store: &LogStore) -> Vec<String> {
     entries.iter().map(text).collect()
 }
 
-/// One store called back before its write was on disk and one never synced what followed a rotation.
-/// Here the log is driven by hand, so that the moment between the two can be looked at.
+/// One store called back before its write was on disk and one never synced the writes after a rotation. Here the log is
+/// driven by hand, so that the moment between the two can be looked at.
 #[tokio::test]
 async fn t90_the_callback_waits_for_the_sync() {
     let vfs = SimVfs::new(1);
@@ -174,7 +174,7 @@ async fn truncation_and_purge_survive_a_restart_and_leave_no_hole() {
     );
 }
 
-/// Found by the simulation: a member far behind was sent what was left, as if it followed what it had.
+/// Found by the simulation: a member far behind was sent the unpurged entries as if they followed its own.
 #[tokio::test]
 async fn who_replicates_from_an_entry_that_is_purged_gets_none_behind_it() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);
@@ -186,7 +186,7 @@ async fn who_replicates_from_an_entry_that_is_purged_gets_none_behind_it() {
     assert_eq!(from_first.first().map(|entry| entry.log_id.index), Some(4));
 }
 
-/// openraft counts what it asked for as applied when the stream ends, however much came.
+/// openraft counts the whole requested range as applied when the stream ends, however much came.
 #[tokio::test]
 async fn a_stream_that_lacks_a_committed_entry_ends_with_an_error() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);

@@ -1,4 +1,4 @@
-//! What openraft sees of a [`PeerNetwork`].
+//! Adapts a [`PeerNetwork`] to openraft's network interface.
 //!
 //! openraft's own multi-group helper overrides neither the append stream nor pre-votes, so it would send one append at a
 //! time and grant every pre-vote; hence this adapter.
@@ -164,11 +164,11 @@ impl NetStreamAppend<Types> for PeerClient {
 
 /// Ends a stream that would never send anything again.
 ///
-/// When the log has let go of entries that a member lacks, openraft sends it a snapshot. An earlier order to send just those
-/// entries may be taken up again meanwhile: the log has none of them, and openraft goes on asking a hundred times a second,
-/// deaf to what there is to do after the snapshot. The member then gets nothing until the next election. All of these requests
-/// are empty although something is committed behind them; one such request is how a commit is made known. At the end of a
-/// stream openraft looks for new orders.
+/// When the log has let go of entries that a member lacks, openraft sends it a snapshot. An earlier order to send just
+/// those entries may be taken up again meanwhile: the log has none of them, and openraft goes on asking a hundred times
+/// a second, ignoring its work after the snapshot. The member then gets nothing until the next election. All of these
+/// requests are empty although something is committed behind them; one such request is how a commit is made known. At
+/// the end of a stream openraft looks for new orders.
 fn while_there_is_use(
     input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
@@ -342,7 +342,7 @@ mod tests {
         LogId::new(LeaderId { term: 1, node_id: 1 }, index)
     }
 
-    /// Sends what comes after `previous`, so many entries, while `committed` is.
+    /// An append of `entries` entries after `previous`, with commit index `committed`.
     fn append(previous: u64, entries: u64, committed: u64) -> AppendEntriesRequest<Types> {
         let entry = |index| Entry {
             log_id: log_id(index),

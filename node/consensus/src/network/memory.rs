@@ -1,7 +1,7 @@
 //! Several nodes in one process, with links that can be cut and slowed.
 //!
 //! For tests of this crate and of those above it. Messages go through the same bytes as on a wire. Nothing here is
-//! random: a link does what it was last told.
+//! random: a link keeps its last configured state.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +20,7 @@ use crate::groups::{Groups, WeakGroups};
 /// Messages of one stream on a link at once.
 const ON_THE_WAY_MAX: usize = 64;
 
-/// What one direction between two nodes does to messages.
+/// The state of one direction between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Link {
     /// Delivers at once.
@@ -41,7 +41,7 @@ pub struct MemoryNetwork {
 struct Wires {
     nodes: HashMap<NodeId, WeakGroups>,
     links: HashMap<(NodeId, NodeId), Link>,
-    /// Messages and streams that anybody tried to send.
+    /// The number of attempted messages and streams.
     attempts: u64,
 }
 

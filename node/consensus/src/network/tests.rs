@@ -22,7 +22,7 @@ struct Cluster {
     network: MemoryNetwork,
     timing: Timing,
     members: Vec<Member>,
-    /// What was answered with success.
+    /// The proposals that were acknowledged.
     acknowledged: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl Cluster {
         self.members.iter().find(|member| member.node.id == id).unwrap()
     }
 
-    /// Takes a member down; what it acknowledged to its leader is on the disk that is returned, and nothing else.
+    /// Takes a member down; the returned disk holds only the entries that it acknowledged to its leader.
     async fn lose_power(&mut self, id: NodeId) -> SimVfs {
         let position = self.members.iter().position(|member| member.node.id == id).unwrap();
         let member = self.members.remove(position);
@@ -185,7 +185,7 @@ async fn t10_all_members_may_found_at_once() {
     cluster.stop().await;
 }
 
-/// Who founds a generation sees the map first; the others open theirs a moment later. Queries wait for its leader.
+/// A generation's founder sees the map first; the others open theirs a moment later. Queries wait for its leader.
 #[tokio::test(start_paused = true)]
 async fn t10_a_founder_leads_soon_after_the_others_have_opened_the_group() {
     let mut cluster = Cluster {
@@ -223,7 +223,7 @@ async fn t20_the_leader_dies_and_comes_back() {
     cluster.stop().await;
 }
 
-/// Leaders change in order, die and come back: what was written is one node's own, and that of no second one.
+/// Leaders change in order, die and come back: each entry is exactly one node's own.
 #[tokio::test(start_paused = true)]
 async fn t20_every_entry_is_its_proposers_own() {
     let mut cluster = Cluster::of(3).await;
@@ -319,7 +319,7 @@ async fn t20_leadership_is_handed_over() {
         .unwrap_err();
     assert_eq!(refused.kind(), Kind::NotLeader);
     cluster.write_many("b", 5).await;
-    // For a planned stop: whoever is furthest takes over, and the one that goes does not stand again.
+    // For a planned stop: the most up-to-date member takes over, and the one that goes does not stand again.
     cluster.member(heir).node.groups.resign(SOON).await;
     assert!(!cluster.member(heir).ring.is_leader());
     cluster.write_many("c", 5).await;
@@ -328,7 +328,7 @@ async fn t20_leadership_is_handed_over() {
     cluster.stop().await;
 }
 
-/// It can tell others to take over, although it can neither vote for them nor note that they did.
+/// The stalled leader can tell others to take over, although it can neither vote for them nor note that they did.
 #[tokio::test(start_paused = true)]
 async fn t50_a_leader_whose_disk_stands_still_is_replaced() {
     let mut cluster = Cluster::of(3).await;
@@ -353,7 +353,7 @@ async fn t50_a_leader_whose_disk_stands_still_is_replaced() {
     cluster.stop().await;
 }
 
-/// A leader that was cut off can neither acknowledge nor prove that it leads; what it took in the meantime is void.
+/// A leader that was cut off can neither acknowledge nor prove that it leads; its proposals of that time are void.
 #[tokio::test(start_paused = true)]
 async fn t50_a_leader_without_majority_answers_nothing() {
     let mut cluster = Cluster::of(3).await;
@@ -428,7 +428,7 @@ async fn t50_one_way_cuts_do_not_stop_writes() {
     }
 }
 
-/// The cluster, the disk of a member that was away for longer than the log reaches, and what the snapshot covers.
+/// The cluster, the disk of a member that was away for longer than the log reaches, and the snapshot's index.
 async fn without_one_that_missed_the_log() -> (Cluster, NodeId, SimVfs, LogIndex) {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("a", 10).await;
@@ -460,7 +460,7 @@ async fn without_one_that_missed_the_log() -> (Cluster, NodeId, SimVfs, LogIndex
     (cluster, away, disk, reached)
 }
 
-/// A member that was away for longer than the log reaches gets the snapshot, which is older than what was applied, and
+/// A member that was away for longer than the log reaches gets the snapshot, which is older than the applied index, and
 /// the tail.
 #[tokio::test(start_paused = true)]
 async fn t30_a_member_that_missed_the_log_gets_snapshot_and_tail() {

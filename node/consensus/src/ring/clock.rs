@@ -1,5 +1,5 @@
-//! The ring's time: wall time as its leader stamps it on every command, forced to never go backwards. The leader takes care that
-//! no single wrong clock gets into it (`server`).
+//! Cluster time, also called the ring's time: wall time as its leader stamps it on every command, forced to never go
+//! backwards. The leader takes care that no single wrong clock gets into it (`server`).
 
 use catalog::RingTime;
 

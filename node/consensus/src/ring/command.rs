@@ -1,4 +1,4 @@
-//! What can be asked of the ring, and how it answers.
+//! The ring's commands, results and errors.
 
 use bytes::Bytes;
 use catalog::{self, GroupKey};
@@ -6,14 +6,13 @@ use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
 use super::{Lease, LeaseName, NodeRecord, ShardRecord};
 
-/// A command as it is proposed: what, when, and on whose authority.
+/// A proposed command with its timestamp and optional lease guard.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RingCommand {
     /// When, nanoseconds since the Unix epoch: the proposer's wall clock, until the ring's leader puts its own stamp there.
     pub stamp_unix_nanos: u64,
     /// The lease without which it must do nothing; `None` for commands that need none.
     pub guard: Option<Guard>,
-    /// What.
     pub body: Body,
 }
 
@@ -22,13 +21,13 @@ pub struct RingCommand {
 pub struct Guard {
     /// Which lease.
     pub lease: LeaseName,
-    /// Who proposes.
+    /// The proposing node.
     pub holder: NodeId,
     /// The fence it was given.
     pub fence: u64,
 }
 
-/// What a command does.
+/// The operation of a command.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Body {
     /// Nothing but to move the clock.
@@ -42,11 +41,11 @@ pub enum Body {
         /// The first map, all of generation 1.
         shards: Vec<ShardRecord>,
     },
-    /// Adds a node or changes what is known of it.
+    /// Adds or updates a node's record.
     PutNode(NodeRecord),
     /// Removes a node that has no part in any live generation.
     RemoveNode(NodeId),
-    /// A new shard map: generations opened elsewhere, shards split. What is left out or changed is sealed.
+    /// A new shard map: generations opened elsewhere, shards split. Omitted or changed generations are sealed.
     SetShardMap {
         /// Must be the current epoch.
         epoch: u64,
@@ -57,16 +56,15 @@ pub enum Body {
     Seal {
         /// Which generation.
         key: GroupKey,
-        /// Its final entry.
+        /// The generation's final entry.
         last: LogIndex,
     },
     /// A sealed generation is covered by blocks and may be dropped by its members.
     Retire(GroupKey),
-    /// An operator gives up what a sealed generation still holds outside blocks: its disks are gone.
+    /// An operator gives up a sealed generation's unflushed spans: its disks are gone.
     Abandon(GroupKey),
     /// Sets a tenant's settings, which mean nothing to the ring.
     PutTenant {
-        /// Whose.
         tenant: TenantId,
         /// Limits, retention and the like, as `server` encodes them.
         settings: Bytes,
@@ -77,7 +75,6 @@ pub enum Body {
     AcquireLease {
         /// Which.
         lease: LeaseName,
-        /// For whom.
         holder: NodeId,
         /// From the ring time of this command on; at most ten minutes.
         duration_nanos: u64,
@@ -86,16 +83,15 @@ pub enum Body {
     ReleaseLease {
         /// Which.
         lease: LeaseName,
-        /// Who had it.
         holder: NodeId,
         /// With which fence.
         fence: u64,
     },
     /// Lets newer commands be proposed from now on.
     RaiseFeatureLevel(u32),
-    /// An operator corrects the clock. Leases end, and what waits for its deletion waits anew.
+    /// An operator corrects the clock. Leases end, and the grace periods of pending deletions restart.
     ResetClock {
-        /// What it should show.
+        /// The corrected time.
         unix_nanos: u64,
     },
     /// A change of the catalog.
@@ -105,10 +101,9 @@ pub enum Body {
     Restore(catalog::Catalog),
 }
 
-/// What a command did.
+/// The effect of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RingChange {
-    /// It was done.
     Done,
     /// Nothing was left to do.
     AlreadyDone,
@@ -127,13 +122,13 @@ pub enum RingCommandError {
     /// A catalog is restored before, never into, a cluster.
     #[error("the cluster is founded already")]
     Founded,
-    /// It is another cluster.
+    /// The ring belongs to another cluster.
     #[error("the cluster is {cluster:032x}")]
     OtherCluster { cluster: u128 },
     /// The guard's lease has passed on.
     #[error("lease {lease} has passed on")]
     Fenced { lease: LeaseName },
-    /// Somebody else has the lease, or there are too many.
+    /// Another node holds the lease, or there are too many leases.
     #[error("lease {lease} is held by {holder:?}")]
     LeaseHeld { lease: LeaseName, holder: Option<NodeId> },
     /// The map was changed meanwhile.
@@ -142,7 +137,7 @@ pub enum RingCommandError {
     /// Ranges overlap, leave a gap, or are too many.
     #[error("ranges do not partition the hash space")]
     BadPartition,
-    /// No members, too many, unknown ones, or a preferred leader who is none.
+    /// No members, too many, unknown ones, or a preferred leader that is not a member.
     #[error("bad members of shard {shard}")]
     BadMembers { shard: ShardId },
     /// The number is not new.
@@ -151,7 +146,7 @@ pub enum RingCommandError {
     /// Not a former generation.
     #[error("generation {key} is not sealed")]
     NotSealed { key: GroupKey },
-    /// It was sealed at another entry.
+    /// The generation was sealed at another entry.
     #[error("generation {key} is sealed at {last}")]
     SealedElsewhere { key: GroupKey, last: LogIndex },
     /// A record that no node would send, or one node too many.
@@ -160,7 +155,7 @@ pub enum RingCommandError {
     /// Unknown node.
     #[error("node {node} is unknown")]
     NoSuchNode { node: NodeId },
-    /// It still has, or may have, entries.
+    /// The node still has, or may have, entries.
     #[error("node {node} is a member of a live generation")]
     NodeInUse { node: NodeId },
     /// Too many tenants, or too large settings.

@@ -460,7 +460,7 @@ fn get_nodes(bytes: &[u8], number: u32) -> Result<BTreeSet<NodeId>> {
     Ok(ids.iter().map(|id| NodeId(u64::from_le_bytes(*id))).collect())
 }
 
-/// A name, a node and a number: what guards and leases are made of.
+/// Encodes the fields common to guards and leases: a name, a node and a number.
 fn put_held(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
     write_bytes(out, 1, lease.as_bytes());
     write_fixed64(out, 2, holder.0);

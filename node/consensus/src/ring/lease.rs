@@ -1,4 +1,4 @@
-//! Leases: at most one node does a job at a time, and an old holder can be told from the new one.
+//! Leases with fencing tokens: at most one node does a job at a time, and an old holder can be told from the new one.
 //!
 //! Expiry goes by ring time, so it may be early or late; that is why every lease has a fence number. Work that must not be
 //! done by an old holder carries its fence in a [`super::Guard`].
@@ -15,13 +15,12 @@ pub(super) const NAME_BYTES_MAX: usize = 200;
 /// Longest a lease is given for at once. A holder renews; a dead one must not block a job for longer.
 pub(super) const DURATION_NANOS_MAX: u64 = 600 * 1_000_000_000;
 
-/// What a lease is for, for example `compaction/<tenant>`.
+/// The job that a lease covers, for example `compaction/<tenant>`.
 pub type LeaseName = Arc<str>;
 
-/// Who does a job, and until when.
+/// A lease's holder, fencing token and expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// Who.
     pub holder: NodeId,
     /// Greater than any fence given before, for any job.
     pub fence: u64,
@@ -47,7 +46,7 @@ impl Leases {
         self.by_name.iter()
     }
 
-    /// Gives or renews a lease; `None` if somebody else has it, or if it cannot be given at all.
+    /// Gives or renews a lease; `None` if another node holds it, or if it cannot be given at all.
     pub(crate) fn acquire(&mut self, name: LeaseName, holder: NodeId, duration: u64, now: u64) -> Option<Lease> {
         let held = self.by_name.get(&name).filter(|lease| lease.expires_unix_nanos > now);
         let fence = match held {
@@ -86,7 +85,8 @@ impl Leases {
         self.by_name.clear();
     }
 
-    /// Whether this holder's lease has not passed on. It may have expired: nobody else has taken it, so no harm is done.
+    /// Whether this holder's lease has not passed on. It may have expired: no other node has taken it, so no harm is
+    /// done.
     pub(crate) fn is_held(&self, name: &str, holder: NodeId, fence: u64) -> bool {
         self.by_name
             .get(name)

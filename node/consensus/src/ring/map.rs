@@ -1,4 +1,5 @@
-//! Which shard owns which hashes, who has it, and what is left of former generations.
+//! Hash sharding. The shard map has each shard's hash range and members, and the sealed generations that are not yet
+//! retired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,13 +49,13 @@ impl HashRange {
 pub struct ShardRecord {
     /// Which.
     pub id: ShardId,
-    /// What it owns.
+    /// The hashes that the shard owns.
     pub range: HashRange,
-    /// Its current generation.
+    /// The current generation.
     pub generation: Generation,
     /// The voters of that generation, for as long as it lives.
     pub members: BTreeSet<NodeId>,
-    /// Who should lead when all is well; one of the members.
+    /// The preferred leader; one of the members.
     pub preferred: NodeId,
     /// Whether the generation takes over its predecessor's dedup set. Not if the predecessor could not be asked.
     pub inherits: bool,
@@ -73,11 +74,11 @@ impl ShardRecord {
 /// A generation that takes nothing new but may still hold entries that no block covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
-    /// What it owned.
+    /// The hashes that the generation owned.
     pub range: HashRange,
-    /// Who has its log.
+    /// The nodes that hold its log.
     pub members: BTreeSet<NodeId>,
-    /// Its final entry; `None` until its seal is known to be committed.
+    /// The final entry; `None` until its seal is known to be committed.
     pub last: Option<LogIndex>,
 }
 
@@ -100,7 +101,7 @@ impl ShardMap {
         self.shards.values().find(|shard| shard.range.contains(hash))
     }
 
-    /// What a generation owns, or owned before it was sealed; `None` when the map does not name it.
+    /// The hash range that a generation owns, or owned before it was sealed; `None` when the map does not name it.
     pub fn range_of(&self, key: GroupKey) -> Option<HashRange> {
         let current = self.shards.get(&key.shard).filter(|shard| shard.key() == key);
         let sealed = || self.sealed.get(&key).map(|sealed| sealed.range);

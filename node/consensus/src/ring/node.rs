@@ -9,12 +9,12 @@ pub const NODES_MAX: usize = 1_000;
 /// Longest pod name, zone or address: a DNS name and a port.
 pub(crate) const NAME_BYTES_MAX: usize = 320;
 
-/// What a node is there for at the moment.
+/// A node's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeState {
     /// Takes part; may be given shards.
     Active,
-    /// Keeps what it has, gets nothing new: it is about to leave or to restart.
+    /// Keeps its replicas but gets no new ones: it is about to leave or to restart.
     Draining,
     /// Gone for good, with its disk. Its shards must open new generations elsewhere.
     Lost,
@@ -31,7 +31,6 @@ pub struct NodeRecord {
     pub zone: Arc<str>,
     /// Where peers reach it, `host:port`.
     pub address: Arc<str>,
-    /// What it is there for.
     pub state: NodeState,
     /// The newest feature level its program understands.
     pub feature_level: u32,

@@ -1,4 +1,4 @@
-//! The state of the ring and what commands do to it.
+//! The ring's state and its transitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,24 +25,21 @@ pub struct TenantRecord {
     pub version: u64,
 }
 
-/// Everything the ring knows. Cloning it is cheap: what is large is shared until it changes.
+/// Everything the ring knows. Cloning it is cheap: large parts are copy-on-write.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RingState {
     /// 0 before bootstrap.
     pub cluster: u128,
     /// The ring's time.
     pub clock: RingClock,
-    /// What every node understands.
+    /// The feature level that every node supports.
     pub feature_level: u32,
-    /// Who is in the cluster.
     pub nodes: Arc<BTreeMap<NodeId, NodeRecord>>,
-    /// Who has what.
     pub map: Arc<ShardMap>,
     /// Settings of tenants that have their own.
     pub tenants: Arc<BTreeMap<TenantId, TenantRecord>>,
     /// Grows with every change of a tenant.
     pub tenants_version: u64,
-    /// Who does which job.
     pub leases: Leases,
     /// Which blocks exist.
     pub catalog: Catalog,
@@ -105,7 +102,7 @@ impl RingState {
             Body::RaiseFeatureLevel(level) => self.raise_feature_level(level),
             Body::ResetClock { unix_nanos } => {
                 self.clock.reset(unix_nanos);
-                // What was to end by the wrong time would end too late.
+                // Deadlines based on the wrong time would expire too late.
                 self.leases.end_all();
                 self.catalog.wait_anew(self.clock.now());
                 Ok(RingChange::Done)

@@ -492,7 +492,7 @@ fn unknown_commands_are_errors_and_unknown_fields_are_not() {
     );
 }
 
-/// One of each kind; what `testdata/v1/ring.txt` says, line by line.
+/// One command of each kind, matching `testdata/v1/ring.txt` line by line.
 fn one_of_each() -> Vec<Body> {
     let tenant = || TenantId::new("team-a").unwrap();
     let lease = || Arc::from("compaction/team-a");

@@ -1,4 +1,4 @@
-//! What a snapshot below the end is labelled with, and that its file never goes back.
+//! Tests the metadata of a snapshot below the applied index, and that its file never goes back.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -59,7 +59,7 @@ async fn snapshot_at(machine: &mut StateMachine, journal: &Journal, index: u64) 
 }
 
 proptest! {
-    /// Whatever leaders and members came and went, a snapshot at any applied index carries that entry's leader and the
+    /// For any history of leaders and members, a snapshot at any applied index carries that entry's leader and the
     /// members in force there, also after earlier snapshots trimmed the history.
     #[test]
     fn a_snapshot_is_labelled_with_what_held_there(

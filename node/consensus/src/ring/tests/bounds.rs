@@ -1,9 +1,9 @@
-//! What the ring holds of each kind: limit - 1, limit, limit + 1.
+//! The ring's size limits, each at limit - 1, limit, limit + 1.
 
 use super::*;
 use crate::ring::node::NAME_BYTES_MAX;
 
-/// Of a cluster with nodes 1 to `count`.
+/// The state of a cluster with nodes 1 to `count`.
 fn founded_with(count: u64) -> RingState {
     let mut state = founded();
     for id in 4..=count {
@@ -20,7 +20,7 @@ fn a_ring_has_so_many_nodes() {
         apply(&mut state, Body::PutNode(node(5_001))),
         Err(RingCommandError::BadNode { node: NodeId(5_001) })
     );
-    // Those that are in may still say where they are.
+    // Existing nodes may still update their addresses.
     let mut moved = node(5_000);
     moved.address = Arc::from("10.1.1.1:7946");
     assert_eq!(apply(&mut state, Body::PutNode(moved)), Ok(RingChange::Done));
