@@ -1,5 +1,5 @@
-//! How fast the log makes entries durable, against the ways it could have been built. Ratios within one run are what
-//! counts: disks and neighbours differ.
+//! How fast the log makes entries durable, against the ways it could have been built. Only ratios within one run count:
+//! disks and neighbours differ.
 //!
 //! `cargo run --release -p vivace-wal --example wal_bench -- <directory> [MiB per case]`
 //!

@@ -1,7 +1,7 @@
-//! What can go wrong in the log, each with the place where it did.
+//! Errors of the write-ahead log, each with its location.
 //!
-//! [`WalError::kind`] is what callers act on; the variants are for people and for logs. The error is `Clone` because
-//! one failed sync answers every caller of the batch.
+//! Callers act on [`WalError::kind`]; the variants are for people and for logs. The error is `Clone` because one failed
+//! sync answers every caller of the batch.
 
 use std::io;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ pub enum WalError {
     Closed,
 }
 
-/// What the reader of the error should do next.
+/// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
     /// Fix the request: it breaks the contract of the log and would fail again.
@@ -80,7 +80,7 @@ pub enum ErrorKind {
 }
 
 impl WalError {
-    /// Returns what to do about it.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::InvalidOptions { .. } | Self::TooLarge { .. } | Self::NotContiguous { .. } => ErrorKind::Rejected,

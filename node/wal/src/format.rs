@@ -1,4 +1,4 @@
-//! The bytes on disk, version 1. Everything is little-endian.
+//! The log's on-disk format and checksums, version 1. Everything is little-endian.
 //!
 //! ```text
 //! segment   [header block 4096][record][record]...                    file size = capacity, always
@@ -11,12 +11,12 @@
 //! ```
 //!
 //! - `header_crc` is CRC-32C over the incarnation followed by bytes 4..64, so a record copied from another node, or one
-//!   forged inside a payload by somebody who does not know the incarnation, is no record here.
-//! - `segment` makes what is left of a segment's former life invalid after it was recycled.
+//!   forged inside a payload without knowledge of the incarnation, is no record here.
+//! - `segment` invalidates the old records in a recycled segment.
 //! - `mark` is the position below which everything was durable when the record was written.
 //! - `group_seq` counts the records of one group, so that after a hole one can tell which groups lost something.
-//! - `sequence` 0 in a segment header means a spare that was never used; `oldest` and `previous_end` say what must
-//!   still be there in front of this segment, see [`crate::recovery`].
+//! - `sequence` 0 in a segment header means a spare that was never used; `oldest` and `previous_end` describe the data
+//!   that must still be there in front of this segment, see [`crate::recovery`].
 
 use std::fmt;
 
@@ -46,7 +46,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// What a record says. The numbers are on disk.
+/// The record type. The numbers are part of the on-disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
@@ -64,7 +64,7 @@ pub(crate) enum Kind {
     GroupDrop = 6,
     /// Something durable of the group was lost; holds until it is dropped.
     LostPromise = 7,
-    /// Says nothing, but carries a mark that covers what is before it.
+    /// An empty record whose mark covers the records before it.
     Mark = 8,
 }
 
@@ -174,7 +174,7 @@ fn record_header_crc(bytes: &[u8; RECORD_HEADER_BYTES], incarnation: u64) -> u32
     crc(&covered)
 }
 
-/// What a segment says about itself and about what is in front of it.
+/// Describes a segment and the segments that precede it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) incarnation: u64,
@@ -184,7 +184,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) capacity: u32,
 }
 
-/// What the first 4096 bytes of a file turned out to be.
+/// The result of parsing a file's first 4096 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeaderBlock {
     Ours(SegmentHeader),
@@ -239,7 +239,7 @@ impl SegmentHeader {
         }
     }
 
-    /// Returns what each copy says; `None` for one that is not intact.
+    /// Parses both copies; `None` for one that is not intact.
     pub(crate) fn copies(block: &[u8]) -> [Option<Self>; 2] {
         SEGMENT_HEADER_COPIES.map(|at| match Self::copy_at(block, at) {
             HeaderCopy::Ours(header) => Some(header),
@@ -273,7 +273,7 @@ impl SegmentHeader {
     }
 }
 
-/// What one of the two copies of a segment header turned out to be.
+/// The result of parsing one of the two copies of a segment header.
 enum HeaderCopy {
     Ours(SegmentHeader),
     Newer(u32),

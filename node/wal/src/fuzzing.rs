@@ -17,7 +17,7 @@ pub fn recover(bytes: &[u8]) {
         writer_mode: WriterMode::Manual,
         ..WalOptions::new(0xfeed_beef)
     };
-    // What was opened once opens again and says the same.
+    // A log that opened once must open again with the same state.
     let mut last = None;
     for _ in 0..2 {
         let Ok((wal, _)) = Wal::open(Arc::new(vfs.clone()), dir, options()) else {

@@ -1,8 +1,8 @@
 //! The index of one group: where each of its entries is, and its newest state records.
 //!
-//! Owned by [`crate::state::State`], under its lock. Invariants: the entries are contiguous, from `first` on,
-//! and above the purge mark. Removing something returns what it took in its segment, so that the segment can be given
-//! free later, when the removal is durable.
+//! Owned by [`crate::state::State`], under its lock. Invariants: the entries are contiguous, from `first` on, and above
+//! the purge mark. Removing something returns the space that it took in its segment, so that the segment can be freed
+//! later, when the removal is durable.
 
 use std::collections::VecDeque;
 
@@ -95,7 +95,7 @@ impl Group {
     }
 
     /// Lists the entries that lie in segments before `segment`, without walking all of them: copies are made of the
-    /// oldest entries, so they are a prefix, and what follows lies in order.
+    /// oldest entries, so they are a prefix, and the rest lies in order.
     pub(crate) fn slots_before(&self, segment: u64) -> impl Iterator<Item = (u64, &Slot)> {
         let indexed = (self.first..).zip(&self.slots);
         indexed

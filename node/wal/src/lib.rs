@@ -1,4 +1,5 @@
-//! The node's log: one stream of segments on disk, shared by all Raft groups of the node, durable before it says so.
+//! The write-ahead log (WAL): one stream of segments on disk, shared by all Raft groups of the node, durable before it
+//! acknowledges.
 //!
 //! Owns a directory. Called by `consensus`, which gives records their meaning; here they are opaque bytes with a group,
 //! an index and a term. Start at [`Wal::open`].
@@ -6,17 +7,17 @@
 //! Invariants:
 //! - **A completion called with `Ok` means the record survives the loss of power.** Completions come in the order of
 //!   the calls, votes and entries of all groups in one stream.
-//! - **A read returns what was appended, or an error naming the place; never anything else.**
+//! - **A read returns the appended bytes, or an error naming the place; never anything else.**
 //! - **The first failed write or sync is the last**: everything after it fails, the owner is told first
-//!   ([`WalOptions::on_fatal`]), and opening again decides what is true.
+//!   ([`WalOptions::on_fatal`]), and recovery at the next open determines the log's contents.
 //! - **A full disk refuses entries and nothing more**: segments are written full of zeros before they are used, so
 //!   running out of space happens while making a spare, never while writing a record.
-//! - **What was durable is never dropped silently**: bad bytes below the durable mark are reported, and the groups
+//! - **Durable data is never dropped silently**: bad bytes below the durable mark are reported, and the groups
 //!   concerned lose the right to vote and acknowledge ([`LostPromise`]).
 //! - Memory is bounded: the queue, the cache and one batch by bytes; the index takes 64 bytes for each entry kept.
 //!
-//! Out of scope: what an entry says, when to purge, clocks (except a stopwatch handed in), randomness, and the decision to
-//! abort.
+//! Out of scope: the contents of entries, when to purge, clocks (except a stopwatch handed in), randomness, and the
+//! decision to abort.
 //!
 //! ```text
 //! callers ──► Log (place, index, queue) ──► writer: pwritev, fdatasync ──► completions, in order

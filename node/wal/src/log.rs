@@ -1,7 +1,7 @@
-//! The log that all handles share, and the door through which records come in.
+//! The log that all handles share, and its append path.
 //!
 //! Locks, in this order: `stepping` (one batch at a time), then `state`. No file is touched under `state`, except in
-//! open and in [`WriterMode::Manual`], where nobody else is there to wait.
+//! open and in [`WriterMode::Manual`], where no other thread can be blocked.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct Log {
     pub(crate) state: Mutex<State>,
     /// Wakes the writer.
     pub(crate) work: Condvar,
-    /// Wakes those who wait for room in the queue or for a spare segment.
+    /// Wakes threads that wait for room in the queue or for a spare segment.
     pub(crate) room: Condvar,
     /// Wakes the pool.
     pub(crate) pool_work: Condvar,
@@ -112,7 +112,7 @@ impl Log {
         self.full(state)
     }
 
-    /// Wakes whoever has something to do after a change.
+    /// Wakes the threads that have work after a change.
     fn queued(&self, state: &mut State, urgent: bool) {
         self.gauge(state);
         if urgent {

@@ -1,4 +1,4 @@
-//! Counters of the log, plain atomics for the server to export. Nothing here decides anything.
+//! Metrics of the log, plain atomics for the server to export. Nothing here decides anything.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct WalMetrics {
     pub moved_bytes: AtomicU64,
     /// Calls refused for lack of space.
     pub refused_full: AtomicU64,
-    /// Reads that met bytes which are not what was written.
+    /// Reads that found corrupt bytes.
     pub corrupt_reads: AtomicU64,
     /// Bytes of sealed segments that were read again to find damage.
     pub scrubbed_bytes: AtomicU64,

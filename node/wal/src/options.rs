@@ -1,4 +1,4 @@
-//! What the owner of the log decides once, before opening it.
+//! Options of the log, fixed when it is opened.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use crate::WalError;
 use crate::format::SEGMENT_HEADER_BYTES;
 
-/// Who runs the writer.
+/// How the writer is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriterMode {
     /// Two threads of the log: one writes and syncs, one pre-writes segments.
     Threads,
-    /// Nobody: each [`crate::Wal::drive`] writes one batch. For simulations, where every step must be repeatable.
+    /// No threads: each [`crate::Wal::drive`] writes one batch. For simulations, where every step must be repeatable.
     Manual,
 }
 
@@ -37,12 +37,11 @@ pub struct WalOptions {
     pub batch_bytes_max: usize,
     /// Bound of recent entries kept in memory after they are durable, for followers that are almost up to date.
     pub cache_bytes_max: usize,
-    /// Who runs the writer.
     pub writer_mode: WriterMode,
     /// Called once, before any caller hears of it, when a write or sync failed. A process that serves should abort
-    /// here: after a failed sync nobody knows what is on the disk.
+    /// here: after a failed sync the disk's contents are unknown.
     pub on_fatal: Box<dyn Fn(&WalError) + Send + Sync>,
-    /// Monotonic time for the sync metrics; the log itself never asks what time it is.
+    /// Monotonic time for the sync metrics; the log itself never reads a clock.
     pub stopwatch: Box<dyn Fn() -> Duration + Send + Sync>,
 }
 

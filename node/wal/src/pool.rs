@@ -1,4 +1,4 @@
-//! Spare segments: written full of zeros ahead of need, or freed and waiting for their next life.
+//! Segment preallocation and recycling: spares are zero-filled ahead of need, or freed segments awaiting reuse.
 //!
 //! This is the only place where the file system can run out of space: a spare has all its blocks, and records only
 //! overwrite them. (Copy-on-write and thin-provisioned file systems break that assumption; there a full disk shows up
@@ -30,7 +30,7 @@ pub(crate) struct SpareSegment {
     pub(crate) file: Arc<dyn VfsFile>,
     pub(crate) path: PathBuf,
     pub(crate) capacity: u32,
-    /// What its header still says; 0 for a fresh one.
+    /// The old sequence number in its header; 0 for a fresh one.
     pub(crate) sequence: u64,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Pool {
     pub(crate) surplus: Vec<SpareSegment>,
     /// The last attempt to create a spare failed.
     pub(crate) disk_full: bool,
-    /// How many spares somebody waits for.
+    /// The number of spares that callers are waiting for.
     pub(crate) demand: usize,
     /// Number for the name of the next file.
     pub(crate) next_file: u64,
@@ -93,7 +93,7 @@ pub(crate) fn create_segment(
             sequence: 0,
         }),
         Err(error) => {
-            // Give back what was taken; if that fails too, the next open removes it.
+            // Release the disk space; if that fails too, the next open removes it.
             let _ = vfs.remove(&unfinished);
             let _ = vfs.remove(&path);
             Err(error)
@@ -178,7 +178,7 @@ impl Log {
         worked
     }
 
-    /// Removes the files of surplus spares, best effort: what stays is found again at the next open.
+    /// Removes the files of surplus spares, best effort: leftovers are found again at the next open.
     pub(crate) fn remove_surplus(&self) {
         let surplus = std::mem::take(&mut self.state.lock().pool.surplus);
         for spare in &surplus {

@@ -23,7 +23,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Returns the payload, if what is there is this record and intact.
+    /// Returns the payload if the stored record is the expected one and intact.
     pub(crate) fn load(&self, incarnation: u64, group: GroupKey, index: u64) -> Option<Bytes> {
         if let Some(payload) = &self.payload {
             return Some(payload.clone());
@@ -51,8 +51,8 @@ impl Log {
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<EntryRecord>, WalError> {
-        // Entries may be purged or moved while they are read without the lock. Then what was read so far is the answer;
-        // if that is nothing, the places are looked up again.
+        // Entries may be purged or moved while they are read without the lock. Then the entries read so far are
+        // returned; if there are none, the places are looked up again.
         loop {
             let mut entries: Vec<EntryRecord> = Vec::new();
             let wanted = {
@@ -92,7 +92,7 @@ impl Log {
         }
     }
 
-    /// Reads what is intact from `from` on, see [`crate::Wal::salvage`].
+    /// Reads intact entries from `from` on, see [`crate::Wal::salvage`].
     pub(crate) fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> Salvaged {
         let mut salvaged = Salvaged::default();
         let mut next = from;
@@ -107,7 +107,7 @@ impl Log {
                     bytes += payload.len();
                     salvaged.entries.push(EntryRecord { index, term, payload });
                 }
-                // It was moved while it was read.
+                // The entry was moved while it was read.
                 None if first_from(&self.state.lock(), group, next).is_some_and(|(_, _, now)| now.at != place.at) => {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! The file system of the operating system: `pread`, `pwritev`, `fdatasync`, `flock`.
+//! The log's writes and fsync on the real file system: `pread`, `pwritev`, `fdatasync`, `flock`.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
@@ -11,7 +11,7 @@ use crate::vfs::{Vfs, VfsFile, VfsLock};
 /// How many slices one `pwritev` may take: Linux and macOS refuse more (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 
-/// For the owner alone, whatever the umask: the log holds what users did. What exists already keeps its mode.
+/// For the owner alone, regardless of the umask: the log holds user data. Existing paths keep their mode.
 const FOLDER_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
@@ -54,7 +54,7 @@ impl Vfs for RealVfs {
         match dir.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(io::ErrorKind::WouldBlock.into()),
-            // Network file systems that lock only what is open for writing still have the file.
+            // Network file systems that lock only files open for writing are still covered by the lock file.
             Err(TryLockError::Error(_)) => {}
         }
         match file.try_lock() {

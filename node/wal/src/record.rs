@@ -1,4 +1,4 @@
-//! What callers hand in and get back.
+//! The record types of the log's public API.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// One Raft entry: where it belongs and what the log neither knows nor needs to know.
+/// One Raft entry: its position and an opaque payload.
 ///
 /// `payload` is kept as it is while the entry is in the queue or the cache. A small slice of a large buffer keeps the
 /// whole buffer alive: hand in bytes of the size they say.
@@ -27,7 +27,7 @@ pub struct EntryRecord {
     pub payload: Bytes,
 }
 
-/// Up to where a group no longer needs its entries, and what the caller wants to remember about it.
+/// The position up to which a group's entries are purged, with opaque metadata from the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PurgeMark {
     pub index: u64,
@@ -35,12 +35,12 @@ pub struct PurgeMark {
     pub payload: Bytes,
 }
 
-/// What the log knows of one group, including what is accepted but not yet durable.
+/// One group's state, including records that are accepted but not yet durable.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupState {
     /// `None` until the group voted.
     pub vote: Option<Bytes>,
-    /// `None` until saved; may be older than what was saved last, since it is best effort.
+    /// `None` until saved; may be older than the last saved value, since it is best effort.
     pub committed: Option<Bytes>,
     /// `None` until the first purge.
     pub purged: Option<PurgeMark>,
@@ -52,7 +52,7 @@ pub struct GroupState {
     pub lost_promise: bool,
 }
 
-/// What can be read of a group, whatever of it is damaged.
+/// The intact entries of a possibly damaged group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Salvaged {
     /// Entries that are intact, in order. Between them some may be gone.

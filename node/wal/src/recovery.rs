@@ -1,4 +1,4 @@
-//! Opening a directory: what is there, what of it counts, what was lost.
+//! Crash recovery: scans the directory, discards a torn tail, and reports lost data.
 //!
 //! Which segments count: the newest header says which was the `oldest` live one when it was written. A segment is only
 //! reused or removed after a newer header, on disk, moved `oldest` past it; so everything from there to the newest must
@@ -10,7 +10,7 @@
 //! never acknowledged: the log is cut there. Below it, or in an older segment, it was: nothing is cut, and the groups
 //! that may have lost something are named.
 //!
-//! After a failed sync the page cache may show bytes that never reached the disk. What lies above the mark is therefore
+//! After a failed sync the page cache may show bytes that never reached the disk. Data above the mark is therefore
 //! written once more and synced before anyone may build on it.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -33,7 +33,7 @@ use crate::scan::{Found, Scanned, Scanner};
 use crate::state::{Recent, Segment, State};
 use crate::vfs::{Vfs, VfsFile};
 
-/// What opening found.
+/// The report of a recovery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// There was no log; this is a new one.
@@ -44,7 +44,7 @@ pub struct Recovery {
     pub records: u64,
     /// Where unacknowledged records were cut off; `None` when the log ended cleanly.
     pub torn_tail: Option<TornTail>,
-    /// Where bytes that were durable are not what was written.
+    /// Locations of corrupt bytes that had been durable.
     pub damage: Vec<Damage>,
     /// Groups that may have lost something they promised to keep, oldest damage first found, also from earlier opens.
     pub lost_promises: Vec<LostPromise>,
@@ -67,8 +67,8 @@ pub struct Damage {
     pub path: Option<PathBuf>,
 }
 
-/// A group whose durable votes or entries may be gone: it must not vote or acknowledge again, since what it said before
-/// may no longer be true. It stays so until it is dropped.
+/// A group whose durable votes or entries may be gone: it must not vote or acknowledge again, since it may have
+/// forgotten earlier promises. It stays so until it is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LostPromise {
     pub group: GroupKey,
@@ -76,7 +76,7 @@ pub struct LostPromise {
     pub offset: u32,
 }
 
-/// A segment file before anyone decided what it is good for.
+/// A segment file that has not been classified yet.
 struct Surveyed {
     path: PathBuf,
     file: Arc<dyn VfsFile>,
@@ -315,9 +315,9 @@ struct Rebuild<'a> {
 }
 
 impl<'a> Rebuild<'a> {
-    /// Sorts the files by what they are good for.
+    /// Classifies the segment files.
     fn new(dir: &'a Path, options: &'a WalOptions, files: Vec<Surveyed>, newest: u64) -> Self {
-        // A newest segment with a bad header cannot say what is oldest; the one before it can, if there is one.
+        // A newest segment with a bad header cannot name the oldest segment; the one before it can, if there is one.
         let best = files
             .iter()
             .filter_map(|file| file.header)
@@ -373,7 +373,7 @@ impl<'a> Rebuild<'a> {
             let end = if sequence == self.newest {
                 let end = self.last_segment(&file, sequence, capacity).map_err(io)?;
                 if file.len < u64::from(capacity) {
-                    // Segments never shrink by themselves: what was cut off may have been durable.
+                    // Segments never shrink by themselves: the truncated part may have been durable.
                     self.hole(Some(sequence), end, Some(&file.path));
                 }
                 tail.offset = end;
@@ -549,7 +549,7 @@ fn highest_mark(found: &[Found], sequence: u64) -> u32 {
     marks.max().unwrap_or(0).max(SEGMENT_HEADER_BYTES)
 }
 
-/// Writes what is there once more, so that a sync has something to do.
+/// Rewrites a range with its own contents, so that the next sync has dirty pages to flush.
 fn rewrite(file: &dyn VfsFile, from: u32, to: u32) -> io::Result<()> {
     let mut at = u64::from(from);
     let mut piece = vec![0; 1 << 20];

@@ -1,4 +1,4 @@
-//! From records, in log order, to groups. Pure: no file is touched here.
+//! Log replay: rebuilds the groups' state from records in log order. Pure: no file is touched here.
 //!
 //! A hole in the log hides records of unknown groups. The numbers in `group_seq` say afterwards whose: a group whose
 //! next record carries the expected number lost nothing. One that does not, or that never writes again, lost its
@@ -66,7 +66,7 @@ impl Replay {
         match group.next_seq {
             Some(expected) if expected == header.group_seq => group.suspect = None,
             Some(_) => group.damaged = group.damaged.or(group.suspect).or(Some(at)),
-            // What an unknown group wrote before may have been freed, or lie in a hole.
+            // An unknown group's earlier records may have been freed, or lie in a hole.
             None if header.group_seq != 0 => group.damaged = self.last_hole,
             None => {}
         }
@@ -140,7 +140,7 @@ impl Replaying {
             ..Group::default()
         };
         for (index, slot) in self.slots {
-            // Entries are contiguous unless records are missing; then what follows the gap is only there to be saved.
+            // Entries are contiguous unless records are missing; entries after a gap are kept only for salvage.
             if group.severed.is_empty() && group.next_entry_is(index) {
                 group.push(index, slot);
             } else {
@@ -158,7 +158,7 @@ impl Replaying {
         group.vote = small(self.vote);
         group.committed = small(self.committed);
         if let Some((index, term, saved)) = self.purged {
-            // The mark counts even when what the caller wanted to remember with it is gone.
+            // The purge mark counts even if its payload is lost.
             let at = saved.0;
             let payload = small(Some(saved)).map(|small| small.payload).unwrap_or_default();
             group.purged = Some((PurgeMark { index, term, payload }, at));

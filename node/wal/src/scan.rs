@@ -1,7 +1,7 @@
-//! Finding the records of one segment, also behind bytes that are none.
+//! Finds the records of one segment, resynchronizing after invalid bytes.
 //!
-//! Reads headers and the payloads of state records; entry payloads are skipped. Judges nothing: what a hole means is
-//! for [`crate::recovery`] to say.
+//! Reads headers and the payloads of state records; entry payloads are skipped. [`crate::recovery`] interprets the
+//! holes.
 
 use std::io;
 
@@ -32,7 +32,7 @@ impl Scanned {
     }
 }
 
-/// What a segment holds, in order, without overlap.
+/// A segment's records and holes, in order, without overlap.
 #[derive(Debug, Clone)]
 pub(crate) enum Found {
     Record(Scanned),
@@ -130,7 +130,7 @@ impl Scanner<'_> {
         Ok(self.until)
     }
 
-    /// Reads the payload of the record at `at`; `None` if it is not what was written.
+    /// Reads the payload of the record at `at`; `None` if it is corrupt.
     pub(crate) fn payload(&self, header: &RecordHeader, at: u32) -> io::Result<Option<Bytes>> {
         let mut payload = vec![0; header.len as usize];
         let filled = self
@@ -149,7 +149,7 @@ struct Window {
 }
 
 impl Window {
-    /// Returns what is in the file from `at` on: at least a record header unless the file ends.
+    /// Returns the file's bytes from `at` on: at least a record header unless the file ends.
     fn get(&mut self, file: &dyn VfsFile, at: u32, ahead: usize) -> io::Result<&[u8]> {
         let end = u64::from(self.start) + self.bytes.len() as u64;
         let held = at >= self.start && u64::from(at) + RECORD_HEADER_BYTES as u64 <= end;

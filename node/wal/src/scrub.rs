@@ -1,16 +1,15 @@
-//! Reading sealed segments again before anybody needs them, so that bytes that rotted are found while their spans are
-//! still in memory or on other nodes.
+//! Scrubbing: rereads sealed segments in the background, so that bit rot is found while the spans are still in memory
+//! or on other nodes.
 //!
 //! Owns [`Scrub`], a place in the log that the owner moves on by [`crate::Wal::scrub`], at its own pace and in its own
-//! thread. Changes nothing: what damage means for groups is for [`crate::recovery`] to say when the log is opened, and for
-//! reads when they meet it.
+//! thread. Read-only: the effect of damage on groups is decided by [`crate::recovery`] at the next open, and by reads
+//! that hit it.
 //!
 //! Invariants:
-//! - Every record of a segment is checked, header and payload, also those that nobody needs any more: recovery has to walk
-//!   over them.
-//! - Only sealed segments are read. What is not durable yet may be torn, and is none of our business.
-//! - A segment may be freed, and written for its next life, while it is read. So bytes count as damaged only if they read
-//!   badly twice and the segment still is what it was afterwards.
+//! - Every record of a segment is checked, header and payload, also dead ones: recovery has to walk over them.
+//! - Only sealed segments are read. Data that is not yet durable may legitimately be torn.
+//! - A segment may be recycled while it is read. So bytes count as damaged only if they read badly twice and the
+//!   segment was not recycled meanwhile.
 //! - The disk is read, not its cache: pages are given up first.
 
 use std::io;
@@ -29,12 +28,11 @@ pub struct Scrub {
     offset: u32,
 }
 
-/// What one step found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScrubStep {
     /// Bytes that were read.
     pub bytes: u64,
-    /// Places whose bytes are not what was written, or cannot be read.
+    /// Corrupt or unreadable locations.
     pub damage: Vec<DamagedPlace>,
     /// All sealed segments were looked at; the next step begins with the oldest again.
     pub is_over: bool,
@@ -107,7 +105,7 @@ impl Log {
         })
     }
 
-    /// Checks what starts at `at`, the header block or a record; returns where the next record is, and whether all is well.
+    /// Checks the header block or record at `at`; returns where the next record is, and whether all is well.
     fn check(&self, sealed: &Sealed, at: u32, read: &mut u64) -> (u32, bool) {
         let checked = if at == 0 {
             sealed.file.forget_cached();

@@ -1,4 +1,4 @@
-//! A file system in memory that forgets what it was not told to keep, for tests and simulation.
+//! An in-memory file system with fault injection that loses unsynced writes in a crash, for tests and simulation.
 //!
 //! As strict as the worst real one: bytes are lost without [`VfsFile::sync_data`], names without [`Vfs::sync_dir`], and
 //! after a failed sync the pages look clean, so that a second sync "succeeds" without writing them. Every choice comes
@@ -15,15 +15,15 @@ use parking_lot::Mutex;
 
 use crate::vfs::{Vfs, VfsFile, VfsLock};
 
-/// What a disk writes in one piece.
+/// The unit of atomic disk writes.
 const SECTOR_BYTES: u64 = 512;
 
-/// What survives when the power goes, or the process.
+/// Which writes survive a power failure or process crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
-    /// Only what was synced.
+    /// Only synced data.
     DropUnsynced,
-    /// What was synced, any of the other sectors, and a prefix of the other changes of names.
+    /// Synced data, any of the other sectors, and a prefix of the other changes of names.
     Torn,
     /// Everything: the process died, the kernel did not.
     KeepAll,
@@ -52,7 +52,7 @@ struct Inner {
     capacity: Option<u64>,
     operations: u64,
     crash_in: Option<(u64, Crash)>,
-    /// Crashed by itself; nothing works until somebody starts the process again.
+    /// An injected crash has happened; every operation fails until the restart.
     dead: bool,
     sync_door: Arc<Mutex<()>>,
 }
@@ -115,8 +115,8 @@ impl SimVfs {
         self.inner.lock().crash(how);
     }
 
-    /// Crashes by itself in the `nth` write or sync from now on; 1 is the next. A write is then part of what may be
-    /// torn. Nothing works until [`SimVfs::restart`].
+    /// Crashes by itself in the `nth` write or sync from now on; 1 is the next. That write may be torn. Nothing works
+    /// until [`SimVfs::restart`].
     pub fn crash_in(&self, nth: u64, how: Crash) {
         self.inner.lock().crash_in = Some((nth, how));
     }
@@ -126,12 +126,12 @@ impl SimVfs {
         self.inner.lock().dead
     }
 
-    /// Lets a new process use what the crash left.
+    /// Makes the file system usable again after a crash.
     pub fn restart(&self) {
         self.inner.lock().dead = false;
     }
 
-    /// Returns what would be left after a crash now, as a file system of its own; this one goes on.
+    /// Returns the state after a crash now, as a file system of its own; this one goes on.
     pub fn crashed_copy(&self, seed: u64, how: Crash) -> Self {
         let mut inner = self.inner.lock().clone();
         inner.random = seed;
@@ -150,7 +150,7 @@ impl SimVfs {
         self.inner.lock().fail_sync_in = nth;
     }
 
-    /// What every sync of a file passes through: while somebody holds it, the disk stands still.
+    /// The lock that every file sync takes; holding it stalls the disk.
     pub fn sync_door(&self) -> Arc<Mutex<()>> {
         Arc::clone(&self.inner.lock().sync_door)
     }
@@ -160,7 +160,7 @@ impl SimVfs {
         self.inner.lock().fail_write_in = nth;
     }
 
-    /// Limits the sum of all file sizes; writes beyond fail with `StorageFull` after what fits.
+    /// Limits the sum of all file sizes; writes beyond fail with `StorageFull` after a partial write.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.inner.lock().capacity = bytes;
     }
@@ -186,7 +186,7 @@ impl SimVfs {
         Some(inner.inodes.get(inner.names.get(path)?)?.data.clone())
     }
 
-    /// Puts a file there, durable, replacing what was.
+    /// Creates or replaces a file, durably.
     pub fn put(&self, path: &Path, bytes: Vec<u8>) {
         let mut inner = self.inner.lock();
         let number = inner.next_inode;
@@ -301,7 +301,7 @@ impl Inner {
         let alive: BTreeSet<u64> = self.names.values().copied().collect();
         self.inodes.retain(|number, _| alive.contains(number));
         if how == Crash::KeepAll {
-            // The page cache lives on, and so does what it has not written yet.
+            // The page cache survives, including its dirty pages.
             return;
         }
         for number in alive {

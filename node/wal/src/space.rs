@@ -1,4 +1,5 @@
-//! How full the log is, who is to blame, and who may still write.
+//! Disk quota and disk-full handling: the log's usage, the groups that hold its space, and which writes are still
+//! admitted.
 //!
 //! ```text
 //! 0 ........ 70 % ............ 85 % ................ quota - reserve ........ quota
@@ -6,9 +7,9 @@
 //!             flush who pins     admit() refuses      ordinary appends refused, votes and truncations go on
 //! ```
 //!
-//! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that what was admitted on this node, or is
-//! under way from a leader, still finds room: for Raft a refused append is the end. A full file system counts as a full
-//! quota, see [`crate::pool`].
+//! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that an entry that was admitted on this
+//! node, or is under way from a leader, still finds room: for Raft a refused append is the end. A full file system
+//! counts as a full quota, see [`crate::pool`].
 
 use crate::WalError;
 use crate::log::Log;
@@ -16,7 +17,7 @@ use crate::options::WalOptions;
 use crate::record::{GroupKey, Space};
 use crate::state::State;
 
-/// What the owner should do about space.
+/// The level of space pressure, by the action that it calls for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Nothing.
@@ -25,7 +26,7 @@ pub enum Level {
     FlushAdvised,
     /// Answer 503: `admit` refuses.
     RejectWrites,
-    /// What is left is for votes, truncations, purges and reserved entries.
+    /// The remaining space is for votes, truncations, purges and reserved entries.
     ReservedOnly,
 }
 
@@ -145,7 +146,7 @@ impl Log {
         if state.pool.disk_full {
             return false;
         }
-        // Asked only near the end of what stands. Nobody knows better than the file system, if it does not know either.
+        // Queried only when the allocated segments run low. If the file system cannot tell, assume that there is space.
         let free = self.vfs.free_bytes(&self.dir).unwrap_or(u64::MAX) / segment;
         let to_come = (spares + free).saturating_sub(reserved).saturating_mul(segment);
         wanted <= unused.saturating_add(to_come)

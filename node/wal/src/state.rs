@@ -29,7 +29,7 @@ pub(crate) struct Segment {
     pub(crate) end: u32,
     /// Bytes of records that are still needed.
     pub(crate) live: u64,
-    /// Its header is on disk.
+    /// The segment's header is on disk.
     pub(crate) opened: bool,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct NewRecord {
 pub(crate) struct Pending {
     /// `None` for a call that changes nothing but whose completion has its turn.
     pub(crate) record: Option<PendingRecord>,
-    /// What becomes free when this is durable.
+    /// The space freed once this record is durable.
     pub(crate) releases: Releases,
     pub(crate) done: Option<Completion>,
 }
@@ -61,7 +61,7 @@ pub(crate) struct PendingRecord {
 }
 
 impl Pending {
-    /// Returns what the record counts for in the bounds of queue and batch.
+    /// Returns the record's weight in the bounds of queue and batch.
     pub(crate) fn bytes(&self) -> usize {
         self.record.as_ref().map_or(0, |record| record.header.size() as usize)
     }

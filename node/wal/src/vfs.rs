@@ -1,7 +1,8 @@
-//! The few file operations the log needs, so that a test can take the power away between any two of them.
+//! The virtual file system (VFS): the few file operations the log needs, so that a test can take the power away between
+//! any two of them.
 //!
-//! Two implementations: [`crate::RealVfs`] and [`crate::SimVfs`]. What always holds for a caller: bytes are durable
-//! only after [`VfsFile::sync_data`], names only after [`Vfs::sync_dir`].
+//! Two implementations: [`crate::RealVfs`] and [`crate::SimVfs`]. The contract: bytes are durable only after
+//! [`VfsFile::sync_data`], names only after [`Vfs::sync_dir`].
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -46,7 +47,7 @@ pub trait VfsFile: Debug + Send + Sync {
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes everything written so far durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Gives up what is durable and only cached, so that the next read asks the disk; best effort.
+    /// Evicts clean pages from the page cache, so that the next read asks the disk; best effort.
     fn forget_cached(&self) {}
 }
 

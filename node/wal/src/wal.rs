@@ -1,4 +1,4 @@
-//! The handle: what the owner of the log calls.
+//! The log's public handle.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -22,8 +22,8 @@ use crate::vfs::Vfs;
 
 /// A handle to the log; clones are handles to the same one.
 ///
-/// Dropping the last handle closes the log, except under [`WriterMode::Manual`], where it is like the death of the process:
-/// what was not driven is lost.
+/// Dropping the last handle closes the log, except under [`WriterMode::Manual`], where it is like the death of the
+/// process: records not yet driven to disk are lost.
 ///
 /// ```
 /// use std::{path::Path, sync::{Arc, mpsc}};
@@ -170,14 +170,14 @@ impl Wal {
     /// Returns entries of `range` (end excluded), in order and without gaps, up to `bytes_max` of payload but at least
     /// one. Empty when there are none; starts later than `range` when the first ones are purged.
     ///
-    /// Errors: `Corrupt`, for bytes that are not what was written or for a group that lost its promise.
+    /// Errors: `Corrupt`, for corrupt bytes or for a group that lost its promise.
     pub fn read(&self, group: GroupKey, range: Range<u64>, bytes_max: usize) -> Result<Vec<EntryRecord>, WalError> {
         self.log.read(group, range, bytes_max)
     }
 
-    /// Reads what is intact from entry `from` on, up to `bytes_max` of payload but at least one entry, also of a group that
-    /// lost its promise and behind what it lost. Each entry is one that was appended, but some may have been truncated since.
-    /// For saving what can be saved.
+    /// Reads intact entries from entry `from` on, up to `bytes_max` of payload but at least one entry, also of a group
+    /// that lost its promise and past its gaps. Each entry is one that was appended, but some may have been truncated
+    /// since. For disaster recovery.
     pub fn salvage(&self, group: GroupKey, from: u64, bytes_max: usize) -> Salvaged {
         self.log.salvage(group, from, bytes_max)
     }
@@ -196,7 +196,7 @@ impl Wal {
         group.slot(index).map(|slot| slot.term).or_else(purged)
     }
 
-    /// Returns what is known of the group; all `None` for an unknown one.
+    /// Returns the group's state; all `None` for an unknown one.
     pub fn state(&self, group: GroupKey) -> GroupState {
         self.log
             .state
@@ -223,8 +223,8 @@ impl Wal {
         self.log.usage_of(&self.log.state.lock())
     }
 
-    /// Returns how long the write and sync that is under way has taken so far; zero when there is none. Milliseconds on a disk
-    /// that is well: after seconds, nobody should wait for this node.
+    /// Returns how long the write and sync that is under way has taken so far; zero when there is none. Milliseconds on
+    /// a healthy disk; seconds mean that the disk is stalled.
     pub fn writing_for(&self) -> Duration {
         let since = *self.log.writing_since.lock();
         since.map_or(Duration::ZERO, |since| {
@@ -240,8 +240,8 @@ impl Wal {
         self.admit_beside(bytes, bytes)
     }
 
-    /// The same when `under_way` bytes were let in and may not be in the log yet, `bytes` among them: there must be room
-    /// for all of them, because an append that is refused later is the end of its group.
+    /// Admits `bytes` when `under_way` bytes were let in and may not be in the log yet, `bytes` among them: there must
+    /// be room for all of them, because an append that is refused later is the end of its group.
     pub fn admit_beside(&self, bytes: usize, under_way: usize) -> Result<(), WalError> {
         let state = self.log.state.lock();
         if let Some(error) = &state.poisoned {
@@ -265,8 +265,8 @@ impl Wal {
         self.usage().level
     }
 
-    /// Reads some more of the sealed segments again, about `bytes_max` and at least one record, and says where bytes are not
-    /// what was written. Waits for the disk and for nobody else; nobody waits for it.
+    /// Reads some more of the sealed segments again, about `bytes_max` and at least one record, and reports corrupt
+    /// locations. Blocks only on the disk and holds up no other caller.
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: usize) -> ScrubStep {
         self.log.scrub(scrub, bytes_max)
     }
@@ -292,7 +292,7 @@ impl Wal {
         self.log.step()
     }
 
-    /// Writes what is queued, joins the threads and gives the directory free. Other handles then get `Closed`.
+    /// Writes the queued records, joins the threads and unlocks the directory. Other handles then get `Closed`.
     pub fn close(self) {
         self.threads.shut_down();
         if self.log.options.writer_mode == WriterMode::Manual {
@@ -334,7 +334,7 @@ impl Drop for Threads {
 }
 
 impl Log {
-    /// Records what recovery found out, under a mark that covers everything recovered.
+    /// Records recovery's findings, under a mark that covers everything recovered.
     fn settle(&self, newly_lost: &[(GroupKey, crate::format::Position)]) -> Result<(), WalError> {
         if !newly_lost.is_empty() && self.state.lock().pool.ready.is_empty() {
             self.add_spare();

@@ -1,7 +1,7 @@
-//! From the queue to the disk: one write, one sync, then the completions in order.
+//! Group commit: one write, one sync, then the completions in order.
 //!
 //! A batch that opens a segment takes two syncs more: the old segment must be durable before the new header says where
-//! it ended, and that header must be durable before the first record overwrites what a former life left behind.
+//! it ended, and that header must be durable before the first record overwrites the recycled segment's old contents.
 //! The databend log once forgot the first of these at rotation (databend#19438).
 
 use std::io::{self, IoSlice};
@@ -47,7 +47,7 @@ struct Run {
     payloads: Vec<Bytes>,
 }
 
-/// What stays needed of the oldest segment.
+/// A live record in the oldest segment.
 struct Remnant {
     kind: Kind,
     group: GroupKey,
@@ -162,7 +162,7 @@ impl Log {
         batch
     }
 
-    /// Writes and syncs; an error says in which segment and at what.
+    /// Writes and syncs; an error names the segment and the operation.
     fn write(&self, batch: &Batch) -> Result<(), (u64, &'static str, io::Error)> {
         let mut previous: Option<&Run> = None;
         for run in &batch.runs {
@@ -273,9 +273,9 @@ impl Log {
         }
     }
 
-    /// Copies what little is still needed of the oldest segment to the tail. The old place stays until the copy is
-    /// durable, since it is released by it: power may go at any moment, one of the two is always there. The copies take
-    /// their turn in the queue, so whatever made other records of the segment dead is durable before it is freed.
+    /// Copies the few live records of the oldest segment to the tail. The old place stays until the copy is durable,
+    /// since it is released by it: power may go at any moment, one of the two is always there. The copies take their
+    /// turn in the queue, so whatever made other records of the segment dead is durable before it is freed.
     fn move_remnants(&self) {
         let (sequence, remnants) = {
             let mut state = self.state.lock();
@@ -410,7 +410,7 @@ impl Log {
             self.finish();
         }));
         if let Err(panic) = ran {
-            // A completion panicked, or we did: nobody may wait for ever for a writer that is gone.
+            // A completion panicked, or we did: no caller may wait for ever for a writer that is gone.
             let source = Arc::new(io::Error::other("the writer thread panicked"));
             self.poison(
                 WalError::Fatal {
@@ -425,7 +425,7 @@ impl Log {
     }
 }
 
-/// Lists what is needed of this segment, in a stable order.
+/// Lists the live records of this segment, in a stable order.
 fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
     let Some(segment) = state.segments.get(&sequence) else {
         return Vec::new();

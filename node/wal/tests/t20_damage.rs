@@ -62,7 +62,7 @@ fn segments(vfs: &SimVfs) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Opens a damaged log and checks what must hold whatever the damage: no wrong entry, nothing missing in silence.
+/// Opens a damaged log and checks the invariants for any damage: no wrong entry, nothing missing in silence.
 fn check_damaged(vfs: &SimVfs, expected: &(Contents, Vec<vivace_wal::GroupState>), what: &str) {
     let (wal, recovery) = match open(vfs, tiny()) {
         Ok(opened) => opened,
@@ -133,7 +133,7 @@ fn every_cut_of_any_segment_is_noticed() {
     }
 }
 
-/// What a crash leaves of the last batch: any part of it. All that was durable stays, nothing else appears.
+/// A crash may leave any part of the last batch. All that was durable stays, nothing else appears.
 #[test]
 fn every_tear_of_the_last_batch_is_cut_off() {
     let vfs = SimVfs::new(1);
@@ -162,7 +162,7 @@ fn every_tear_of_the_last_batch_is_cut_off() {
         let copy = durable.crashed_copy(0, Crash::DropUnsynced);
         copy.put(&path, bytes);
         // Twice, with an append in between, of a size (136 and a mark of 64) that ends where the second torn record
-        // starts: what was cut off must not come back.
+        // starts: truncated records must not come back.
         let (wal, recovery) = open_ok(&copy, tiny());
         assert_eq!(
             (&recovery.damage[..], &recovery.lost_promises[..]),
@@ -240,7 +240,7 @@ fn only_the_group_that_lost_a_record_loses_its_promise() {
     assert_eq!(indexes, [1, 2, 3, 4], "all but the lost one");
     drain(&wal);
 
-    // It stays so, whatever becomes of the segment, until the group is dropped.
+    // The lost promise persists, regardless of the segment, until the group is dropped.
     vfs.crash(Crash::DropUnsynced);
     let (wal, recovery) = open_ok(&vfs, tiny());
     assert_eq!(recovery.lost_promises.len(), 1);
@@ -263,7 +263,7 @@ fn a_missing_segment_costs_every_group_that_cannot_prove_otherwise() {
     assert_eq!(recovery.damage[0].path, None);
 }
 
-/// A damaged entry in the middle costs itself alone: what follows it may be nowhere else.
+/// A damaged entry in the middle costs itself alone: later entries may exist nowhere else.
 #[test]
 fn what_is_intact_can_be_saved_on_both_sides_of_damage() {
     let vfs = SimVfs::new(1);

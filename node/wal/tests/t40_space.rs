@@ -86,7 +86,7 @@ fn levels_rise_and_fall() {
     assert!(wal.metrics().segments_pool.load(Relaxed) >= 8);
 }
 
-/// What was let in finds room although the file system has none left, however much of it is still under way.
+/// Admitted data finds room although the file system has none left, however much of it is still under way.
 #[test]
 fn room_is_kept_for_what_is_under_way() {
     let vfs = SimVfs::new(1);
@@ -220,7 +220,7 @@ fn cache_is_bounded_and_reads_come_from_disk_then() {
         append(&wal, 1, index, 1000);
     }
     drain(&wal);
-    // Spoil the first segment: what is still cached reads fine, what is not is an error.
+    // Spoil the first segment: cached entries still read fine; the others are errors.
     let path = vfs
         .files()
         .into_iter()

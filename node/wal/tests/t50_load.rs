@@ -1,4 +1,4 @@
-//! Real threads, many groups, and the power going at any moment: what was acknowledged is there.
+//! Real threads, many groups, and the power going at any moment: acknowledged entries survive.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -89,7 +89,7 @@ fn version_1_opens() {
     assert_eq!(wal.state(GroupKey(1)).last, Some((14, 1)));
 }
 
-/// While version 1 is what we write, the bytes are these and no others.
+/// Pins the exact bytes for as long as version 1 is the written format.
 #[test]
 fn version_1_is_written_byte_by_byte() {
     let vfs = SimVfs::new(1);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use support::*;
 use vivace_wal::{DamagedPlace, GroupKey, Scrub, ScrubStep, SimVfs, Vfs, VfsFile, VfsLock, Wal};
 
-/// A log with some sealed segments, and what one pass reads of them.
+/// A log with some sealed segments.
 fn sample() -> (SimVfs, Wal) {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
@@ -131,7 +131,7 @@ fn what_is_freed_and_written_again_meanwhile_is_no_damage() {
     assert_eq!(pass(&wal, 1 << 20).damage, []);
 }
 
-/// What a file system does when the scrub begins with a segment; once.
+/// A hook that the file system runs once, when the scrub begins a segment.
 type Meanwhile = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
 /// A simulated disk on which something happens between two reads of one step.

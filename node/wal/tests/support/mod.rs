@@ -1,4 +1,4 @@
-//! What the tests share: a small log on a simulated disk, and shorthand for records.
+//! Test support: a small log on a simulated disk, and shorthand for records.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its own part of this")]
 
 pub mod file_per_group;

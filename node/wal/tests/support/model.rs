@@ -1,5 +1,5 @@
-//! What a log should be: maps. With a history, since after a crash any state between what was durable and what was
-//! accepted is right.
+//! The reference model of a log: maps with a history, since after a crash any state between the last durable and the
+//! last accepted one is valid.
 
 use std::collections::BTreeMap;
 

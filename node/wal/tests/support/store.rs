@@ -76,7 +76,7 @@ pub fn ops() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op, 1..220)
 }
 
-/// What both stores can do. `Err` of kind `Full` means refused, nothing changed.
+/// The interface of both stores. `Err` of kind `Full` means refused, nothing changed.
 pub trait Store: Sized {
     /// Says whether the store stands a crash in the middle of a call; the simple one would only panic.
     const DIES_WELL: bool;
