@@ -1,7 +1,7 @@
-//! Blocks that exist, opened: indexes and filters in a bounded cache. Which traces lie in more than one place is a module of
-//! its own, [`shared_traces`].
+//! The bounded cache of open blocks' metadata: indexes and Bloom filters. Which traces lie in more than one place is a
+//! module of its own, [`shared_traces`].
 //!
-//! Invariants: what is cached belongs to a block or index by its name, and neither ever changes, so nothing here goes
+//! Invariants: a cache entry belongs to a block or index by its name, and neither ever changes, so nothing here goes
 //! stale; a section opened for a tenant was checked to be that tenant's.
 
 mod attributes;
@@ -49,7 +49,6 @@ impl OpenBlock {
         &self.block
     }
 
-    /// What is where.
     pub fn index(&self) -> &Arc<BlockIndex> {
         self.block.index()
     }
@@ -59,12 +58,12 @@ impl OpenBlock {
         &self.trace_filter
     }
 
-    /// What is certainly not here.
+    /// The block's filters, which rule out absent values.
     pub fn filters(&self) -> &Filters {
         &self.filters
     }
 
-    /// Where what is decoded of it stays.
+    /// The cache for this block's decoded columns.
     pub fn decoded(&self) -> Option<&DecodedCache> {
         self.decoded.as_deref()
     }
@@ -143,7 +142,7 @@ pub struct Blocks {
     names: Arc<NameLists>,
     open: Cache<BlockId, Arc<OpenBlock>, ByBytes>,
     indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
-    /// Of blocks that are not open.
+    /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
     shared_traces: SharedTraces,
     unlistable: AtomicU64,

@@ -1,4 +1,4 @@
-//! The catalog as it is kept in the object store: the bucket says by itself what is in it.
+//! Catalog checkpoints in the object store, which make the bucket self-describing.
 //!
 //! ```text
 //! catalog/roots/<revision>                 the newest is the catalog: watermarks, what waits for deletion, blocks of the
@@ -10,13 +10,14 @@
 //! manifest or two, however many blocks there are.
 //!
 //! Invariants:
-//! - **No object is deleted before the newest root says that it is not needed.** So what that root names, and the objects
-//!   that were flushed after it, hold everything: [`crate::rebuild`] makes the catalog of them when every disk is lost.
+//! - **No object is deleted before the newest root says that it is not needed.** So the objects that this root names,
+//!   and the objects that were flushed after it, hold everything: [`crate::rebuild`] makes the catalog of them when
+//!   every disk is lost.
 //! - **No blocks are merged before there is a root**, so where there is none, the flushed objects are everything.
 //! - A root is written after the manifests it names, and only if no root of its revision or a newer one is there: the copy
 //!   of an older data directory never hides the newer one's.
-//! - What a manifest's name says is what is in it. A manifest goes only when no kept root names it and no fold that is
-//!   under way can.
+//! - Manifests are content-addressed. A manifest goes only when no kept root names it and no checkpoint that is under
+//!   way can.
 //!
 //! The ring's own state names all blocks as well; this is a copy for the day on which that state is gone. Trace-id indexes
 //! are not in it: they are made anew.
@@ -58,7 +59,7 @@ const HASH_BYTES: usize = 8;
 /// A manifest as a root names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManifestRecord {
-    /// Its key in the bucket, relative to the cluster's prefix.
+    /// The key in the bucket, relative to the cluster's prefix.
     pub path: Arc<str>,
     /// xxh3-128 of its bytes.
     pub hash: u128,
@@ -69,17 +70,17 @@ pub struct ManifestRecord {
 /// The top of a catalog in the bucket.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Root {
-    /// Whose catalog it is.
+    /// The id of the cluster that owns the catalog.
     pub cluster: u128,
     /// The ring's time when it was taken.
     pub taken_unix_nanos: u64,
     /// Everything but the blocks of older days; its revision is the whole catalog's.
     pub recent: Catalog,
-    /// Who names those.
+    /// The manifests that list the remaining blocks.
     pub manifests: Vec<ManifestRecord>,
 }
 
-/// A catalog folded: what is to be in the bucket.
+/// A catalog as a root and manifests, ready for upload.
 #[derive(Debug)]
 pub struct Checkpoint {
     /// The top.
@@ -124,7 +125,6 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
 }
 
 impl Root {
-    /// Its bytes.
     pub fn encode(&self) -> Bytes {
         let mut packed = Vec::from(pack(&self.encode_plain()));
         let hash = XxHash3_64::oneshot(&packed);
@@ -132,7 +132,7 @@ impl Root {
         packed.into()
     }
 
-    /// The same before it is compressed and sealed.
+    /// The root's encoding before compression and checksum.
     pub fn encode_plain(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         write_bytes(&mut out, 1, &self.cluster.to_be_bytes());
@@ -233,7 +233,7 @@ fn unpack(packed: &[u8]) -> Result<Vec<u8>, DecodeError> {
     zstd::bulk::decompress(packed, length).map_err(|_| DecodeError::OutOfRange("compressed bytes"))
 }
 
-/// What the newest root of a bucket is.
+/// A bucket's newest root and the catalog that it describes.
 #[derive(Debug)]
 pub struct Newest {
     /// The root.
@@ -244,7 +244,7 @@ pub struct Newest {
 
 /// Reads the newest root and its manifests; `None` where there is no root.
 ///
-/// Errors: the store's, and [`Error::Checkpoint`] for what is damaged, foreign or gone.
+/// Errors: the store's, and [`Error::Checkpoint`] for a damaged, foreign or missing checkpoint.
 pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>> {
     let Some(revision) = revisions(store).await?.last().copied() else {
         return Ok(None);
@@ -282,7 +282,6 @@ async fn revisions(store: &Store) -> Result<Vec<u64>> {
     Ok(revisions)
 }
 
-/// What a run did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The newest root is this catalog.
@@ -294,7 +293,7 @@ pub enum Outcome {
     },
     /// The bucket has a newer root: of a newer copy of this node's disk, or of another leader.
     Newer {
-        /// Its revision.
+        /// The revision of that root.
         revision: u64,
     },
 }
@@ -305,11 +304,11 @@ pub struct CatalogCheckpointer {
     pub store: Store,
     /// From where.
     pub catalog: Arc<dyn CatalogClient>,
-    /// Whose catalog.
+    /// The id of the cluster that owns the catalog.
     pub cluster: u128,
     /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
-    /// What was folded last.
+    /// The latest checkpoint.
     pub copy: Arc<CatalogInBucket>,
 }
 
@@ -334,17 +333,17 @@ impl CatalogInBucket {
         copy.as_ref().is_some_and(|(view, _)| view.is_pending(object))
     }
 
-    /// Somebody else folds from now on.
+    /// Called when another node takes over checkpointing.
     pub fn forget(&self) {
         *self.0.lock() = None;
     }
 }
 
 impl CatalogCheckpointer {
-    /// Writes manifests and a root unless the newest root is this catalog already, then removes what no kept root names.
+    /// Writes manifests and a root unless the newest root is this catalog already, then removes the manifests that no
+    /// kept root names.
     ///
-    /// Errors: the store's. What was written stays and harms nobody; the next run begins again.
-    /// Cancel: the same.
+    /// Errors: the store's. Objects already written are harmless; the next run begins again. Cancel: the same.
     pub async fn run(&self) -> Result<Outcome> {
         let outcome = self.run_counted().await;
         match &outcome {
@@ -432,7 +431,7 @@ impl CatalogCheckpointer {
     }
 }
 
-/// Whether a root in the bucket says what `view` says, but for trace-id indexes.
+/// Whether a root in the bucket matches `view`, apart from trace-id indexes.
 fn is_same(kept: &Newest, view: &CatalogView) -> bool {
     let blocks = view.tenants().flat_map(|(_, blocks)| blocks.iter());
     let copied = kept.catalog.view();

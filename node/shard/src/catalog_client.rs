@@ -1,4 +1,5 @@
-//! The way to the catalog's owner. The ring implements it in a running node, [`LocalCatalog`] in tests and tools.
+//! The client interface to the catalog's owner. The ring implements it in a running node, [`LocalCatalog`] in tests and
+//! tools.
 
 use std::sync::Arc;
 

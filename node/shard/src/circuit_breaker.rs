@@ -1,16 +1,18 @@
-//! Reads of blocks, watched over: a store that does not answer is asked seldom, and what was damaged is counted.
+//! Circuit breaker for block reads: an unresponsive object store is probed only occasionally, and corrupt reads are
+//! counted.
 //!
 //! While a store is away every read would wait for its retries to run out, and a query reads hundreds of times. So
 //! after [`FAILURES_MAX`] reads in a row that got no answer, reads fail at once, except for a few now and then that try
 //! whether the store is back: a few, because opening a block takes two reads at once and gives up when one is refused.
-//! Queries then answer with what is live and name the rest as missing.
+//! Queries then answer with live spans and name the rest as missing.
 //!
-//! Whoever else hears from the store says so ([`WatchedReader::answered`]). That matters to who reads much at once and gives up
-//! when one read is refused, as a flush does that opens all blocks: its tries end before they know.
+//! Other users of the store report their successes ([`WatchedReader::answered`]). That matters to a caller that reads
+//! much at once and gives up when one read is refused, as a flush does that opens all blocks: its tries end before they
+//! know.
 //!
 //! Invariants: only silence counts. An object that is not there, or that may not be read, is an answer.
 //!
-//! Out of scope: how long one read is tried (the client of the store), who looks a second time at damaged bytes (`block`).
+//! Out of scope: how long one read is tried (the client of the store), rereading damaged bytes (`block`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,7 +58,7 @@ struct State {
 
 #[derive(Debug, Clone, Copy)]
 struct Away {
-    /// Monotonic time before which nobody asks.
+    /// Monotonic time before which no probe is sent.
     until: Duration,
     rest: Duration,
     /// Reads under way that try whether the store is back.
@@ -120,7 +122,7 @@ impl WatchedReader {
         self.looked_again.load(Ordering::Relaxed)
     }
 
-    /// Of those, the ones that were wrong again.
+    /// Repeated reads that were corrupt again.
     pub fn damaged_count(&self) -> u64 {
         self.damaged.load(Ordering::Relaxed)
     }
@@ -135,7 +137,7 @@ impl WatchedReader {
         self.state.lock().away.is_some()
     }
 
-    /// The store has just answered somebody else: it is back.
+    /// Closes the breaker, because the store has just answered another caller.
     pub fn answered(&self) {
         let mut state = self.state.lock();
         state.answers += 1;
@@ -176,14 +178,14 @@ impl WatchedReader {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
         if state.answers != turn.answers {
-            // It was away when this read began, and has answered another since.
+            // The store was down when this read began, and has answered another since.
             drop(state);
             return;
         }
         state.failures = state.failures.saturating_add(1);
         let is_enough = state.failures >= FAILURES_MAX;
         match &mut state.away {
-            // Those that try together fail together, which is one try in vain.
+            // Concurrent probes that fail count as one failure.
             Some(away) if turn.is_trial && away.until <= now => {
                 away.rest = (away.rest * 2).min(REST_MAX);
                 away.until = now + away.rest;

@@ -1,7 +1,7 @@
-//! Bytes of blocks kept in memory: the columns that queries read again and again.
+//! The in-memory cache of block bytes: the columns that queries read again and again.
 //!
-//! Stands before whatever reads the object store and keeps what it gave, by object and range. What is hot is asked for in
-//! the same ranges each time, column by column, so ranges are neither cut nor joined here.
+//! Wraps the object store's reader and caches by object and range. Hot data is requested in the same ranges each time,
+//! column by column, so ranges are neither cut nor joined here.
 //!
 //! Invariants: objects never change, so nothing here goes stale; the bytes kept never exceed the capacity; bytes
 //! that turned out to be damaged are replaced by the second look.
@@ -18,7 +18,7 @@ use quick_cache::sync::Cache;
 
 use crate::range_cache::{CachingReader, KEPT_RANGE_MAX, Objects, RangeStore, TYPICAL_BYTES};
 
-/// What an entry costs beside its bytes.
+/// Memory overhead per entry.
 const ENTRY_BYTES: u64 = 160;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -37,7 +37,7 @@ impl Weighter<Key, Bytes> for ByBytes {
     }
 }
 
-/// Keeps in memory what another reader reads.
+/// An in-memory cache in front of another reader.
 pub type ColumnCache = CachingReader<RangesInMemory>;
 
 /// Ranges in memory.
@@ -45,7 +45,7 @@ pub type ColumnCache = CachingReader<RangesInMemory>;
 pub struct RangesInMemory(Cache<Key, Bytes, ByBytes>);
 
 impl ColumnCache {
-    /// Keeps at most `capacity` bytes of what `inner` reads.
+    /// Keeps at most `capacity` bytes of the reads from `inner`.
     pub fn new(inner: Arc<dyn RangeReader>, capacity: u64) -> Self {
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
         Self::with_store(inner, RangesInMemory(Cache::with_weighter(entries, capacity, ByBytes)))
@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers each range with bytes of its own, and notes what it was asked.
+    /// Answers each range with bytes of its own, and records the requests.
     #[derive(Debug, Default)]
     struct Source {
         asked: Mutex<Vec<(Range<u64>, bool)>>,

@@ -1,4 +1,4 @@
-//! What a shard's log says: the bytes of one entry above the frame.
+//! The commands in a shard's log: the encoding of one entry around its frames.
 //!
 //! ```text
 //! append    1 'A' stamped_unix_nanos:u64le  entry (wire::frame)
@@ -20,7 +20,7 @@ const SEAL: u8 = b'S';
 pub enum ShardCommand {
     /// Sub-batches of spans.
     Append {
-        /// The leader's wall clock when it proposed them. What the duplicate window is measured by.
+        /// The leader's wall clock at proposal; the time base of the deduplication window.
         stamped_unix_nanos: u64,
         /// A `wire::frame` entry.
         entry: Bytes,

@@ -1,6 +1,6 @@
-//! Merging small blocks into large ones, so that a query opens few of them.
+//! Compaction: merges small blocks into large ones, so that a query opens few of them.
 //!
-//! [`choose`] says what to merge: pure, from the catalog alone. [`Compactor`] does it:
+//! [`choose`] picks the inputs: pure, from the catalog alone. [`Compactor`] merges them:
 //!
 //! ```text
 //! claim ─► open inputs ─► merge into a scratch file ─► split traces ─► Announce, upload ─► Replace{inputs, result}
@@ -9,12 +9,12 @@
 //! A [`Rewrite`] takes the same steps with one input, of which it leaves traces out.
 //!
 //! Invariants:
-//! - Nobody needs to know who else merges. [`catalog::Command::Replace`] is all or nothing, so of two merges that
-//!   share an input one wins, and the other has made an object that nobody names.
+//! - Concurrent merges need no coordination. [`catalog::Command::Replace`] is all or nothing, so of two merges that
+//!   share an input one wins, and the other leaves an orphan.
 //! - A crash or an error between any two steps leaves at most a scratch file, which goes at the next start, and such an
 //!   object, which [`crate::garbage_collector`] deletes. It is deleted at once only when the catalog proves that it is not named.
 //! - A merge holds a bounded part of its inputs in memory, whatever their size.
-//! - What fails rests before it is tried again, and one damaged block does not keep its neighbours from being merged.
+//! - A failed merge is retried with backoff, and one damaged block does not keep its neighbours from being merged.
 //!
 //! Out of scope: how blocks are merged ([`block::merge()`]), when merges are looked for and on which node (`server`).
 

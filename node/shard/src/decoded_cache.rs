@@ -1,14 +1,14 @@
-//! Columns of blocks kept as they are decoded: what queries look at again and again.
+//! The cache of decoded block columns.
 //!
-//! Decoding is most of what a scan costs: checksums, decompression, unpacking, and fresh memory for it. So what a chunk
-//! decodes stays here, by object and row group, until its room is needed. Of columns of which few rows were wanted those
-//! rows are kept: whoever refreshes a list of traces wants the same ones again.
+//! Decoding dominates the cost of a scan: checksums, decompression, unpacking, and fresh memory for it. So decoded
+//! columns stay here, by object and row group, until evicted. If few rows of a column were wanted, just those are
+//! cached: a refreshed list of traces needs the same ones.
 //!
-//! Invariants: objects never change and only what passed its checksum is decoded, so nothing here goes stale; what
-//! is kept never exceeds the capacity.
+//! Invariants: objects never change and only data that passed its checksum is decoded, so nothing here goes stale; the
+//! cache never exceeds the capacity.
 //!
-//! Beside the columns of a row group stand notes: what queries worked out from all of it, as the sorted values of an
-//! attribute.
+//! A row group's entries also include notes: results that queries derived from all its rows, such as an attribute's
+//! sorted values.
 //!
 //! Out of scope: bytes as they are stored (`column_cache`), indexes and filters (`blocks`).
 
@@ -21,7 +21,7 @@ use model::column::{ColumnRef, Note};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-/// What an entry costs beside its values.
+/// Memory overhead per entry.
 const ENTRY_BYTES: usize = 256;
 /// For the first guess of how many entries there will be: a column of 64k rows.
 const TYPICAL_BYTES: u64 = 256 << 10;
@@ -94,8 +94,8 @@ impl Decoded {
     }
 }
 
-/// What is kept: the thing, and what reading it took, which a query that finds it here pays all the same, so that
-/// whether it stays within its limits does not depend on who asked before.
+/// A cached value and the bytes read to produce it. A cache hit is charged the same, so that a query's limits do not
+/// depend on earlier queries.
 #[derive(Debug, Clone)]
 pub struct CachedItem {
     pub decoded: Decoded,
@@ -106,7 +106,7 @@ pub struct CachedItem {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Part {
     Column(ColumnRef),
-    /// Of a column only these rows, because few were wanted.
+    /// Only these rows of a column, because few were wanted.
     Rows(ColumnRef, Arc<[u32]>),
     Traces,
     Trees,
@@ -165,7 +165,7 @@ impl DecodedCache {
         self.misses.load(Ordering::Relaxed)
     }
 
-    /// What is kept under `key`. Counted as a miss only by whoever then decodes it.
+    /// Looks up `key`. A miss is counted only when the decoded value is inserted.
     pub fn get(&self, key: &Key) -> Option<CachedItem> {
         let kept = self.kept.get(key);
         self.hits.fetch_add(u64::from(kept.is_some()), Ordering::Relaxed);
@@ -177,7 +177,7 @@ impl DecodedCache {
         self.kept.contains_key(key)
     }
 
-    /// Keeps what had to be decoded.
+    /// Inserts a freshly decoded value and counts the miss.
     pub fn keep(&self, key: Key, decoded: Decoded, read_bytes: u64) {
         self.misses.fetch_add(1, Ordering::Relaxed);
         self.kept.insert(key, CachedItem { decoded, read_bytes });

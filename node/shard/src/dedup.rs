@@ -1,4 +1,4 @@
-//! Recognises a batch that was sent twice: a client that lost our answer sends the same bytes again.
+//! Deduplication of retried batches, for idempotent writes: a client that lost our answer sends the same bytes again.
 //!
 //! The set is part of the shard's replicated state: it is changed only by applying log entries, and its clock is the time
 //! stamped into them, so every replica forgets the same hashes at the same entry.
@@ -98,7 +98,7 @@ impl Dedup {
         }
     }
 
-    /// The set as it was after entry `index`: what a snapshot there must carry.
+    /// The set as it was after entry `index`, for a snapshot at that index.
     pub fn up_to(&self, index: LogIndex) -> impl Iterator<Item = Seen> + '_ {
         let since = self.forgotten.partition_point(|forgotten| forgotten.at <= index);
         let forgotten_since = self.forgotten.range(since..).map(|forgotten| forgotten.seen);

@@ -1,21 +1,19 @@
-//! Bytes of blocks kept on the node's own disk: what was read from the store once need not be fetched again, not even by
-//! the next process.
+//! The disk cache of block bytes read from the object store; it survives restarts.
 //!
-//! Stands between the cache in memory and whatever reads the object store, and keeps what that gave, by object and range,
-//! one file each:
+//! Stands between the cache in memory and the object store's reader, and caches by object and range, one file each:
 //!
 //! ```text
 //! <dir>/<xxh3-64 of the object><xxh3-64 of object and range>   the bytes, then their xxh3-64
 //! ```
-//! So all files of an object are known by their names, and go when the object does ([`DiskCache::keep_only`]): what was
-//! forgotten by policy must not lie here until its room is needed.
+//! So all files of an object are known by their names, and go when the object does ([`DiskCache::keep_only`]): data
+//! deleted by retention must not linger here until eviction.
 //!
 //! Invariants: objects never change, so nothing here goes stale; a file that is short, damaged or gone is a miss and
-//! never an answer; the files never take more than the capacity and what is just being
-//! written, and none is written while the disk has less than [`FREE_MIN`] left, because the log is on it too. Nothing is
-//! synced: what a crash tears is a miss.
+//! never an answer; the files never take more than the capacity and the writes in progress, and none is written while
+//! the disk has less than [`FREE_MIN`] left, because the log is on it too. Nothing is synced: a file torn by a crash is
+//! a miss.
 //!
-//! Out of scope: which reads are worth it. Where the store is a folder of this node nobody puts a cache before it.
+//! Out of scope: which reads are worth it. A local filesystem store gets no disk cache.
 
 use std::fs;
 use std::hash::Hasher as _;
@@ -35,9 +33,9 @@ use crate::page_cache::PageCache;
 use crate::permissions;
 use crate::range_cache::{self, CachingReader, KEPT_RANGE_MAX, Objects, RangeStore, TYPICAL_BYTES};
 
-/// Left to the log and everybody else.
+/// Free space reserved for the log and other users of the disk.
 pub const FREE_MIN: u64 = 1 << 30;
-/// Reads whose bytes are being written at once; what comes beside them is not kept.
+/// Concurrent cache writes; further reads are not cached.
 const WRITES_MAX: usize = 8;
 /// A file takes whole pages of the disk.
 const PAGE_BYTES: u64 = 4 << 10;
@@ -59,7 +57,7 @@ impl Weighter<u128, Length> for ByPages {
     }
 }
 
-/// Deletes the file of what leaves the cache.
+/// Deletes the file of an evicted entry.
 #[derive(Debug, Clone)]
 struct Deletes {
     dir: Arc<Path>,
@@ -87,7 +85,7 @@ impl Lifecycle<u128, Length> for Deletes {
 
 type CachedFiles = Cache<u128, Length, ByPages, DefaultHashBuilder, Deletes>;
 
-/// Keeps on disk what another reader reads.
+/// A disk cache in front of another reader.
 pub type DiskCache = CachingReader<RangesOnDisk>;
 
 /// Ranges on disk, one file each.
@@ -131,7 +129,8 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES as usize] {
 }
 
 impl DiskCache {
-    /// Keeps at most `capacity` bytes of what `inner` reads below `dir`, beginning with what an earlier process left there.
+    /// Keeps at most `capacity` bytes of the reads from `inner` below `dir`, beginning with the files that an earlier
+    /// process left there.
     ///
     /// **Errors**: the folder cannot be made or listed.
     pub fn open(inner: Arc<dyn RangeReader>, dir: &Path, capacity: u64, free: FreeBytes) -> std::io::Result<Self> {
@@ -173,7 +172,7 @@ impl DiskCache {
 
     /// Deletes the files of all other objects. Returns how many.
     ///
-    /// What is being written meanwhile may be of another object; the next call finds it.
+    /// A concurrent write may add a file of a removed object; the next call deletes it.
     pub async fn keep_only(&self, objects: Objects) -> usize {
         let (dir, kept) = (Arc::clone(&self.ranges.dir), Arc::clone(&self.ranges.kept));
         let deleting = tokio::task::spawn_blocking(move || {
@@ -185,7 +184,7 @@ impl DiskCache {
         deleting.await.unwrap_or(0)
     }
 
-    /// Waits until what has been read so far is on the disk and known to be there.
+    /// Waits until all pending cache writes are finished and indexed.
     #[cfg(test)]
     pub(crate) async fn written(&self) {
         drop(self.ranges.writes.acquire_many(WRITES_MAX as u32).await);
@@ -238,7 +237,7 @@ impl RangeStore for RangesOnDisk {
         found
     }
 
-    /// Writes in the background what is worth it.
+    /// Writes the ranges worth caching in the background.
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]) {
         let Ok(permit) = Arc::clone(&self.writes).try_acquire_owned() else {
             return;
@@ -250,7 +249,7 @@ impl RangeStore for RangesOnDisk {
             .map(|(range, bytes)| (key_of(object, range), bytes.clone()))
             .collect();
         let (dir, kept, free) = (Arc::clone(&self.dir), Arc::clone(&self.kept), Arc::clone(&self.free));
-        // Nobody waits for it: what is lost is a copy.
+        // Not awaited: a lost write only costs a cache miss.
         drop(tokio::task::spawn_blocking(move || {
             for (key, bytes) in files {
                 if free().is_ok_and(|free| free >= FREE_MIN + bytes.len() as u64)

@@ -1,4 +1,4 @@
-//! What can go wrong in the life of a span after the log, and what the reader of the error does next.
+//! Errors of storage past the log, classified by the caller's next step.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,14 +9,14 @@ use model::proto::Malformed;
 use crate::command::CommandError;
 use crate::head::StaleCatalog;
 
-/// What the reader does next.
+/// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Retry: something below is away.
     Unavailable,
     /// Repair from another copy: bytes are wrong.
     Corrupt,
-    /// Stop: somebody else did it, or owns it now.
+    /// Stop: another node did the work, or owns it now.
     Fenced,
     /// A bug.
     Internal,
@@ -49,21 +49,21 @@ pub enum Error {
     /// The object store refuses or is away.
     #[error("object store: {operation} {path}")]
     Store {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
         /// On which object.
         path: String,
         /// Why.
         source: object_store::Error,
     },
-    /// What was uploaded is not what is there.
+    /// The stored object differs from the upload.
     #[error("object {path} has {found} bytes after its upload, expected {expected}")]
     Verify {
         /// Which object.
         path: String,
-        /// What the store says.
+        /// The value that the store reports.
         found: u64,
-        /// What was sent.
+        /// The value for the uploaded data.
         expected: u64,
     },
     /// The catalog as it is kept in the object store cannot be used.
@@ -89,7 +89,7 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// What to do about it.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Command(_) | Self::Frame(_) | Self::Span(_) | Self::Checkpoint { .. } => Kind::Corrupt,

@@ -1,4 +1,4 @@
-//! From spool to bucket to catalog: the steps of a flush after the block is built.
+//! Flush: uploads a spooled block to the object store and commits it to the catalog.
 //!
 //! ```text
 //! 1 cut, build        shard_state::Shard::build_cut      a crash leaves nothing
@@ -28,18 +28,18 @@ use crate::shard_state::{CutOutcome, Shard};
 use crate::spool::{SectionTraces, SpooledBlock};
 use crate::store::Store;
 
-/// Uploads what one shard has built.
+/// Uploads one shard's spooled blocks.
 #[derive(Clone)]
 pub struct Flusher {
     /// The shard.
     pub shard: Arc<Shard>,
     /// Where blocks go.
     pub store: Store,
-    /// Who must name them.
+    /// The catalog that records the uploaded blocks.
     pub catalog: Arc<dyn CatalogClient>,
     /// Blocks that exist, to find traces that are in several.
     pub blocks: Arc<Blocks>,
-    /// Who reads them, and is told when the store has taken a block: it is not away.
+    /// The reader whose circuit breaker is told of each successful upload.
     pub reads: Arc<WatchedReader>,
     /// Makes block ids.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Flusher {
 }
 
 impl Flusher {
-    /// Cuts what is live and builds its block, off the async runtime. Says whether there was anything. A range without
+    /// Cuts the head and builds its block, off the async runtime. Says whether there was anything. A range without
     /// spans is covered at once, unless blocks before it wait for their upload: then the next cut takes it in.
     pub async fn cut(&self) -> Result<bool> {
         let shard = Arc::clone(&self.shard);
@@ -83,8 +83,7 @@ impl Flusher {
     /// Uploads the oldest spooled block and has it named. Returns how far the catalog covers the log now; `None` when
     /// nothing was waiting.
     ///
-    /// Errors leave everything as it was, except perhaps for an object nobody names; call again.
-    /// Cancel: the same.
+    /// Errors leave everything as it was, except perhaps for an orphan object; call again. Cancel: the same.
     pub async fn flush_oldest(&self) -> Result<Option<LogIndex>> {
         let Some(block) = self.shard.head().oldest_spooled() else {
             return Ok(None);
@@ -100,7 +99,7 @@ impl Flusher {
         let id = self.announce(&block).await?;
         let key = Store::flushed_key(range, id);
         let bytes = block.summary().bytes;
-        // What failed after an upload, or after all but its reply, does not cost another.
+        // A retry after a finished upload, even one whose reply was lost, does not upload again.
         let found = match block.sent() {
             true => self.store.find(&key, bytes).await?,
             false => None,
@@ -179,13 +178,13 @@ impl Flusher {
             self.shard.covered_to(covered.max(range.to));
             return Ok(());
         }
-        // Agreed, but not seen yet: the port promises that its view shows what it agreed on.
+        // Committed but not visible, although the catalog client guarantees that its view includes its own changes.
         outcome.and_then(|_| Err(Error::Ring("an agreed change is not visible".to_owned())))
     }
 }
 
-/// Which traces of a new block may also be elsewhere: in blocks within an hour, in another row group, or anywhere if a span
-/// lasts long enough. Also what its record says beside that.
+/// Which traces of a new block may also be elsewhere: in blocks within an hour, in another row group, or anywhere if a
+/// span lasts long enough. Also returns the block's extent.
 pub async fn listed_of_section(
     blocks: &Blocks,
     view: &CatalogView,

@@ -1,4 +1,4 @@
-//! Whether the object store holds what the catalog in it says: a look from outside, while nodes run or when none is left.
+//! Consistency check of the object store against its catalog checkpoint. Works with or without running nodes.
 //!
 //! The newest root ([`crate::catalog_checkpoint`]) is what the store is compared with, so what was flushed, merged or
 //! deleted since is not judged. Nothing is written.
@@ -30,7 +30,7 @@ pub enum Depth {
     Bytes,
 }
 
-/// What was found.
+/// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Revision and time (nanoseconds since the Unix epoch, the ring's clock) of the newest root. `None`: nothing was folded
@@ -44,11 +44,11 @@ pub struct Findings {
     pub bytes: u64,
     /// Spans in those.
     pub spans: u64,
-    /// Objects in our form that the root does not name: what came since, what waits for its deletion, orphans.
+    /// Objects in our form that the root does not name: newer objects, pending deletions, orphans.
     pub unnamed: u64,
     /// Objects among ours that are not ours.
     pub foreign: u64,
-    /// What is wrong: the object's key, and why.
+    /// Each damaged or missing object's key, and the problem.
     pub problems: Vec<(String, String)>,
 }
 
@@ -122,7 +122,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
     Ok(findings)
 }
 
-/// What is wrong with the bytes of an object.
+/// Reads a whole object and returns its problems.
 async fn read_whole(
     store: &Store,
     reader: &Arc<dyn RangeReader>,
@@ -202,7 +202,7 @@ fn overlaps(view: &CatalogView) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    //! A store is spoiled; what is found.
+    //! Tests the findings for a damaged store.
 
     use bytes::Bytes;
 

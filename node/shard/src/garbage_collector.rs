@@ -1,31 +1,34 @@
-//! Collects orphans: objects of ours that the catalog does not know, left by uploads whose block was never named.
+//! Garbage collection of orphans: objects of ours that the catalog does not know, left by uploads whose block was never
+//! named.
 //!
 //! ```text
 //! list all of l0/, blocks/, traces/ ─► names of ours ─► the ring agrees once more ─► newest view ─► delete what is announced,
 //!                                                                                                old, and not named
 //! ```
 //! Invariants:
-//! - Only what the newest catalog does not name is deleted. The catalog is taken after the listing, behind a round trip
-//!   through the ring, so neither a stale page of the listing nor a stale view can delete an object that is named.
-//! - Only old names are deleted: the catalog refuses names older than [`NAME_AGE_MAX_NANOS`], so nobody can name an object
-//!   any more that is collected. Settings cannot make the wait shorter than that plus [`NAME_MARGIN_NANOS`].
-//! - **Only what was announced is deleted.** A data directory may have been restored from an older copy; then the bucket
-//!   holds blocks with acknowledged spans that its catalog has never heard of, and nothing else does. Every object is
-//!   announced in the catalog after its content was complete and before it is uploaded ([`Command::Announce`]). So what such
-//!   a copy does not know, it never announced. What it announced and the newer copy named afterwards holds nothing that the
-//!   older copy lacks: a flushed range is still in its log above its watermark, a merged block's inputs are still named by it.
+//! - Only an object that the newest catalog does not name is deleted. The catalog is taken after the listing, behind a
+//!   round trip through the ring, so neither a stale page of the listing nor a stale view can delete an object that is
+//!   named.
+//! - Only old names are deleted: the catalog refuses names older than [`NAME_AGE_MAX_NANOS`], so a collected object can
+//!   no longer enter it. Settings cannot make the wait shorter than that plus [`NAME_MARGIN_NANOS`].
+//! - **Only announced objects are deleted.** A data directory may have been restored from an older copy; then the
+//!   bucket holds blocks with acknowledged spans that its catalog has never heard of, and nothing else does. Every
+//!   object is announced in the catalog after its content was complete and before it is uploaded
+//!   ([`Command::Announce`]). So such a copy never announced the objects that it does not know. An object that it
+//!   announced and the newer copy named afterwards holds nothing that the older copy lacks: a flushed range is still in
+//!   its log above its watermark, a merged block's inputs are still named by it.
 //! - Nothing is deleted while an object is lost, named and not there: the newer copy may have deleted the inputs of a merge
 //!   whose result this one announced.
-//! - While there are unknown objects, nothing at all is deleted from the store, whoever wants it ([`Safeguard::OlderCopy`]): the
-//!   newest copy of the data directory may still be found, and shall find everything in its place.
+//! - While there are unknown objects, nothing at all is deleted from the store by any task ([`Safeguard::OlderCopy`]):
+//!   the newest copy of the data directory may still be found, and shall find everything in its place.
 //! - A run deletes at most `drops_per_run_max` objects; the rest waits for the next run.
 //! - The [`Safeguards`] hold here too. An error of any kind, a refused listing above all, deletes nothing that was not
 //!   deleted before it.
 //! - Foreign objects are counted and never touched: everything whose key is not exactly one we would write.
 //!
-//! - An upload that was never finished is given up when an object of its age would be deleted. It is no object and nobody
-//!   can finish it, so the catalog is not asked. Where such uploads cannot be found, the bucket needs a lifecycle rule; that
-//!   is no error of the run.
+//! - An upload that was never finished is given up when an object of its age would be deleted. It is no object and can
+//!   no longer be completed, so the catalog is not asked. Where such uploads cannot be found, the bucket needs a
+//!   lifecycle rule; that is no error of the run.
 //!
 //! Out of scope: objects that were named once ([`crate::retention`]).
 
@@ -52,7 +55,7 @@ pub(crate) const FOLDERS: [&str; 3] = ["l0", "blocks", "traces"];
 const UNKNOWN_MAX: usize = 1_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// What a run found and did.
+/// The findings and deletions of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CollectorRun {
     /// Objects looked at.
@@ -67,7 +70,7 @@ pub struct CollectorRun {
     pub an_unknown: Option<Arc<str>>,
     /// Objects that the catalog names and that are not there.
     pub lost: u64,
-    /// Uploads given up that nobody had finished.
+    /// Incomplete multipart uploads that were aborted.
     pub uploads_given_up: u64,
     /// Why nothing was deleted, or not everything.
     pub held: Option<Safeguard>,
@@ -97,10 +100,9 @@ impl std::fmt::Debug for Collector {
 }
 
 impl Collector {
-    /// Lists everything below the prefix, tells the [`Safeguards`] what was found, and deletes what is an orphan for certain.
+    /// Lists everything below the prefix, tells the [`Safeguards`] the findings, and deletes confirmed orphans.
     ///
-    /// Errors: the store's or the ring's; what was deleted before stays deleted, the next run goes on.
-    /// Cancel: the same.
+    /// Errors: the store's or the ring's; the next run continues after the deletions made so far. Cancel: the same.
     pub async fn run(&self) -> Result<CollectorRun> {
         let run = self.run_counted().await;
         match &run {
@@ -185,7 +187,7 @@ impl Collector {
         Ok(given_up)
     }
 
-    /// Looks at every object and compares it with what the catalog said before.
+    /// Lists every object and compares it with the earlier catalog view `before`.
     async fn list(&self, now: RingTime, before: &CatalogView) -> Result<Listed> {
         let mut listed = Listed {
             lost: before.objects().map(|object| object.id).collect(),
@@ -225,7 +227,7 @@ impl Collector {
         now.unix_nanos.saturating_sub(named_unix_nanos) > self.age_min()
     }
 
-    /// Nanoseconds after which nobody can name an object any more.
+    /// The age in nanoseconds after which an object can no longer enter the catalog.
     fn age_min(&self) -> u64 {
         let wanted = u64::try_from(self.settings.orphan_age.duration().as_nanos()).unwrap_or(u64::MAX);
         match seeded_bugs::is(SeededBug::CollectYoung) {
@@ -235,7 +237,7 @@ impl Collector {
     }
 }
 
-/// What a listing found, as compared with the catalog before it.
+/// The differences between a listing and the catalog view taken before it.
 #[derive(Debug, Default)]
 struct Listed {
     objects: u64,
@@ -258,8 +260,8 @@ impl Listed {
         self.old.is_empty() && self.unknown.is_empty() && self.lost.is_empty() && self.not_there.is_empty()
     }
 
-    /// What is still so by a catalog that is newer than the listing: what was announced or dropped meanwhile is neither
-    /// unknown nor lost.
+    /// Rechecks the findings against a catalog newer than the listing: an object announced or dropped meanwhile is
+    /// neither unknown nor lost.
     fn judge(&self, view: &CatalogView) -> CollectorRun {
         let is_unknown = |object: ObjectId| !view.knows_object(object) && !view.is_announced(object);
         let mut unknown = self.unknown.iter().filter(|(_, object)| is_unknown(*object));

@@ -1,4 +1,4 @@
-//! The head: live, unflushed spans of one shard, searchable the moment they are acknowledged.
+//! The head (memtable): live, unflushed spans of one shard, searchable the moment they are acknowledged.
 //!
 //! Per tenant a row of chunks, each a [`SpanTable`] over a range of the shard's log. The last chunk is open and takes
 //! appends until the next cut; the others never change again. All live spans of a trace are therefore in one table, or in
@@ -16,7 +16,7 @@
 //!   instead of being shown a gap;
 //! - a chunk leaves the head only after its rows were counted that are to be ([`crate::span_counter`]).
 //!
-//! Out of scope: who appends and when (`crate::shard_state`), what a query does with a chunk (`search::chunk`).
+//! Out of scope: driving the appends (`crate::shard_state`), querying a chunk (`search::chunk`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -159,13 +159,13 @@ pub struct LiveTraces {
 pub struct Head {
     state: RwLock<State>,
     counter: Option<Arc<dyn SpanCounter>>,
-    /// Held by who counts all that is to be counted.
+    /// Serializes passes that count spans.
     counting: Mutex<()>,
     heap_bytes: AtomicUsize,
     spans: AtomicUsize,
 }
 
-/// The reader's catalog snapshot is older than what the head still has; take a newer one, at least up to `dropped_to`.
+/// The reader's catalog snapshot is older than the head's oldest data; take a newer one, at least up to `dropped_to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("live spans up to log index {dropped_to} have become blocks that this catalog snapshot does not name")]
 pub struct StaleCatalog {
@@ -194,7 +194,7 @@ impl Head {
         head
     }
 
-    /// The same, whose rows are counted by `counter` as far as [`Head::append_counted`] brings them.
+    /// Sets the counter for rows appended by [`Head::append_counted`].
     pub(crate) fn counted_by(mut self, counter: Arc<dyn SpanCounter>) -> Self {
         self.counter = Some(counter);
         self
@@ -213,7 +213,7 @@ impl Head {
         self.append_counted(index, tenant, None, fill)
     }
 
-    /// The same. Spans that are to be counted have the time at which they came, on the monotonic clock.
+    /// Appends spans. `arrived` marks them for span metrics, with their arrival time on the monotonic clock.
     pub(crate) fn append_counted<T, E>(
         &self,
         index: LogIndex,
@@ -263,7 +263,7 @@ impl Head {
         chunk
     }
 
-    /// What is above `watermark` of the tenant's spans.
+    /// The tenant's spans above `watermark`.
     pub fn tail(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
         let state = self.state.read();
         if watermark < state.dropped_to {
@@ -294,8 +294,8 @@ impl Head {
         })
     }
 
-    /// Closes every open chunk and returns what the log range `(watermark, applied]` holds. The caller keeps appends away
-    /// meanwhile and says how far the log is applied.
+    /// Closes every open chunk and returns the chunks of the log range `(watermark, applied]`. The caller keeps appends
+    /// away meanwhile and says how far the log is applied.
     pub fn cut(&self, applied: LogIndex) -> Cut {
         let mut state = self.state.write();
         let from = state.spooled_to;
@@ -315,7 +315,7 @@ impl Head {
         }
     }
 
-    /// Swaps what a cut held for the block it became.
+    /// Replaces a cut's chunks with the block built from them.
     pub fn spool(&self, block: Arc<SpooledBlock>) {
         let to = block.range().to;
         let mut state = self.state.write();
@@ -346,8 +346,8 @@ impl Head {
     fn forget_chunks(&self, mut state: parking_lot::RwLockWriteGuard<'_, State>, to: LogIndex) {
         let mut forgotten = Vec::new();
         state.tenants.retain(|tenant, head| {
-            // An open chunk may be taking in an entry that its end does not show yet. A cut closes what it covers, so what
-            // is still open is above it, or was covered by another node's block and is read back from the log.
+            // An open chunk may be taking in an entry that its end does not show yet. A cut closes the chunks that it
+            // covers, so an open one is above it, or was covered by another node's block and is read back from the log.
             let open = if head.open { head.chunks.pop() } else { None };
             head.chunks.retain(|chunk| {
                 let keep = chunk.to() > to;
@@ -371,13 +371,13 @@ impl Head {
         }
     }
 
-    /// Who counts spans, if anybody does.
+    /// The span metrics counter, if enabled.
     pub(crate) fn counter(&self) -> Option<&dyn SpanCounter> {
         self.counter.as_deref()
     }
 
-    /// Counts the rows in memory that are to be counted and are not yet. Waits for others who do the same: whoever reads the
-    /// numbers next relies on all that came before.
+    /// Counts the pending rows for span metrics. Waits for concurrent passes, because the next reader of the series
+    /// relies on all earlier rows being counted.
     pub(crate) fn count_spans(&self) {
         let Some(counter) = &self.counter else { return };
         let _counting = self.counting.lock();
@@ -394,12 +394,12 @@ impl Head {
     }
 
     /// Whether every part of the tail lies wholly above or wholly below the watermark. Not when a former leader's flush
-    /// ended inside of what was read back from the log: then it must be read back from there.
+    /// ended inside a chunk replayed from the log: then it must be read back from there.
     pub fn fits(&self, watermark: LogIndex) -> bool {
         self.state.read().fits(watermark)
     }
 
-    /// Forgets everything and starts again after `watermark`, or after what was dropped already if that is further: the
+    /// Forgets everything and starts again after `watermark`, or after the last dropped index if that is further: the
     /// shard is led elsewhere, or its log is about to be read again. The caller keeps appends away meanwhile.
     pub fn restart(&self, watermark: LogIndex) {
         let mut state = self.state.write();
@@ -444,7 +444,7 @@ impl Head {
         sizes
     }
 
-    /// How many traces of the tenant are in memory, and how large the largest is at most. Waits for nobody.
+    /// How many traces of the tenant are in memory, and how large the largest is at most. Takes no table lock.
     pub fn live_traces(&self, tenant: &TenantId) -> LiveTraces {
         let mut live = LiveTraces::default();
         for chunk in self.chunks_of(tenant) {
@@ -524,7 +524,8 @@ mod tests {
 
         // The catalog does not name the block yet: everything is live.
         assert_eq!(live(&head, "a", 0), Ok(vec![1, 2, 4]));
-        // It does, and the head has not dropped the chunks yet: only what is above the watermark is live.
+        // The catalog names the block, but the head has not dropped the chunks yet: only spans above the watermark are
+        // live.
         assert_eq!(live(&head, "a", 2), Ok(vec![4]));
         head.drop_to(LogIndex(2));
         assert_eq!(live(&head, "a", 2), Ok(vec![4]));

@@ -1,4 +1,4 @@
-//! What the maintenance tasks of stored blocks count: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
+//! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
 //!
 //! Plain atomics; the server reads them and gives them names. How many blocks a tenant has is not here: the catalog
 //! knows that.
@@ -30,7 +30,7 @@ pub struct HousekeepingMetrics {
     pub blocks_expired: AtomicU64,
     /// State: blocks past their time that the last run left to the next one.
     pub expired_blocks_left: AtomicU64,
-    /// Runs that were kept from deleting all or some of what is past its time.
+    /// Runs that were held back from deleting some or all expired data.
     pub runs_held: AtomicU64,
     /// State: 1 while they are.
     pub is_held: AtomicU64,

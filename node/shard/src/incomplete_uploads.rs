@@ -1,8 +1,8 @@
-//! Uploads in parts that were begun and neither finished nor given up, because whoever sent them crashed.
+//! Incomplete multipart uploads: neither completed nor aborted, because the uploader crashed.
 //!
-//! The store keeps their parts for ever, and bills them, and no listing of objects shows them. [`object_store`] can give an
-//! upload up but not find one, so who knows how is handed in as [`Uploads`]. The collector gives up the old ones
-//! ([`crate::garbage_collector`]); `vivace fsck` counts them.
+//! The store keeps their parts for ever, and bills them, and no listing of objects shows them. [`object_store`] can
+//! abort an upload but not list them, so an implementation is handed in as [`Uploads`]. The collector aborts the old
+//! ones ([`crate::garbage_collector`]); `vivace fsck` counts them.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub struct IncompleteUpload {
 
 /// Finds the unfinished uploads of a store.
 pub trait Uploads: fmt::Debug + Send + Sync + 'static {
-    /// Those of objects below this path, [`UNFINISHED_MAX`] at most.
+    /// Incomplete uploads of objects below this path, [`UNFINISHED_MAX`] at most.
     fn unfinished<'a>(&'a self, below: &'a Path) -> BoxFuture<'a, object_store::Result<Vec<IncompleteUpload>>>;
 
     /// Deletes the parts of an upload; that they are gone already is fine.

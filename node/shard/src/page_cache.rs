@@ -1,6 +1,6 @@
-//! Reading files of which the kernel has the bytes in memory: at once, on the thread that asks.
+//! Non-blocking reads from the kernel's page cache, on the calling thread.
 //!
-//! Anything else is left to whoever may wait for a disk. Handing a read to another thread and waiting for it costs more than
+//! A miss is left to a thread that may block. Handing a read to another thread and waiting for it costs more than
 //! copying a column out of memory, and on a busy node the kernel may take milliseconds to let both run.
 
 use std::ops::Range;
@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 1 << 20;
 /// See the module's documentation.
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
-    /// File systems that cannot say what they have in memory are asked once.
+    /// Set once the file system has refused a non-blocking read, so that it is not tried again.
     is_refused: AtomicBool,
 }
 
@@ -72,7 +72,7 @@ fn read_now(_: &Path, _: u64, _: &mut [u8]) -> std::io::Result<bool> {
     Err(std::io::ErrorKind::Unsupported.into())
 }
 
-/// Reads objects that are files below a folder; `inner` reads what is not in memory.
+/// Reads objects that are files below a folder; `inner` reads ranges that miss the page cache.
 #[derive(Debug)]
 pub struct CachedFileReader {
     inner: Arc<dyn RangeReader>,

@@ -1,7 +1,8 @@
-//! Folders and files of the node's disk that nobody else may read: spans hold what users did.
+//! Owner-only permissions for the node's folders and files, because spans hold user data.
 //!
-//! Invariants: what is made here is for its owner alone, whatever the umask; what exists already keeps its mode. The
-//! log makes its own files (`wal::RealVfs`); objects of a local object store follow the umask, but lie in a folder made here.
+//! Invariants: paths created here are private to their owner regardless of the umask; existing ones keep their mode.
+//! The log makes its own files (`wal::RealVfs`); objects of a local object store follow the umask, but lie in a folder
+//! made here.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -21,7 +22,7 @@ pub fn new_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(FILE).open(path)
 }
 
-/// Writes a whole file, in the place of what is there.
+/// Creates or replaces a whole file.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(FILE).open(path)?;

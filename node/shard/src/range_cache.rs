@@ -1,5 +1,5 @@
-//! What the caches of block bytes share: the reader that puts an answer together from kept and missing ranges, which ranges
-//! are worth keeping, and which objects still exist.
+//! Code shared by the caches of block bytes: the reader that puts an answer together from kept and missing ranges,
+//! which ranges are worth keeping, and which objects still exist.
 //!
 //! The bytes are kept by a [`RangeStore`]: [`crate::column_cache`] in memory, [`crate::disk_cache`] on the node's disk.
 
@@ -80,7 +80,7 @@ pub(crate) fn hash(path: &str) -> u64 {
 
 /// Where the ranges are kept.
 pub trait RangeStore: Debug + Send + Sync {
-    /// What is kept of `ranges`, in their order.
+    /// The cached bytes for each of `ranges`, in order.
     fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> impl Future<Output = Vec<Option<Bytes>>> + Send;
 
     /// Keeps the bytes of `ranges`, as far as that is worth it.
@@ -90,7 +90,7 @@ pub trait RangeStore: Debug + Send + Sync {
     fn remove(&self, object: &Arc<str>, range: &Range<u64>);
 }
 
-/// Reads what `S` does not have from another reader, and keeps it there.
+/// A read-through cache: misses in `S` are read from another reader and stored in `S`.
 #[derive(Debug)]
 pub struct CachingReader<S> {
     inner: Arc<dyn RangeReader>,
@@ -112,7 +112,7 @@ impl<S: RangeStore> CachingReader<S> {
         &self.stats
     }
 
-    /// Reads what is missing in one request and returns everything in the order asked for.
+    /// Reads the missing ranges in one request and returns everything in the order asked for.
     async fn complete(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, Error> {
         let mut found = self.ranges.find(object, ranges).await;
         self.stats.count(&found);

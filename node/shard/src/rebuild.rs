@@ -1,4 +1,4 @@
-//! The catalog from the object store alone, for the day on which every disk is lost.
+//! Disaster recovery: rebuilds the catalog from the object store alone when every disk is lost.
 //!
 //! ```text
 //! newest root + manifests ─► what was known then ─┐
@@ -10,16 +10,16 @@
 //! there. Only flushes since then brought new spans, and their objects say which range of which log they hold.
 //!
 //! Invariants:
-//! - Of two objects that hold the same entries only one is taken (a deposed leader may have uploaded one that nobody ever
-//!   named): those are chosen that hold the most spans without overlapping. What a log holds at an index is agreed on, so
-//!   any such choice is right.
-//! - Nothing is written. An object that cannot be read is reported and not announced, so nothing is deleted from the store
-//!   until somebody has looked ([`crate::retention::Safeguard::OlderCopy`]).
-//! - Without a root, flushes alone say what there is. A cluster merges nothing before its first root, so merged blocks
-//!   without one mean that roots were deleted; such blocks may hold the same spans as flushed ones and are refused unless
-//!   the caller accepts doubles.
+//! - Of two objects that hold the same entries only one is taken (a deposed leader may have uploaded one that nobody
+//!   ever named): those are chosen that hold the most spans without overlapping. All replicas agree on a committed
+//!   entry, so any such choice is right.
+//! - Nothing is written. An object that cannot be read is reported and not announced, so nothing is deleted from the
+//!   store until an operator has checked ([`crate::retention::Safeguard::OlderCopy`]).
+//! - Without a root, the flushed objects alone define the catalog. A cluster merges nothing before its first root, so
+//!   merged blocks without one mean that roots were deleted; such blocks may hold the same spans as flushed ones and
+//!   are refused unless the caller accepts duplicates.
 //!
-//! Lost with the disks is what was not flushed yet; it was in their logs only.
+//! Unflushed spans are lost with the disks, since only the logs held them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -42,7 +42,7 @@ use crate::store::Store;
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// What a caller accepts.
+/// The risks that the caller accepts.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RebuildOptions {
     /// Do without a root although there are merged blocks, or although the newest root cannot be used: spans of blocks that
@@ -53,15 +53,14 @@ pub struct RebuildOptions {
 /// A catalog that was found, and how.
 #[derive(Debug)]
 pub struct Rebuilt {
-    /// It. Covers no generation: their logs are gone.
+    /// The rebuilt catalog. Covers no generation: their logs are gone.
     pub catalog: Catalog,
     /// The first generation that no object of the bucket is of, whatever its shard.
     pub next_generation: Generation,
-    /// For whoever asked.
     pub report: Report,
 }
 
-/// What was found.
+/// The findings of a rebuild.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Revision and time (nanoseconds since the Unix epoch, the ring's clock) of the root that was used.
@@ -76,7 +75,7 @@ pub struct Report {
     pub unnamed: usize,
     /// Keys that the root names and that are not there.
     pub lost: Vec<Arc<str>>,
-    /// Objects that hold spans of nobody knows whom, and why.
+    /// Unreadable objects, whose tenants are unknown, each with the reason.
     pub unreadable: Vec<(String, String)>,
 }
 
@@ -268,7 +267,7 @@ fn heaviest_disjoint(ranges: &[(Range<u64>, u64)]) -> BTreeSet<usize> {
     chosen
 }
 
-/// What the catalog would say of an object.
+/// Derives an object's catalog records from its bytes.
 async fn read_object(
     store: &Store,
     key: &str,

@@ -1,4 +1,4 @@
-//! The blocks of another cluster under the prefix of a new one: how a cluster is restored beside the one that it comes from.
+//! Backup restore: copies another cluster's blocks under a new cluster's prefix, so that both can run side by side.
 //!
 //! ```text
 //! <source>/catalog, l0/, blocks/ ─► catalog (as [`crate::rebuild`] reads it) ─► copies below <target> ─► catalog of the copies
@@ -8,9 +8,9 @@
 //! - The catalog that is returned names only objects that were copied whole.
 //! - A copy that was interrupted goes on where it was: an object that is there in its full length is not copied again.
 //!
-//! The source may merge blocks while they are copied, and delete the old ones hours later. An object that is gone for that
-//! reason is not lost: the source's catalog is read again and names what replaced it.
-//! Out of scope: whose the target is (`server::node::storage::prefix_owner`); who calls owns it already.
+//! The source may merge blocks while they are copied, and delete the old ones hours later. An object that is gone for
+//! that reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of
+//! the target (`server::node::storage::prefix_owner`); the caller owns it already.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +30,10 @@ const IN_FLIGHT: usize = 16;
 /// where copying takes longer than the source's `retention.delete_grace`.
 const ROUNDS_MAX: usize = 4;
 
-/// Copies what the catalog of `source` names to `target`. `cluster` is whose the source is; `new_block_id` names blocks.
+/// Copies the objects that the catalog of `source` names to `target`. `cluster` owns the source; `new_block_id` names
+/// blocks.
 ///
-/// Errors: as of [`rebuild`], and the store's. What was copied stays, for the next call.
-/// Cancel: the same.
+/// Errors: as of [`rebuild`], and the store's. Copied objects stay for the next call. Cancel: the same.
 pub async fn restore(
     source: &Store,
     target: &Store,
@@ -137,7 +137,7 @@ mod tests {
         let run = again.collector().run().await.unwrap();
         assert_eq!((run.unknown, run.lost), (0, 0));
 
-        // Whoever was interrupted goes on: only what is missing is copied.
+        // An interrupted restore resumes and copies only the missing objects.
         let view = rebuilt.catalog.view();
         let one = Arc::clone(&view.objects().next().unwrap().path);
         target.delete(&one).await.unwrap();

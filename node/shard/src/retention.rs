@@ -1,11 +1,12 @@
-//! Forgetting: blocks past their tenant's retention leave the catalog, and objects that no block is in leave the store.
+//! Retention (TTL): blocks past their tenant's retention leave the catalog, and objects that no block is in leave the
+//! store.
 //!
 //! [`expired`] says which blocks: pure, from the catalog, the ring's time and the [`Safeguards`]. [`Retention`] does it.
 //!
 //! Invariants:
 //! - A block goes only when its latest span is older than its tenant's retention. Nothing that ends in the future goes.
-//! - While a brake is on, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look old. A brake
-//!   that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
+//! - While a safeguard is active, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look
+//!   old. A safeguard that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
 //! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much is gone. Where
 //!   more than a fifth of a tenant's blocks is past its time all of a sudden, nothing of that tenant goes for a while
 //!   ([`large_deletions`]).
@@ -41,7 +42,7 @@ use crate::store::Store;
 /// Objects deleted at once: enough to keep up with any flush rate, too few to be noticed by the store.
 const DELETES_IN_FLIGHT: usize = 4;
 
-/// What a run did.
+/// The result of one retention run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RetentionRun {
     /// Blocks that left the catalog.
@@ -52,7 +53,7 @@ pub struct RetentionRun {
     pub objects_deleted: usize,
     /// Why nothing was deleted.
     pub held: Option<Safeguard>,
-    /// What was kept because it would have been much at once.
+    /// Mass deletions that are being delayed.
     pub waiting: Vec<LargeDrop>,
 }
 
@@ -63,7 +64,6 @@ pub struct Retention {
     pub settings: RetentionSettings,
     /// Where objects are.
     pub store: Store,
-    /// What is in them.
     pub catalog: Arc<dyn CatalogClient>,
     /// When not to delete.
     pub safeguards: Arc<Safeguards>,
@@ -83,11 +83,10 @@ impl std::fmt::Debug for Retention {
 }
 
 impl Retention {
-    /// Drops what is past its time, then deletes objects whose wait is over. `retention_of` says how long a tenant keeps
-    /// its spans.
+    /// Drops expired blocks, then deletes objects whose grace period is over. `retention_of` says how long a tenant
+    /// keeps its spans.
     ///
-    /// Errors: what was done stays done; the next run goes on. Nothing is skipped because of an error.
-    /// Cancel: the same.
+    /// Errors: the next run continues where this one stopped. Nothing is skipped because of an error. Cancel: the same.
     pub async fn run(&self, retention_of: &(dyn Fn(&TenantId) -> Duration + Sync)) -> Result<RetentionRun> {
         let run = self.run_counted(retention_of).await;
         match &run {

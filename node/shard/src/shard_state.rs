@@ -1,16 +1,16 @@
-//! One shard on this node: what applying its log builds, and when that is cut.
+//! One shard on this node: the state built by applying its log, and cutting that state into blocks.
 //!
 //! Owns the [`Head`] and the set of known batches. The consensus side calls [`Shard::apply`] in log order, one call at a
 //! time; the flusher calls [`Shard::build_cut`]; readers ask [`Shard::head`].
 //!
-//! A shard is followed or live. A follower reads no more of an entry than its headers: the set of known batches is part of
-//! the replicated state, the spans are not. Whoever leads makes its shard live with [`Shard::fill`], which reads the tail
-//! back from the log; from then on entries fill the head as they are applied.
+//! A shard is followed or live. A follower reads no more of an entry than its headers: the set of known batches is part
+//! of the replicated state, the spans are not. The leader makes its shard live with [`Shard::fill`], which reads the
+//! tail back from the log; from then on entries fill the head as they are applied.
 //!
 //! Invariants:
 //! - the set of known batches and the flushed mark depend on the log alone, so every replica has the same;
 //! - an entry is applied wholly or not at all with respect to a cut: both happen under one lock;
-//! - live memory has a bound even while an old log is read back: beyond it, applying first turns what is there into a
+//! - live memory has a bound even while an old log is read back: beyond it, applying first turns the head into a
 //!   spooled block, and waits for a local disk that refuses to take it;
 //! - trouble with the local disk never fails an entry: that would end the group for good. New spans are refused at ingest
 //!   meanwhile.
@@ -37,7 +37,7 @@ use crate::head::{Head, HeadChunk};
 use crate::span_counter::{SpanCounter, Uncounted};
 use crate::spool::{self, SpooledBlock};
 
-/// What a shard needs from its node.
+/// The limits and services that a node gives its shards.
 #[derive(Clone)]
 pub struct ShardOptions {
     /// Where cuts become blocks before they are uploaded.
@@ -68,7 +68,7 @@ impl std::fmt::Debug for ShardOptions {
     }
 }
 
-/// What became of one appended entry.
+/// The result of applying one entry of spans.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Appended {
     /// Sub-batches that were new.
@@ -81,7 +81,7 @@ pub struct Appended {
     pub is_sealed: bool,
 }
 
-/// What a cut became.
+/// The result of a cut.
 #[derive(Debug, Clone)]
 pub enum CutOutcome {
     /// Nothing was appended since the last one.
@@ -93,7 +93,7 @@ pub enum CutOutcome {
     Built(Arc<SpooledBlock>),
 }
 
-/// What has been applied since the last cut.
+/// Size and age of the entries applied since the last cut.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TailSize {
     /// Log bytes.
@@ -110,14 +110,14 @@ struct State {
     flushed: LogIndex,
     /// The entry that ended the generation.
     sealed: Option<LogIndex>,
-    /// Sub-batches above `flushed` that had been stored before: entry and position in it. What tells new from old when the
-    /// log is read back, since the set of known batches is ahead of it by then.
+    /// Sub-batches above `flushed` that had been stored before: entry and position in it. Needed to recognise
+    /// duplicates during replay, since the set of known batches is ahead of it by then.
     repeats: BTreeSet<(LogIndex, u32)>,
     /// Whether entries fill the head.
     is_live: bool,
     /// How often the head was emptied.
     lives: u64,
-    /// Up to where the head has what it should.
+    /// The log index up to which the head is complete.
     filled: LogIndex,
     tail: TailSize,
 }
@@ -168,7 +168,7 @@ impl Shard {
         }
     }
 
-    /// The same shard, whose spans that this node proposes are counted by `counter`.
+    /// Sets the counter for the spans that this node proposes.
     pub fn counted_by(mut self, counter: Arc<dyn SpanCounter>) -> Self {
         self.head = self.head.counted_by(counter);
         self
@@ -200,7 +200,7 @@ impl Shard {
         self.apply_entry(index, command, hint, counter)
     }
 
-    /// The same for an entry that this node proposed: its spans are counted here.
+    /// Applies an entry that this node proposed: its spans are counted here.
     pub fn apply_own(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<Appended> {
         self.apply_entry(index, command, hint, self.head.counter())
     }
@@ -289,7 +289,7 @@ impl Shard {
         } else if let Some(counter) = counter
             && let Err(error) = self.count_apart(&decoded, &new, counter)
         {
-            // Whoever reads the tail back finds out, and says so.
+            // A replay of the tail hits the same error and reports it.
             tracing::warn!(%error, shard = %self.group, %index, "spans cannot be counted");
         }
         Self::reach(&mut state, index);
@@ -342,8 +342,8 @@ impl Shard {
         self.head.count_spans();
     }
 
-    /// Makes the shard live: forgets what the head has, reads the log above `watermark` back through `read`, and from then
-    /// on takes entries in as they are applied. Says whether it is live; not when `is_wanted` turned false on the way.
+    /// Makes the shard live: clears the head, reads the log above `watermark` back through `read`, and from then on
+    /// takes entries in as they are applied. Says whether it is live; not when `is_wanted` turned false on the way.
     ///
     /// `read(after, upto)` gives committed entries above `after`, and how far they reach. Blocks the thread.
     ///
@@ -427,7 +427,7 @@ impl Shard {
         here.map(|(_, position)| *position).collect()
     }
 
-    /// Another node leads: counts what is to be counted here, and forgets the spans.
+    /// Called when another node leads: counts the pending spans and clears the head.
     pub fn let_go(&self) {
         // Most of it before entries have to wait.
         self.count_spans();
@@ -460,8 +460,8 @@ impl Shard {
         state.is_live && self.head.spooled_blocks() == 0 && self.head.spans() == 0
     }
 
-    /// Which life of the shard this is, while it is live. What was read between two looks that gave the same is whole: the
-    /// head was not emptied in between.
+    /// A counter of the times the shard became live; `None` while it is not. If two calls agree, reads between them are
+    /// complete: the head was not cleared.
     pub fn life(&self) -> Option<u64> {
         let state = self.state.lock();
         state.is_live.then_some(state.lives)
@@ -472,8 +472,8 @@ impl Shard {
         self.state.lock().sealed
     }
 
-    /// Live memory is full and nobody has cut: turn it into a block now. Only a log being read back after a restart gets
-    /// here, faster than the flusher; new spans are refused at ingest before.
+    /// Live memory is full and the flusher has not cut: turn it into a block now. Only a log being read back after a
+    /// restart gets here, faster than the flusher; new spans are refused at ingest before.
     ///
     /// A disk that does not take the block is asked again every so many bytes, so that not every entry pays for building
     /// one in vain; from twice the maximum on nothing is applied before it does.
@@ -500,7 +500,7 @@ impl Shard {
         self.make_room_at.store(max, Ordering::Relaxed);
     }
 
-    /// Cuts what is live and builds the block, on this thread.
+    /// Cuts the head and builds the block, on this thread.
     ///
     /// Errors leave the spans live; the same cut is built again by the next call.
     pub fn build_cut(&self) -> Result<CutOutcome> {
@@ -508,7 +508,7 @@ impl Shard {
         let (cut, tail_before) = {
             let mut state = self.state.lock();
             if !self.head.can_be_cut() {
-                // It is read back from the log, from where that block ends.
+                // The tail is replayed from the log, from where that block ends.
                 return Ok(CutOutcome::Nothing);
             }
             let tail = std::mem::take(&mut state.tail);

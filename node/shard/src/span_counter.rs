@@ -1,9 +1,10 @@
-//! Who counts the spans that this node proposed, for metrics from spans.
+//! The hook by which span metrics count the spans that this node proposed.
 //!
-//! Every committed span is counted by one node: the one that proposed its entry. Entries leave a note of their rows in the
-//! head when they are applied, and the rows are counted later, by column: when somebody wants the numbers
-//! ([`crate::shard_state::Shard::count_spans`]), and at the latest when they leave memory. An entry whose spans do not come
-//! into the head, because this node no longer leads or has not read the tail back yet, is counted as it is applied.
+//! Every committed span is counted by one node: the one that proposed its entry. Entries leave a note of their rows in
+//! the head when they are applied, and the rows are counted later, by column: when the series are read
+//! ([`crate::shard_state::Shard::count_spans`]), and at the latest when they leave memory. An entry whose spans do not
+//! come into the head, because this node no longer leads or has not read the tail back yet, is counted as it is
+//! applied.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +21,7 @@ pub trait SpanCounter: std::fmt::Debug + Send + Sync {
     /// Counts rows of one table. No row comes twice.
     fn count(&self, tenant: &TenantId, chunk: &HeadChunk, rows: &[Uncounted]);
 
-    /// Another node leads the shard: what is left to come of its traces does not come here.
+    /// Another node leads the shard: the remaining spans of its traces will not arrive here.
     fn let_go(&self);
 }
 

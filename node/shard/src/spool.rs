@@ -59,7 +59,7 @@ pub struct SectionTraces {
 }
 
 impl SectionTraces {
-    /// Of the spans of `tables`.
+    /// Collects the traces of `tables`.
     pub fn of(tenant: &TenantId, tables: &[&SpanTable]) -> Self {
         let mut ids: Vec<TraceId> = tables.iter().flat_map(|table| table.traces().iter().copied()).collect();
         ids.sort_unstable();
@@ -117,7 +117,7 @@ impl SpooledBlock {
         &self.path
     }
 
-    /// Its name in the spool.
+    /// The block's file name in the spool.
     pub(crate) fn file_name(&self) -> &str {
         let name = self.path.file_name().and_then(|name| name.to_str());
         name.unwrap_or_default()
@@ -237,7 +237,7 @@ fn build_file(path: &Path, cut: &Cut) -> Result<Built> {
     Ok((summary, sink.hash.finish(), traces))
 }
 
-/// Hashes what passes through.
+/// A writer that hashes the bytes written.
 pub(crate) struct Hashed<W> {
     pub(crate) inner: W,
     pub(crate) hash: XxHash3_64,

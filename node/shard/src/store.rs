@@ -1,4 +1,4 @@
-//! Objects of this cluster in the object store: their keys, uploads that are verified, deletes.
+//! This cluster's objects in the object store: key layout, verified uploads, deletes.
 //!
 //! ```text
 //! <prefix>/owner.json                                        whose catalog names what is below this prefix
@@ -29,7 +29,7 @@ pub const PART_BYTES: usize = 16 << 20;
 /// Parts of one upload in flight.
 const PARTS_IN_FLIGHT: usize = 2;
 
-/// How the store calls what an object holds, where it does.
+/// The object's ETag, if the store gives one.
 pub type Tag = Option<Arc<str>>;
 
 /// The object store, seen from inside the cluster's prefix.
@@ -51,7 +51,7 @@ impl Store {
         }
     }
 
-    /// The same store, of which unfinished uploads can be found.
+    /// Enables listing of incomplete multipart uploads.
     pub fn with_uploads(mut self, uploads: Option<Arc<dyn Uploads>>) -> Self {
         self.uploads = uploads;
         self
@@ -266,7 +266,7 @@ impl Store {
         }
     }
 
-    /// Every object below a part of the prefix, as (key relative to the prefix, what the store says).
+    /// Every object below a part of the prefix, as (key relative to the prefix, metadata).
     pub fn list(&self, below: &str) -> BoxStream<'static, Result<(String, ObjectMeta)>> {
         let root = self.path(below);
         let depth = self.prefix.parts().count();

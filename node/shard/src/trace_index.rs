@@ -1,10 +1,10 @@
 //! Merged trace-id indexes: made when many blocks of a tenant would have to be asked one by one for a trace.
 //!
-//! With them a lookup reads one small page per index instead of the index and filter of every block. An index is only an
-//! index: losing one costs time and never an answer, and whoever finds a trace through it still asks the catalog whether
-//! the block is there (`search::trace`).
+//! With them a lookup reads one small page per index instead of the index and filter of every block. An index is only
+//! an index: losing one costs time and never an answer, and a lookup that finds a trace through it still asks the
+//! catalog whether the block is there (`search::trace`).
 //!
-//! [`choose`] says what to index: pure. [`Indexer`] does it:
+//! [`choose`] picks the blocks: pure. [`Indexer`] builds the index:
 //!
 //! ```text
 //! coverage (directories) ─► choose ─► trace ids of new blocks, pages of old indexes ─► a scratch file
@@ -16,8 +16,8 @@
 //!   is written about once per doubling. It is read from its block once.
 //! - Memory holds the trace ids of new blocks alone, however many traces the tenant has. [`TRACE_INDEXES_MAX`] indexes of
 //!   [`INDEX_ENTRIES_MAX`] entries are room for seventeen billion traces.
-//! - Nobody needs to know who else indexes: [`Command::PutTraceIndex`] is all or nothing.
-//! - A crash or an error between any two steps leaves at most an object that nobody names, which [`crate::garbage_collector`]
+//! - Concurrent indexers need no coordination: [`Command::PutTraceIndex`] is all or nothing.
+//! - A crash or an error between any two steps leaves at most an orphan object, which [`crate::garbage_collector`]
 //!   deletes.
 //!
 //! Out of scope: the bytes of an index ([`block::trace_index`]), when is looked (`server`).
@@ -52,7 +52,6 @@ const ENTRY_BYTES: u64 = 16;
 /// An index of the catalog, and which of its blocks are still there.
 #[derive(Debug, Clone)]
 pub struct ExistingIndex {
-    /// Its name.
     pub object: ObjectId,
     /// Blocks of the catalog that it covers.
     pub blocks: Vec<Arc<BlockRecord>>,
@@ -87,7 +86,7 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
     if uncovered.len() < UNCOVERED_MAX {
         return (!choice.old.is_empty()).then_some(choice);
     }
-    // The small ones first: each saves one query. What does not fit into memory waits for the next index.
+    // The small ones first: each saves one query. Blocks that do not fit into memory wait for the next index.
     uncovered.sort_by_key(|record| (entries(record), record.id));
     let mut room = Room::default();
     for record in uncovered {
@@ -134,7 +133,7 @@ fn entries(record: &BlockRecord) -> u64 {
     record.traces + u64::from(record.row_groups.end.saturating_sub(record.row_groups.start))
 }
 
-/// How a look at a tenant ended.
+/// The result of one indexing run for a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// All is well.
@@ -143,7 +142,7 @@ pub enum Outcome {
     Indexed { blocks: usize, replaced: usize },
     /// Indexes of blocks that are all gone were dropped.
     Dropped(usize),
-    /// Somebody else was faster.
+    /// A concurrent change of the catalog won.
     Lost,
 }
 
@@ -178,8 +177,7 @@ impl Indexer {
     /// Looks at a tenant, and makes an index if it is worth while. Reads the directories of the tenant's indexes into
     /// memory on the way, where lookups find them.
     ///
-    /// Errors: nothing has changed; an object that nobody names may be left.
-    /// Cancel: the same.
+    /// Errors: nothing has changed; an orphan object may be left. Cancel: the same.
     pub async fn run(&self, tenant: &TenantId) -> Result<Outcome> {
         let view = self.catalog.view();
         let indexes = self.coverage(&view, tenant).await?;

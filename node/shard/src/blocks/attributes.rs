@@ -1,4 +1,4 @@
-//! Names and values of attributes of an open block that were asked for before.
+//! Cached attribute names and values of an open block.
 
 use std::sync::{Arc, Weak};
 
@@ -30,7 +30,7 @@ pub(super) struct KnownAttributes {
 }
 
 impl KnownAttributes {
-    /// Of a block that nobody has asked yet.
+    /// An empty cache.
     pub(super) fn new(lists: Arc<NameLists>) -> Self {
         Self {
             owner_values: Mutex::default(),
@@ -48,7 +48,7 @@ impl OpenBlock {
         }
         let values = self.index().owner_values(scope, key.as_bytes())?;
         let mut known = self.attributes.owner_values.lock();
-        // Queries choose the keys: somebody who asks for ever new ones does not fill the memory.
+        // Queries choose the keys, so the cache must be bounded against ever new ones.
         let owners = values.as_ref().map_or(1, |values| values.view().len().max(1));
         if known.len() >= OWNER_KEYS_MAX.min(OWNER_VALUES_MAX / owners) {
             known.clear();

@@ -1,7 +1,7 @@
 //! Lists of attribute names that were put together for open blocks.
 //!
-//! Putting one together takes a look at thousands of index entries, in older blocks at the spans themselves, and whoever writes a
-//! query asks for it again and again. Most blocks of a tenant have the same names, so that each list is kept once.
+//! Building a list reads thousands of index entries, in older blocks the spans themselves, and autocompletion asks for
+//! it again and again. Most blocks of a tenant have the same names, so that each list is kept once.
 //!
 //! Invariants: the lists never take more than their budget; when it is full, the tenant whose lists take most of it loses the
 //! one that was unused for longest, so that a tenant with few names never pays for another with many.
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 /// Names, ascending and each once.
 pub type NameList = Arc<[Arc<str>]>;
 
-/// What a name takes beside its text: its place in the list, counters, and what an allocator adds.
+/// Memory overhead per name: its list slot, reference counts and allocator overhead.
 const NAME_BYTES: usize = 48;
 const LIST_BYTES: usize = 256;
 

@@ -1,4 +1,4 @@
-//! Traces that lie in more than one place: what a new block lists of them, and what queries have found out.
+//! Traces that lie in more than one place: the list that a new block records, and the findings cached by queries.
 //!
 //! ```text
 //! flush, merge   traces ─► blocks within an hour, by their records ─► their trace filters ─► the new record's list
@@ -6,9 +6,9 @@
 //! ```
 //! Invariants:
 //! - Of two blocks that share a trace within an hour, the one made later lists it.
-//! - A list is a suspicion: it may name traces that are not shared, and costs a look at their ids then. Lists of releases
-//!   that compared with every block, and had one filter, name many such.
-//! - How many blocks are compared is bounded by what lies within an hour, and by [`COMPARED_MAX`].
+//! - A list may have false positives: it may name traces that are not shared, and costs a check of their ids then.
+//!   Lists of releases that compared with every block, and had one filter, name many such.
+//! - How many blocks are compared is bounded by the one-hour window, and by [`COMPARED_MAX`].
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 pub const COMPARED_MAX: usize = 1024;
 /// Filters that are read for it, at most; those of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;
-/// Of those at once.
+/// Concurrent filter reads.
 const READS_IN_FLIGHT: usize = 16;
 
 /// Parts of tails remembered at most; a node has a few per shard and tenant.
@@ -47,7 +47,6 @@ const LISTED_BYTES_MAX: u64 = 16 << 20;
 pub struct FilteredBlock {
     /// As the catalog knows it.
     pub record: Arc<BlockRecord>,
-    /// Its filter.
     pub filter: Arc<TraceFilter>,
 }
 
@@ -62,7 +61,7 @@ impl FilteredBlock {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FoundShared {
     traces: HashSet<TraceId>,
-    /// Of the blocks that hold them too.
+    /// The times of the other blocks that hold these traces.
     times: TimeCoverage,
     /// Whether there were too many blocks to compare with.
     is_cut: bool,
@@ -98,7 +97,7 @@ impl FoundShared {
 impl Blocks {
     /// Which of `traces` may also be in `others`. Reads a small part of each at most.
     ///
-    /// A damaged block may hold anything in its range of ids: nobody's flush waits until it is repaired. Errors: the store
+    /// A damaged block may hold anything in its range of ids: no flush waits until it is repaired. Errors: the store
     /// cannot be asked now; try again.
     pub async fn find_shared(
         &self,
@@ -195,7 +194,7 @@ pub struct SharedTraces {
     checked: Mutex<HashMap<PartKey, Checked>>,
     /// Traces that two blocks share.
     pairs: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
-    /// Of pairs whose shared traces were compared span by span: those with a span that stands in both. Mostly none.
+    /// For block pairs compared span by span: the traces with a span in both blocks. Usually none.
     doubles: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
 }
 
@@ -252,7 +251,7 @@ impl SharedTraces {
             checked.clear();
         }
         for block in blocks {
-            // A block that was checked before needs a look only at what came since.
+            // A block that was checked before is checked only against traces added since.
             let (seen, found) = checked.entry(block.record.id).or_default();
             found.extend(traces.iter().skip(*seen).filter(|trace| block.may_hold(trace)));
             *seen = traces.len();
@@ -262,8 +261,8 @@ impl SharedTraces {
         }
     }
 
-    /// Traces that two blocks may share; `None` when one of them could not list its own. Of two blocks that share a trace one
-    /// lists it, so that each is asked for what the other lists.
+    /// Traces that two blocks may share; `None` when one of them could not list its own. Of two blocks that share a
+    /// trace one lists it, so that each is asked for the traces that the other lists.
     pub fn of_pair(&self, one: &FilteredBlock, other: &FilteredBlock) -> Option<Arc<[TraceId]>> {
         let (SplitTraces::Listed(of_one), SplitTraces::Listed(of_other)) =
             (&one.record.split_traces, &other.record.split_traces)
@@ -290,7 +289,7 @@ impl SharedTraces {
         Some(shared)
     }
 
-    /// Traces of which two blocks have a span in common, if somebody has compared them.
+    /// Traces of which two blocks have a span in common, if a query has compared them.
     pub fn doubles_of(&self, pair: Pair) -> Option<Arc<[TraceId]>> {
         self.doubles.lock().get(&pair).map(Arc::clone)
     }
@@ -330,7 +329,7 @@ mod tests {
                 .flush(&[(&a, &[(1, (n % 200) as u8, START + n), (254, 1, START)])])
                 .await;
         }
-        // Of another day, so it is none of them.
+        // This block is from another day and is not compared.
         fixture.flush(&[(&a, &[(2, 1, START + 30 * HOUR)])]).await;
         let listed = async |fixture: &Fixture| {
             let id = fixture.flush(&[(&a, &[(1, 201, START), (3, 1, START)])]).await[0];

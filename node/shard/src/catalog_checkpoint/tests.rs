@@ -1,4 +1,4 @@
-//! A catalog into the bucket and back, and what that keeps from being deleted.
+//! Tests the round trip of a catalog checkpoint, and the deletions that it holds back.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::housekeeping::fixture::faults::Refuse;
 use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, tenant};
 use crate::retention::Retention;
 
-/// What a rebuild would start from.
+/// The checkpoint that a rebuild would start from.
 async fn newest(fixture: &Fixture) -> Newest {
     read_newest(&fixture.store, 7).await.unwrap().unwrap()
 }
 
-/// What retention asks.
+/// The check that retention makes before deleting an object.
 pub(crate) fn dropped(folder: &CatalogCheckpointer) -> Arc<dyn Fn(ObjectId) -> bool + Send + Sync> {
     let copy = Arc::clone(&folder.copy);
     Arc::new(move |object| copy.has_dropped(object))
@@ -60,7 +60,7 @@ async fn what_was_folded_is_read_back() {
             .all(|object| kept.catalog.view().object(object.id) == Some(object))
     );
     assert_eq!(folder.run().await.unwrap(), Outcome::Unchanged);
-    // A day later only what is new is written, and a leader that follows finds it.
+    // A day later only new data is written, and a leader that follows finds it.
     fixture.flush(&[(&a, &[(3, 1, START + 5 * DAY)])]).await;
     let next = fixture.folder();
     assert_eq!(folder.run().await.unwrap(), Outcome::Written { manifests: 0 });

@@ -5,7 +5,7 @@ use model::ManualClock;
 
 use super::*;
 
-/// Answers what it was told to, and counts.
+/// A reader with a scripted answer that counts its reads.
 #[derive(Debug)]
 struct Scripted {
     answer: Mutex<Answer>,
@@ -108,7 +108,7 @@ fn a_store_that_does_not_answer_is_left_alone_and_tried_now_and_then() {
     bench.clock.advance(REST_MAX);
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
-    // What was refused was no request.
+    // Reads refused by the breaker do not count as requests.
     assert_eq!(bench.reader.ranges(), bench.inner.reads.load(Ordering::Relaxed));
     assert_eq!(bench.reader.bytes(), 2);
     assert!(!bench.reader.is_away());
@@ -134,7 +134,7 @@ fn a_few_try_and_the_others_do_not_wait() {
         assert!(trial.now_or_never().is_none());
     }
     assert_eq!(bench.read(Answer::Bytes), (SILENCE, false));
-    // One of those who tried has gone: the next one tries.
+    // One probe was dropped, so the next read becomes a probe.
     trials.pop();
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
 }

@@ -1,4 +1,4 @@
-//! Blocks whose merge failed rest before they are tried again: each time twice as long, up to a bound that depends on why.
+//! Exponential backoff for blocks whose merge failed, up to a bound that depends on the cause.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use model::BlockId;
 
 /// The first rest: about the time a busy object store asks for.
 const REST_MIN: Duration = Duration::from_secs(30);
-/// The longest. A damaged block is looked at once an hour, in case somebody has repaired it.
+/// The longest backoff. A damaged block is retried hourly, in case it was repaired.
 pub(super) const REST_MAX: Duration = Duration::from_secs(3_600);
 /// The longest for want of something that is not there just now. Once a store is back, that is so for all blocks, and they do
 /// not wait for an hour because it was away for one.

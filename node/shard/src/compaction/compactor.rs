@@ -1,4 +1,4 @@
-//! Does merges: one claim at a time, several claims at once.
+//! Runs compaction jobs. Each claim is one merge, and several may run at once.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,6 @@ use crate::housekeeping::{HousekeepingMetrics, count, show};
 use crate::spool;
 use crate::store::Store;
 
-/// What a [`Compactor`] works with.
 #[derive(Clone)]
 pub struct CompactorOptions {
     /// How to merge.
@@ -33,7 +32,6 @@ pub struct CompactorOptions {
     pub scratch_dir: PathBuf,
     /// Where blocks are.
     pub store: Store,
-    /// What they are.
     pub catalog: Arc<dyn CatalogClient>,
     /// To read them.
     pub blocks: Arc<Blocks>,
@@ -75,7 +73,7 @@ struct State {
     last_tenant: Option<TenantId>,
 }
 
-/// A job that nobody else on this node does. Given back when dropped.
+/// An exclusive claim on a job within this node. Released on drop.
 #[derive(Debug)]
 pub struct Claim {
     job: Job,
@@ -83,7 +81,6 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// What is to be merged.
     pub fn job(&self) -> &Job {
         &self.job
     }
@@ -125,7 +122,7 @@ pub enum Outcome {
     Merged(BlockId),
     /// Another merge or retention took an input first. Nothing is left of this one.
     Lost,
-    /// Told to stop. An object that nobody names may be left.
+    /// Told to stop. An orphan object may be left.
     Stopped,
 }
 
@@ -246,7 +243,7 @@ impl Compactor {
             .for_tenant(blocks.iter(), (self.options.retention_of)(tenant))
     }
 
-    /// Counts what waits and shows it in the metrics.
+    /// Counts the compaction backlog and publishes it as a metric.
     pub fn measure_outstanding(&self) -> u64 {
         let view = self.options.catalog.view();
         let now = self.options.catalog.now().unix_nanos;
@@ -348,7 +345,7 @@ impl Compactor {
     ) -> Result<Merged> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
         let (dir, options) = (self.options.scratch_dir.clone(), self.merge);
-        // Whoever drops this future drops `here`, and the thread notices.
+        // Dropping this future drops `here`, and the thread notices.
         let (here, mut gone) = watch::channel(());
         let runtime = tokio::runtime::Handle::current();
         let thread = tokio::task::spawn_blocking(move || {
@@ -465,7 +462,7 @@ impl Compactor {
 }
 
 /// Whether this view proves that the catalog did not take the result and never will: an input is gone and the result is
-/// not known, so somebody else took it. Had it been for the result, both would have changed in one step.
+/// not known, so another change removed the input. Had it been for the result, both would have changed in one step.
 fn is_certainly_lost(view: &CatalogView, job: &Job, object: ObjectId) -> bool {
     let is_gone = job.inputs.iter().any(|input| view.block(input.id).is_none());
     is_gone && !view.knows_object(object)

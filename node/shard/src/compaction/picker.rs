@@ -1,16 +1,17 @@
-//! Which blocks to merge next. Pure: blocks in, at most one job out.
+//! The compaction policy: which blocks to merge next, trading write amplification against the number of blocks. Pure:
+//! blocks in, at most one job out.
 //!
-//! Blocks are merged with neighbours in time only, those that end in the same [`Window`], so that retention can drop what
-//! is old without holding on to it for the sake of what is new. The less a tenant sends, the longer its windows are
+//! Blocks are merged with neighbours in time only, those that end in the same [`Window`], so that retention can drop
+//! old data without newer data in the same block holding it back. The less a tenant sends, the longer its windows are
 //! ([`Rules::for_tenant`]): one with a few spans a minute has a few blocks, not one for each hour. Inside a window:
 //!
-//! - A block that is half as large as a block may become is *full*: nobody merges it any more.
+//! - A block that is half as large as a block may become is *full*: it is not merged again.
 //! - While the window is open, blocks of one size class (powers of eight) are merged when [`FAN_IN`] of them are there.
 //!   Each merge lifts its spans by a class, so a span is written at most once per class.
 //! - When the window is closed, everything that is not full is merged, smallest first. A block is taken only if the
-//!   smaller ones together make a quarter of it, or if it is small anyway: a few stragglers do not make anybody write a
-//!   large block again. So a closed window ends with its full blocks and a few others, each over four times the size of the
-//!   next smaller one.
+//!   smaller ones together make a quarter of it, or if it is small anyway: a few stragglers do not cause a large block
+//!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
+//!   the next smaller one.
 //!
 //! Thinned blocks are merged with each other alone, by the day, once no block of that day is left to be thinned.
 //!
@@ -42,7 +43,7 @@ const WINDOW_SPANS: u64 = BLOCK_SPANS_MAX / 16;
 /// Windows are at most one part in so many of the time that a tenant keeps its spans, since a block stays until its latest
 /// span is past that.
 const WINDOWS_KEPT_MIN: u32 = 7;
-/// And no longer than this.
+/// The longest compaction window.
 const WINDOW_NANOS_MAX: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// A window is closed this long after its end: flushes of its last spans are in the catalog by then.
 const CLOSING_NANOS: u64 = 5 * 60 * 1_000_000_000;
@@ -70,7 +71,6 @@ pub struct Rules {
 /// Blocks of one tenant and one window to be merged into one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
-    /// Whose.
     pub tenant: TenantId,
     /// Oldest id first; at least two, except for a rewrite.
     pub inputs: Vec<Arc<BlockRecord>>,
@@ -110,7 +110,7 @@ impl Rules {
         }
     }
 
-    /// The same for a tenant with these `blocks`, who keeps spans for so long: windows that hold about [`WINDOW_SPANS`], found
+    /// The rules for a tenant with these `blocks` and retention `kept`: windows that hold about [`WINDOW_SPANS`], found
     /// by halving the longest one, so that blocks of short windows fit into long ones.
     pub fn for_tenant<'a>(&self, blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, kept: Duration) -> Self {
         let (mut spans, mut first, mut last) = (0u64, u64::MAX, 0);
@@ -166,7 +166,7 @@ impl Rules {
     }
 }
 
-/// What to merge next among the blocks of one tenant; `None` when all is well. Equal blocks give an equal answer, in
+/// The next merge among the blocks of one tenant; `None` when none is needed. Equal blocks give an equal answer, in
 /// whatever order they come.
 pub fn choose<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
@@ -276,7 +276,7 @@ impl<'a, 'r> Gathered<'a, 'r> {
     }
 }
 
-/// What a merge holds of an input: one row group as it is stored, and what is decoded of it.
+/// Memory per merge input: one row group, stored and decoded.
 fn input_memory(record: &BlockRecord) -> u64 {
     let groups = u64::from(record.row_groups.end - record.row_groups.start).max(1);
     record.bytes / groups + record.spans.min(INPUT_ROWS) * ROW_BYTES

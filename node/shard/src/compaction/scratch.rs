@@ -1,4 +1,5 @@
-//! The file that a merge, or a new trace-id index, is written to before it is uploaded. It goes with its owner; what a crash leaves goes at the next start.
+//! The file that a merge, or a new trace-id index, is written to before it is uploaded. It is deleted on drop, or at
+//! the next start after a crash.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
@@ -37,7 +38,7 @@ impl ScratchFile {
         Ok((scratch, sink))
     }
 
-    /// Writes out what is buffered. Answers the xxh3-64 of all bytes.
+    /// Flushes the buffer and returns the xxh3-64 of all bytes.
     pub(crate) fn finish(&self, mut sink: Sink) -> Result<u64> {
         sink.inner.flush().map_err(|source| self.error(source))?;
         Ok(sink.hash.finish())

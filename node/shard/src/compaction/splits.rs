@@ -1,9 +1,10 @@
 //! Which traces of a merged block may also lie elsewhere.
 //!
 //! Not every trace is looked for. A trace that is in two blocks is listed by the later of them, so the candidates of a
-//! merge are what its inputs list, less what now lies in the result alone. A trace that only a block outside the merge
-//! lists stays listed there. Blocks that appear while the merge runs list their traces against its inputs, which are in
-//! the catalog until its result is. Only blocks of which a record says that they may share traces with an input are asked.
+//! merge are the traces that its inputs list, less those now in the result alone. A trace that only a block outside the
+//! merge lists stays listed there. Blocks that appear while the merge runs list their traces against its inputs, which
+//! are in the catalog until its result is. Only blocks of which a record says that they may share traces with an input
+//! are asked.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,8 +16,7 @@ use super::picker::Job;
 use crate::blocks::{Blocks, OpenBlock};
 use crate::error::Result;
 
-/// The list for the result of `job`, and what its record says beside it. `cut` are traces that the result itself holds in
-/// pieces.
+/// The list for the result of `job`, and the result's extent. `cut` are traces that the result itself holds in pieces.
 pub(super) async fn of_result(
     blocks: &Blocks,
     view: &CatalogView,

@@ -1,4 +1,4 @@
-//! Merges of real blocks: what is found before is found after, whoever interferes.
+//! Merges of real blocks: every span survives, despite concurrent changes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -267,7 +267,7 @@ async fn a_result_is_deleted_only_when_the_catalog_proves_that_it_is_not_named()
         fixture.compactor(settings(), "other"),
     );
     let claims = (one.next().unwrap(), other.next().unwrap());
-    // This node does not see what the other did.
+    // This node does not see the other's merge.
     let stale = fixture.view();
     one.run(claims.0, never()).await.unwrap();
     *fixture.catalog.stale.lock() = Some(stale);
@@ -350,7 +350,7 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     let error = compactor.run(compactor.next().unwrap(), never()).await.unwrap_err();
     assert_eq!(error.kind(), crate::Kind::Corrupt);
-    // It may hold a piece of whatever its neighbours list.
+    // The block may hold a part of any trace that its neighbours list.
     let listing = fixture.view().blocks_of(&a).nth(1).unwrap().split_traces.clone();
     assert_eq!(listing, SplitTraces::Listed([trace(1)].into()));
     let outcome = compactor.run(compactor.next().unwrap(), never()).await.unwrap();
@@ -452,7 +452,7 @@ async fn a_start_empties_the_scratch_directory() {
     assert_eq!(std::fs::read_dir(left).unwrap().count(), 0);
 }
 
-/// What happens to a tenant's blocks, in any order.
+/// Operations on a tenant's blocks, in any order.
 #[derive(Debug, Clone)]
 enum Step {
     /// Spans as (trace, span id, hour).

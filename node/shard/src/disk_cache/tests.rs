@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// Answers each range with bytes of its own, and notes what it was asked.
+/// Answers each range with bytes of its own, and records the requests.
 #[derive(Debug, Default)]
 struct Source {
     asked: Mutex<Vec<(Range<u64>, bool)>>,
@@ -72,7 +72,7 @@ async fn read_one(cache: &DiskCache, object: &str, range: Range<u64>) -> Vec<u8>
     read(cache, object, std::slice::from_ref(&range)).await
 }
 
-/// Reads, and waits until what is kept is on the disk.
+/// Reads, and waits for the cache's disk writes.
 async fn read(cache: &DiskCache, object: &str, ranges: &[Range<u64>]) -> Vec<u8> {
     let read = cache.read(&object.into(), ranges).await.unwrap();
     cache.written().await;

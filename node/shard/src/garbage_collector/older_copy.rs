@@ -21,7 +21,7 @@ use crate::housekeeping::fixture::{DAY, Fixture, GROUP, HOUR, START, tenant};
 use crate::retention::Retention;
 use crate::trace_index::UNCOVERED_MAX;
 
-/// A node at some moment: what is on its disk and what is in the bucket.
+/// A snapshot of a node's disk and bucket.
 struct Moment {
     catalog: Vec<u8>,
     /// Up to where its log goes.
@@ -60,7 +60,7 @@ async fn a_life() -> Vec<Moment> {
     }));
     let a = tenant("a");
     let flush = async |n: u8| {
-        // What is cut is in the log before the block is announced.
+        // The cut range is in the log before the block is announced.
         log_end.fetch_add(1, Ordering::Relaxed);
         fixture.flush(&[(&a, &[(n, 1, START)])]).await;
         fixture.advance(HOUR / 4);
@@ -99,7 +99,7 @@ fn keys(store: &InMemory) -> BTreeSet<String> {
         .collect()
 }
 
-/// What a node with this catalog has made of the bucket two days later, and what it said.
+/// The bucket's contents and the collector's report after two days with this catalog.
 async fn two_days_later(catalog: Catalog, at: &Moment) -> (BTreeSet<String>, CollectorRun) {
     let fixture = Fixture::new();
     let bucket = Arc::new(at.bucket.fork());
@@ -146,7 +146,7 @@ async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
             let watermark = restored.view().watermark(GROUP).unwrap_or(LogIndex(0)).0;
             for key in named.difference(&left) {
                 let Some((from, to)) = range_of(key) else {
-                    // A merge: whoever has not taken part must still have all that went in.
+                    // A catalog that missed the merge must still have all its inputs.
                     let inputs: Vec<_> = restored
                         .view()
                         .objects()
@@ -252,7 +252,7 @@ async fn an_unknown_object_keeps_everything_until_it_is_gone() {
         Some(Safeguard::OlderCopy { unknown: 1 })
     );
     assert_eq!(fixture.objects().len(), 2);
-    // Somebody has decided.
+    // An operator removes the unknown object.
     fixture.store.delete(&unknown).await.unwrap();
     let run = collector.run().await.unwrap();
     assert_eq!((run.unknown, run.held), (0, None));

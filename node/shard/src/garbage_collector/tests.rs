@@ -83,7 +83,7 @@ async fn orphan(fixture: &Fixture, of: &str) -> String {
 #[tokio::test]
 async fn an_orphan_goes_when_it_is_old_enough() {
     let fixture = Fixture::new();
-    // Its folder is percent-encoded, and once more by the store.
+    // This tenant's folder is percent-encoded, and once more by the store.
     orphan(&fixture, "a*(b)").await;
     let collector = fixture.collector();
     fixture.advance(DAY);
@@ -227,7 +227,7 @@ async fn an_object_that_is_named_while_it_is_listed_stays() {
     let fixture = Arc::new(Fixture::new());
     let a = tenant("a");
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)])]).await;
-    // Time is trusted by the collector, but not yet by the one who names.
+    // Time is trusted by the collector, but not yet by the node that adds the block.
     fixture.advance(2 * DAY);
     let now = fixture.catalog.now();
     let naming = Arc::clone(&fixture);

@@ -1,4 +1,4 @@
-//! Whatever happened to a cluster, its bucket says what was flushed.
+//! After any history, the bucket alone yields all flushed spans.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -134,14 +134,14 @@ async fn run(steps: &[Step], folds_at_end: bool) {
     if folds_at_end || dropped == 0 {
         assert_eq!((report.spans, now), (there, then));
     } else {
-        // What was dropped after the last fold is back; the rest is as it was.
+        // Blocks dropped after the last checkpoint are back; the rest is as it was.
         for (then, now) in then.iter().zip(&now) {
             for (trace, spans) in then {
                 assert!(spans.iter().all(|span| now[trace].contains(span)));
             }
         }
     }
-    // Nothing is unknown: what nobody names will be collected.
+    // Nothing is unknown: unreferenced objects will be collected.
     assert_eq!(again.collector().run().await.unwrap().unknown, 0);
 }
 

@@ -1,4 +1,4 @@
-//! Which blocks are past their time. Pure but for the brakes' look at the clocks.
+//! Selects expired blocks. Pure, except that the safeguards read the clocks.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ pub struct Expired {
     pub left: usize,
 }
 
-/// The blocks whose latest span is older than their tenant's retention ([`BlockRecord::ages_from_unix_nanos`]), `drops_max`
-/// at most; or the brake that is on.
+/// The blocks whose latest span is older than their tenant's retention ([`BlockRecord::ages_from_unix_nanos`]),
+/// `drops_max` at most; or the active safeguard.
 pub fn expired(
     view: &CatalogView,
     retention_of: &dyn Fn(&TenantId) -> Duration,

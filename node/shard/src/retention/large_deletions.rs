@@ -1,9 +1,9 @@
-//! Whether a run would forget more than time alone explains.
+//! Detects mass deletions: runs that would drop more than the passage of time explains.
 //!
-//! Runs follow each other closely, so what one finds past its time became so since the one before it. Blocks that have been
-//! past it for longer were not an hour ago: a clock is wrong, somebody has shortened the retention, or nobody has looked for
-//! a while. Nothing here can tell which, so where it is a large part of a tenant's blocks they are kept for a while
-//! ([`super::Safeguards::hold_back`]), in which an operator can.
+//! Runs follow each other closely, so a block is normally found just after it expires. Blocks that expired long ago
+//! mean a wrong clock, a shortened retention, or a long pause between runs. Nothing here can tell which, so where it is
+//! a large part of a tenant's blocks they are kept for a while ([`super::Safeguards::hold_back`]), so that an operator
+//! can check.
 
 use std::time::Duration;
 
@@ -13,17 +13,16 @@ use catalog::{CatalogView, RingTime};
 
 /// A run that drops more than one of so many blocks of a tenant is a large one.
 const LARGE_PART: usize = 5;
-/// What became due within this time and the one between two runs is what time alone explains.
+/// An expiry is normal if it is no older than this plus the interval between runs.
 const LATE_AFTER: Duration = Duration::from_secs(3_600);
 
 /// Blocks of a tenant that are past their time and were not an hour ago.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LargeDrop {
-    /// Whose.
     pub tenant: TenantId,
     /// How many.
     pub due: usize,
-    /// Of how many.
+    /// The tenant's total number of blocks.
     pub blocks: usize,
 }
 
@@ -38,7 +37,7 @@ pub fn large_drops(
     let late_after = nanos(LATE_AFTER + interval);
     let large = view.tenants().filter_map(|(tenant, blocks)| {
         let kept = retention_of(tenant);
-        // Who keeps spans for as short a time as there is has nothing that could be saved; so it is also how a tenant is deleted.
+        // With the minimum retention there is nothing to save. This is also how a tenant is deleted.
         if kept <= settings::limits::RETENTION_MIN.duration() {
             return None;
         }

@@ -1,4 +1,4 @@
-//! What keeps a wrong clock, or an old copy of the catalog, from deleting anything.
+//! Safeguards that keep a wrong clock, or an old copy of the catalog, from deleting anything.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub enum Safeguard {
         /// How far, in either direction, when it was noticed.
         moved: Duration,
     },
-    /// This node's wall clock does not show what the ring's does. Goes off when it does: one of them is wrong.
+    /// This node's wall clock disagrees with the ring's time, so one of them is wrong. Clears when they agree again.
     #[error("the wall clock and ring time differ by {by:?}")]
     ClocksDiffer {
         /// How far.
@@ -33,7 +33,7 @@ pub enum Safeguard {
         /// Whether the wall clock is ahead of ring time.
         is_ahead: bool,
     },
-    /// Nobody has compared the store with the catalog since this node began to look after it.
+    /// The store has not been compared with the catalog since this node took over its maintenance.
     #[error("the object store was not looked through yet")]
     NotSurveyed,
     /// The store holds objects that the catalog should know and does not. Goes off when they are gone.
@@ -53,8 +53,8 @@ pub enum Safeguard {
     },
 }
 
-/// Looks at the clocks, and at what was found in the store, before anything is deleted. One per node, made at its start and
-/// shared by all who delete.
+/// Checks the clocks and the last survey of the store before anything is deleted. One per node, made at its start and
+/// shared by all deleting tasks.
 pub struct Safeguards {
     clock: Arc<dyn Clock>,
     jump_max: Duration,
@@ -94,13 +94,13 @@ impl Safeguards {
         *self.unknown.lock() = Some(unknown);
     }
 
-    /// Somebody else looks after the store from now on; what was found, and since when, is not to be relied on later.
+    /// Another node takes over maintenance: discards the findings and timers, which would go stale.
     pub fn stand_down(&self) {
         *self.unknown.lock() = None;
         self.held_back.lock().clear();
     }
 
-    /// Those of the `large` drops that have to wait: they have been found in every run for less than `wait`.
+    /// The `large` drops that have to wait: they have been found in every run for less than `wait`.
     pub fn hold_back(&self, large: Vec<LargeDrop>, wait: Duration) -> Vec<LargeDrop> {
         let now = self.clock.monotonic();
         let mut held_back = self.held_back.lock();
@@ -136,7 +136,7 @@ impl Safeguards {
         }
     }
 
-    /// What is wrong with this node's wall clock, or with ring time; an operator has to correct it.
+    /// The fault, if any, of this node's wall clock or of ring time; an operator has to correct it.
     pub fn clock_fault(&self, now: RingTime) -> Option<Safeguard> {
         let mut jumped = self.jumped.lock();
         if jumped.is_none() {

@@ -1,4 +1,4 @@
-//! What is old goes, what is not stays, and a wrong clock deletes nothing.
+//! Expired blocks are deleted, others stay, and a wrong clock deletes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -473,7 +473,7 @@ async fn settings_may_ask_for_a_longer_wait_but_not_for_a_shorter_one() {
     }
 }
 
-/// What a query left on the node's disk goes when the catalog forgets the object, and nothing else does.
+/// An object's disk cache entries go when the catalog forgets the object, and nothing else does.
 #[tokio::test]
 async fn cached_parts_of_what_was_forgotten_go_too() {
     let fixture = Fixture::new();

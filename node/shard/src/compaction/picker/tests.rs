@@ -37,7 +37,7 @@ fn record(id: u128, spans: u64, at: u64) -> Arc<BlockRecord> {
     })
 }
 
-/// What a merge of these would give.
+/// The record that this merge would produce.
 fn merged(id: u128, job: &Job, now: u64) -> Arc<BlockRecord> {
     let sum = |of: fn(&BlockRecord) -> u64| job.inputs.iter().map(|input| of(input)).sum::<u64>();
     let spans = sum(|input| input.spans);
@@ -308,7 +308,7 @@ fn a_day_of_traffic_is_written_about_twice() {
 
 #[test]
 fn a_quiet_tenant_has_a_few_blocks() {
-    // Three spans a minute, a flush every two, kept for two weeks; and what is written for it.
+    // Three spans a minute, a flush every two, kept for two weeks; also measures the write amplification.
     let kept = Duration::from_secs(14 * 24 * 3_600);
     let kept_nanos = u64::try_from(kept.as_nanos()).unwrap();
     let mut blocks: Vec<Arc<BlockRecord>> = Vec::new();
