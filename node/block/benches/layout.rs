@@ -95,7 +95,7 @@ fn env(name: &str, default: usize) -> usize {
     std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(default)
 }
 
-/// Rows of one live table: what the head seals at.
+/// The row count at which the head seals a live table.
 const TABLE_ROWS: usize = 128 << 10;
 
 fn main() {

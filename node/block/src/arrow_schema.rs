@@ -1,9 +1,10 @@
 //! The Arrow schema that a block carries for readers that use Arrow: with it, text comes back as dictionaries instead of one string
 //! per row.
 //!
-//! It is the value of the key [`KEY`] in the Parquet footer: base64 of an Arrow IPC message, which is a FlatBuffer. Its tables are
-//! those of Arrow's `Schema.fbs` and `Message.fbs`; the numbers below are the places of their fields. Writing the few types that
-//! blocks have takes less than a page; the crates of Arrow that could do it as well take longer to compile than the rest of this one.
+//! The schema is the value of the key [`KEY`] in the Parquet footer: base64 of an Arrow IPC message, which is a
+//! FlatBuffer. Its tables are those of Arrow's `Schema.fbs` and `Message.fbs`; the numbers below are the places of
+//! their fields. Writing the few types that blocks have takes less than a page; the crates of Arrow that could do it as
+//! well take longer to compile than the rest of this one.
 //!
 //! Nothing here reads a schema: a block is read by its index.
 
@@ -16,7 +17,7 @@ use crate::schema::{Form, Schema};
 /// The key under which readers look for it.
 pub(crate) const KEY: &str = "ARROW:schema";
 
-/// What precedes a message: a marker, then the message's length in four bytes.
+/// A message's prefix: a marker, then the message's length in four bytes.
 const CONTINUATION: [u8; 4] = [0xff; 4];
 /// `MetadataVersion::V5`.
 const VERSION: i16 = 4;

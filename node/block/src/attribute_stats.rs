@@ -1,7 +1,8 @@
-//! Collects, while a section is written, what [`crate::index::AttributeSummary`] says of each attribute.
+//! Collects, while a section is written, the [`crate::index::AttributeSummary`] of each attribute.
 //!
-//! Bounded in keys, in listed values per key and in bytes altogether: what does not fit is counted but not listed, and
-//! the index says so. Keys beyond the bound are listed apart ([`OtherKeys`]), so that nobody has to look for them in the spans.
+//! Bounded in keys, in listed values per key and in bytes altogether: the excess is counted but not listed, and the
+//! index says so. Keys beyond the bound are listed apart ([`OtherKeys`]), so that readers need not look for them in the
+//! spans.
 
 use std::collections::BTreeSet;
 

@@ -19,14 +19,14 @@ use crate::rows::{AttributeView, CountsView, RowsView, SparseView, TextView};
 use crate::schema::{AttributeDef, Field, Form, Schema};
 use crate::section::Section;
 
-/// A batch encoded: its columns in file order, and per row group what its fence needs.
+/// A batch encoded: its columns in file order, and per row group the statistics for its fence.
 #[derive(Debug)]
 pub(crate) struct EncodedBatch {
     pub columns: Vec<EncodedColumn>,
     pub facts: Vec<GroupFacts>,
 }
 
-/// What a batch learned of one row group.
+/// Statistics of one row group, collected during encoding.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GroupFacts {
     pub min_start: u64,

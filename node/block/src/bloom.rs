@@ -1,4 +1,4 @@
-//! Filters that say "certainly not in this block" for trace ids and for attributes that look like ids.
+//! Bloom filters that say "certainly not in this block" for trace ids and for attributes that look like ids.
 //!
 //! A split-block filter as Parquet specifies it (eight odd multipliers, 256-bit blocks, the block picked by
 //! multiply-shift), but of any number of blocks: Parquet's own writer rounds up to a power of two and so spends up to

@@ -1,8 +1,8 @@
 //! Decodes the pages of one column chunk into plain vectors.
 //!
-//! The index says where every page lies and what is in it, so page headers are not parsed. A page is believed only after
-//! its CRC; ids are checked against the dictionary's size, text lengths against the page's end. What is decoded keeps its
-//! dictionary: nothing here builds one string per row.
+//! The index describes every page, so page headers are not parsed. A page is trusted only after its CRC; ids are
+//! checked against the dictionary's size, text lengths against the page's end. A decoded column keeps its dictionary:
+//! nothing here builds one string per row.
 
 use model::column::{Column, Dict, OwnedValues};
 use model::{ByteReader, Value};
@@ -13,12 +13,12 @@ use crate::rows::Text;
 use crate::schema::Form;
 use crate::{rle, split};
 
-/// Decompressed bytes of one page that are believed without looking at its stored size …
+/// Decompressed bytes of one page that are accepted without looking at its stored size …
 const PAGE_BYTES_FREE: u64 = 64 << 20;
 /// … and per stored byte beyond that. Ordinary pages are below ten; a bomb is beyond.
 const PAGE_RATIO_MAX: u64 = 4_096;
 
-/// The bytes at this place of the chunk are not what was written.
+/// Corrupt bytes at this offset of the chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CorruptPage {
     /// Offset in the chunk.
@@ -122,7 +122,7 @@ impl Chunk<'_> {
         Ok(Some(dictionary))
     }
 
-    /// Whether every page is what was written.
+    /// Verifies the checksum of every page.
     pub(crate) fn verify(&self) -> Result<(), CorruptPage> {
         let mut at = 0;
         for page in self.meta.dictionary.iter().chain(&self.meta.pages) {
@@ -403,7 +403,8 @@ impl Sink {
         }
     }
 
-    /// Takes in the values at `places` of a page alone, which ascend. `scratch` is for whoever has to unpack the others too.
+    /// Takes in the values at `places` of a page alone, which ascend. `scratch` is for encodings that have to unpack
+    /// the others too.
     fn push_some(
         &mut self,
         page: &DataPage<'_>,
@@ -528,7 +529,7 @@ impl Plain {
         }
     }
 
-    /// The same for numbers that fit in 32 bits; `None` when one does not.
+    /// The values as 32-bit numbers; `None` if one does not fit.
     pub(crate) fn into_numbers32(self) -> Option<Vec<u32>> {
         let narrow = |wide: Vec<u64>| {
             wide.into_iter()

@@ -1,8 +1,8 @@
-//! Turns the values of one column in one row group into its chunk: builds the dictionary local to the row group and
-//! picks the encoding.
+//! Dictionary encoding: turns the values of one column in one row group into its chunk, builds the dictionary local to
+//! the row group and picks the encoding.
 //!
 //! Ids arrive numbered for the whole batch and are renumbered in order of appearance, so a row group's dictionary holds
-//! only what occurs in it. Text that was not interned gets a try at a dictionary per row group: rows are sorted by trace,
+//! only its own values. Text that was not interned gets a try at a dictionary per row group: rows are sorted by trace,
 //! so an id that was unique in arrival order repeats here. The choice between dictionary and PLAIN is made on the row
 //! group's own values, never on a guess.
 
@@ -20,7 +20,7 @@ const TEXT_SAMPLE: usize = 2048;
 /// Numbers that lie this close together are looked up by difference instead of by hash.
 const DIRECT_RANGE: u64 = 1 << 16;
 
-/// What is told about each distinct text of a chunk: the hash sink of a filter, if the column has one.
+/// A callback for each distinct text of a chunk: the hash sink of a filter, if the column has one.
 pub(crate) type OnDistinct<'a> = Option<&'a mut dyn FnMut(&[u8])>;
 
 /// Encodes the chunks of one writer. Keeps every scratch buffer between chunks.
@@ -366,7 +366,7 @@ impl Chunker {
     }
 }
 
-/// What [`Chunker::finish`] encodes: what stands in its scratch, or something handed in.
+/// The input of [`Chunker::finish`]: its scratch buffers, or data passed in.
 enum Encoded<'a> {
     Ids(u32),
     Bytes,

@@ -1,11 +1,11 @@
-//! What can go wrong with a block, and what the reader of the error does next.
+//! Errors of reading and writing blocks, classified by the caller's next step.
 //!
 //! Every variant that speaks of bytes names the object and the offset inside it, so that an operator can look at the
 //! very place. Nothing here is retried by this crate: [`Kind`] tells the caller whether that would help.
 
 use std::sync::Arc;
 
-/// What the caller does next.
+/// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// The input can never become a block (or was asked for wrongly): fix the caller.
@@ -14,7 +14,7 @@ pub enum Kind {
     Unavailable,
     /// The object is gone: refresh the catalog, it was compacted or deleted.
     Missing,
-    /// The bytes are not what was written: repair from another copy, never answer from them.
+    /// The bytes are corrupt: repair from another copy, never answer from them.
     Corrupt,
     /// Written by a newer version: upgrade this node.
     TooNew,
@@ -25,7 +25,7 @@ pub enum Kind {
 /// A failure to write, open or read a block.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// Bytes that are not what was written.
+    /// Stored bytes failed a checksum or a structural check.
     #[error("block {object}: {what} at byte {offset} is corrupt")]
     Corrupt {
         /// The object's path.
@@ -62,11 +62,11 @@ pub enum Error {
         start: u64,
         /// One past the last byte asked for.
         end: u64,
-        /// What the store said.
+        /// The object store's error.
         #[source]
         source: Arc<object_store::Error>,
     },
-    /// The Parquet writer refused what we handed it.
+    /// The Parquet writer rejected its input.
     #[error("writing parquet")]
     Parquet(#[source] Arc<parquet::errors::ParquetError>),
     /// The sink refused the bytes.
@@ -75,7 +75,7 @@ pub enum Error {
     /// The spans do not fit into the format's bounds.
     #[error("{what} is {found}, above the limit of {limit}")]
     TooLarge {
-        /// What was counted.
+        /// The name of the counted quantity.
         what: &'static str,
         /// How much there was.
         found: u64,
@@ -85,12 +85,12 @@ pub enum Error {
     /// A column, row group or section was asked for that the block does not have.
     #[error("{what} {number} does not exist in this block")]
     NoSuch {
-        /// What was asked for.
+        /// The kind of item requested.
         what: &'static str,
-        /// Its number.
+        /// The requested number.
         number: u64,
     },
-    /// The span table refused what this crate decoded for it.
+    /// The span table rejected data decoded by this crate.
     #[error("rebuilding a span table")]
     Model(#[source] model::proto::Malformed),
 }
@@ -99,7 +99,7 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// What the caller does next.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
             Error::Corrupt { .. } | Error::WrongTenant { .. } => Kind::Corrupt,

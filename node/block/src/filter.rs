@@ -1,4 +1,4 @@
-//! A section's filters, opened: "is this trace, or this text, certainly not in the block?"
+//! A section's Bloom filters, opened: "is this trace, or this text, certainly not in the block?"
 
 use std::ops::Range;
 use std::sync::Arc;

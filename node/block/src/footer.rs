@@ -1,7 +1,6 @@
-//! What a block's Parquet footer says about its sections, for tools that have nothing but the object.
+//! Reads a block's sections from its Parquet footer, for tools that have nothing but the object.
 //!
-//! A node never comes here: the catalog remembers where sections lie. Whoever rebuilds the catalog, or checks the store
-//! against it, does.
+//! Queries never read the footer, because the catalog records where sections lie. Catalog rebuild and fsck do.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,16 +16,14 @@ use crate::reader::SectionLocation;
 /// A section as the footer names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedSection {
-    /// Whose spans.
     pub tenant: TenantId,
-    /// Its row groups.
     pub row_groups: Range<u32>,
     /// Where its index and its filters lie.
     pub location: SectionLocation,
 }
 
-/// The sections that the footer of a whole object names, in their order. They lie one behind the other inside the object;
-/// what is in them is checked by whoever opens them.
+/// The sections that the footer of a whole object names, in their order. They lie one behind the other inside the
+/// object; their contents are checked when they are opened.
 ///
 /// Errors: [`Error::Corrupt`] when this is not a block of ours, or not all of it; [`Error::TooNew`].
 pub fn sections(object: &Arc<str>, bytes: &Bytes) -> Result<Vec<NamedSection>> {

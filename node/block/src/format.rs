@@ -1,4 +1,4 @@
-//! The bytes of a block, drawn; every constant of the format with its reason.
+//! The block file format: a diagram of the layout, and every constant of the format with its reason.
 //!
 //! ```text
 //! object ── "PAR1"
@@ -42,8 +42,8 @@ pub const VERSION: u16 = 1;
 /// a trace with everything around it; 256k would cost four times the bytes per trace lookup and save 0.4 bytes a span.
 pub const ROW_GROUP_ROWS: u32 = 65_536;
 
-/// Raw bytes of text in a row group, at most, unless a single trace has more: eight times what 64k ordinary spans have,
-/// so that only senders of huge values see smaller row groups.
+/// Raw bytes of text in a row group, at most, unless a single trace has more: eight times the text of 64k ordinary
+/// spans, so that only senders of huge values see smaller row groups.
 pub const ROW_GROUP_TEXT_BYTES: u64 = 64 << 20;
 
 /// Rows of one trace in one row group, at most: five times the live limit per trace, so that only a trace assembled
@@ -96,8 +96,8 @@ pub const CATALOGUE_VALUES_MAX: usize = 256;
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 16 << 10;
 /// Keys the attribute statistics describe; the rest are counted. The same bound as the live table's columns.
 pub const CATALOGUE_KEYS_MAX: usize = 4_096;
-/// Keys that are listed without their values: those of spans for which the attribute statistics had no room, those of events
-/// and those of links. Some ten times what a careless service has.
+/// Keys that are listed without their values: those of spans for which the attribute statistics had no room, those of
+/// events and those of links. Some ten times the keys of a careless service.
 pub(crate) const OTHER_KEYS_MAX: usize = 65_536;
 /// See [`OTHER_KEYS_MAX`].
 pub(crate) const OTHER_KEYS_BYTES_MAX: usize = 2 << 20;

@@ -1,4 +1,5 @@
-//! One entry per reader of bytes of an object, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
+//! Fuzz targets: one per reader of bytes of an object, for the fuzzer (`fuzz/`) and for the test that replays its
+//! corpus.
 //!
 //! Checksums turn nearly every mutation away at the first look, so the decoders behind them have entries of their own. Each
 //! takes any bytes and must not panic, loop or allocate beyond its bounds.
@@ -83,7 +84,7 @@ pub fn block_filters(data: &[u8]) {
 pub fn trace_index(data: &[u8]) {
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(data)));
     let tenant = TenantId::new("acme").expect("it is a tenant");
-    // What the catalog would remember: the first field of the last 28 bytes.
+    // The directory's offset, normally from the catalog: the first field of the last 28 bytes.
     let directory = data.len().checked_sub(28).and_then(|at| data[at..].first_chunk::<8>());
     let Some(directory) = directory.map(|bytes| u64::from_le_bytes(*bytes)) else {
         return;

@@ -4,8 +4,8 @@
 //! bytes that are looked into on demand (about 0.15 bytes per span), and is meant to be cached by the caller
 //! ([`BlockIndex::memory_bytes`]). The byte layout is drawn in [`crate::format`].
 //!
-//! What always holds after [`BlockIndex::open`]: fences ascend by trace id and by offset, lie inside the row-group
-//! range, and every page list was bounds-checked when it was looked up.
+//! Invariants after [`BlockIndex::open`]: fences ascend by trace id and by offset, lie inside the row-group range, and
+//! every page list was bounds-checked when it was looked up.
 
 mod parts;
 mod stats;
@@ -28,7 +28,7 @@ use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
 use crate::rows::{Owners, Text};
 use crate::schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 
-/// What one row group holds and where it lies.
+/// One row group's location and min/max statistics (a zone map).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fence {
     /// Smallest trace id.
@@ -55,14 +55,14 @@ pub struct Fence {
     pub tail_is_open: bool,
 }
 
-/// What the block knows of one attribute of spans.
+/// A block's statistics for one span attribute.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttributeSummary {
     /// Which attribute.
     pub attribute: AttributeKey,
     /// Spans that have it.
     pub values: u64,
-    /// Distinct values: exact when [`AttributeSummary::listed`], else those of each row group added up, which is what decides
+    /// Distinct values: exact when [`AttributeSummary::listed`], else those of each row group added up, which decides
     /// whether a column looks like ids. 0 for other types than text.
     pub distinct: u64,
     /// Bytes of those distinct values together (text).
@@ -149,8 +149,8 @@ fn read_page(c: &mut ByteReader<'_>) -> Option<PageMeta> {
 impl BlockIndex {
     /// Opens a section. `offset` is where `bytes` start in `object`; both are only for error messages.
     ///
-    /// Errors: `Corrupt` when any byte is not what was written, `TooNew` for a later version, `Corrupt` too
-    /// ([`Error::WrongTenant`]) when the section is another tenant's than the catalog believes.
+    /// Errors: `Corrupt` when any byte is damaged, `TooNew` for a later version, `Corrupt` too ([`Error::WrongTenant`])
+    /// when the section is another tenant's than the catalog believes.
     pub fn open(object: &Arc<str>, offset: u64, bytes: &[u8], tenant: &TenantId) -> Result<Self> {
         let index = Self::open_any(object, offset, bytes)?;
         if index.tenant != *tenant {
@@ -369,7 +369,6 @@ impl BlockIndex {
         }
     }
 
-    /// Whose spans these are.
     pub fn tenant(&self) -> &TenantId {
         &self.tenant
     }
@@ -404,7 +403,7 @@ impl BlockIndex {
         self.names.as_deref()
     }
 
-    /// What is known of each attribute of spans.
+    /// The statistics of each span attribute.
     pub fn attribute_stats(&self) -> Vec<AttributeSummary> {
         self.attribute_stats.summaries().collect()
     }
@@ -461,7 +460,7 @@ impl BlockIndex {
         self.attribute_stats.lists(number, value)
     }
 
-    /// Whether [`Field::StartSeconds`] is what [`crate::format::second`] says.
+    /// Whether [`Field::StartSeconds`] is rounded as by [`crate::format::second`].
     pub(crate) fn seconds_are_rounded_up(&self) -> bool {
         self.seconds_are_rounded_up
     }

@@ -4,7 +4,7 @@
 //! behind [`RangeReader`]; [`merge()`] makes one large block of many small ones. The bytes are drawn in [`format`].
 //!
 //! Invariants:
-//! - lossless: what was written comes back as the same OTLP span, up to the order of attributes;
+//! - lossless: a written span comes back as the same OTLP span, up to the order of attributes;
 //! - open: every column is plain Parquet that pyarrow and DuckDB read;
 //! - checked: whatever byte is looked at lies under a CRC, and a wrong one is an error that names object and offset,
 //!   never a wrong row;

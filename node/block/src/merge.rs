@@ -1,4 +1,4 @@
-//! Makes one larger block of several blocks of one tenant.
+//! The merge step of compaction: makes one larger block of several blocks of one tenant.
 //!
 //! A merge walks all inputs in trace order, in batches of a few row groups: it takes every trace below a bound for which
 //! all inputs have been read far enough, lays the rows out afresh (pieces of a trace meet here, so subtrees and parent
@@ -24,7 +24,7 @@ use crate::schema::{BlockStats, Schema};
 use crate::summary::Summary;
 use crate::writer::{BlockSummary, BlockWriter};
 
-/// Blocks in one merge, at most: what 512 MiB of compaction memory holds row groups of.
+/// Blocks in one merge, at most: one row group of each fits into 512 MiB of compaction memory.
 pub const MERGE_INPUTS_MAX: usize = 100;
 
 /// How much a merge holds at a time.

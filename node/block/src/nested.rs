@@ -14,12 +14,10 @@ use crate::rows::SparseView;
 /// Field numbers of `attributes` in the messages `Event` and `Link`.
 const ATTRIBUTES_OF: [u32; 2] = [3, 4];
 
-/// What has attributes of its own within a span.
+/// The parts of a span that have their own attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Nested {
-    /// Its events.
     Events,
-    /// Its links.
     Links,
 }
 
@@ -34,7 +32,7 @@ impl Default for NestedKeys {
 }
 
 impl NestedKeys {
-    /// Takes note of the keys in raw events or links, tags included. What cannot be read costs the list, not the block.
+    /// Takes note of the keys in raw events or links, tags included. Malformed input costs the list, not the block.
     pub(crate) fn add(&mut self, nested: Nested, raw: SparseView<'_>) {
         let place = &mut self.0[nested as usize];
         if let Some(listed) = place
@@ -75,7 +73,7 @@ fn add_all(listed: &mut DistinctTexts, number: u32, raw: SparseView<'_>) -> Resu
 /// Keys by [`Nested`], ascending; `None` where there were too many, or none were collected.
 pub(crate) type Keys = [Option<Vec<Box<[u8]>>>; 2];
 
-/// Reads what [`NestedKeys::encode`] wrote.
+/// Reads the output of [`NestedKeys::encode`].
 pub(crate) fn read(bytes: &[u8]) -> Option<Keys> {
     let mut c = ByteReader::new(bytes);
     let mut keys = Keys::default();

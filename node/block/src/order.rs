@@ -1,9 +1,9 @@
-//! Where each row goes: traces by id, spans of a trace in depth-first preorder, row groups of whole traces.
+//! The sort order of a block: traces by id, spans of a trace in depth-first preorder, row groups of whole traces.
 //!
-//! Pure: rows in, a [`Layout`] out. Preorder makes structure arithmetic: the subtree of row `r` is the `desc` rows after
-//! it, and its parent is `pdelta` rows before it. Who is whose parent says [`model::tree`]. Where following the distance
-//! back does not give the very id that the span named, that id is stored beside it: parents that never arrived, spans that
-//! name themselves, links in a circle, and server spans that share the id of their client's.
+//! Pure: rows in, a [`Layout`] out. Preorder makes structure arithmetic: the subtree of row `r` is the `desc` rows
+//! after it, and its parent is `pdelta` rows before it. [`model::tree`] assigns the parents. Where following the
+//! distance back does not give the very id that the span named, that id is stored beside it: parents that never
+//! arrived, spans that name themselves, links in a circle, and server spans that share the id of their client's.
 //!
 //! Siblings are ordered by start, then span id, so that the same spans give the same order wherever they come from.
 
@@ -68,7 +68,7 @@ impl Layout {
     }
 
     /// Takes the last row group out again when it is less than half full and another stands before it, and answers its
-    /// first trace: these rows will fill up with what comes next. A piece of a trace that was cut stays.
+    /// first trace: these rows are written with the next batch. A piece of a trace that was cut stays.
     pub(crate) fn put_back_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
@@ -266,8 +266,8 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
     link(scratch, kind);
     let n = scratch.nodes.len();
     if place_trees(base, scratch, layout) < n {
-        // What no root or orphan leads to hangs in circles. Each is opened at its earliest span, which then is an orphan
-        // like any other and takes its place among them.
+        // Spans unreachable from any root or orphan hang from cycles. Each cycle is broken at its earliest span, which
+        // then is an orphan like any other and takes its place among them.
         open_circles(scratch);
         layout.desc.truncate(base as usize);
         layout.pdelta.truncate(base as usize);
@@ -389,7 +389,7 @@ fn open_circles(scratch: &mut Scratch) {
     }
 }
 
-/// The next span in preorder after `at` inside the tree of `top`, skipping what was placed already.
+/// The next span in preorder after `at` inside the tree of `top`, skipping spans already placed.
 fn descend(
     at: u32,
     top: u32,

@@ -6,8 +6,9 @@
 //! BYTE_STREAM_SPLIT for eight-byte numbers; all are as old as pyarrow, DuckDB and Spark need.
 //!
 //! Page headers are Thrift compact structs, written with literal field tags: they are three shapes of a dozen bytes.
-//! Our reader does not parse them: what it needs is in [`ChunkMeta`], which goes into the index section under its
-//! checksum, so that a flipped bit in a header can confuse nobody but foreign readers (who have the page CRC).
+//! Our reader does not parse them: the metadata that it needs is in [`ChunkMeta`], which goes into the index section
+//! under its checksum, so that a flipped bit in a header can confuse nobody but foreign readers (who have the page
+//! CRC).
 
 use crate::format::{PAGE_ROWS, ZSTD_LEVEL};
 use crate::{rle, split};
@@ -23,7 +24,7 @@ pub(crate) enum Encoding {
     Split,
 }
 
-/// Where one page lies and what it takes to decode it.
+/// One page's location and decoding parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PageMeta {
     /// Bytes of the Thrift header before the page.

@@ -1,10 +1,10 @@
-//! Where the bytes of a block come from.
+//! Range reads: the source of a block's bytes.
 //!
-//! [`RangeReader`] stands between the reader and the object store so that a cache, or whoever watches over the store, can
-//! be put there. It answers whole ranges or an error: never fewer bytes.
+//! [`RangeReader`] stands between the reader and the object store so that a cache or a circuit breaker can be put
+//! there. It answers whole ranges or an error: never fewer bytes.
 //!
-//! What was read and does not match its checksum is read once more before anybody hears of it: bits flip on the wire more
-//! often than at rest.
+//! A read that fails its checksum is repeated once before the error is reported: bits flip on the wire more often than
+//! at rest.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -166,7 +166,7 @@ pub struct JoiningReader {
 }
 
 impl JoiningReader {
-    /// Reads from `inner`, whose answers are not kept by anybody in between.
+    /// Reads from `inner`, which must not be a cache.
     pub fn new(inner: Arc<dyn RangeReader>) -> Self {
         Self { inner }
     }
@@ -197,7 +197,7 @@ fn taken_apart(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) -> 
             return Some(bytes.clone());
         }
         let (from, to) = (range.start - whole.start, range.end - whole.start);
-        // Copied: a slice would keep all of what was read for as long as somebody keeps this part.
+        // Copied, because a slice would keep the whole read buffer alive.
         bytes.get(from as usize..to as usize).map(Bytes::copy_from_slice)
     };
     ranges.iter().filter_map(part).collect()
@@ -225,7 +225,7 @@ impl RangeReader for JoiningReader {
     }
 }
 
-/// A block held in memory: what a test reads, and what a freshly written block is checked from before it is uploaded.
+/// A block in memory, for tests and for verifying a new block before its upload.
 #[derive(Debug, Clone)]
 pub struct MemoryReader {
     bytes: Bytes,
@@ -264,7 +264,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes what it is asked; byte `n` of its object is `n` modulo 251.
+    /// Records the requests; byte `n` of its object is `n` modulo 251.
     #[derive(Debug, Default)]
     struct Source {
         asked: Mutex<Vec<Range<u64>>>,

@@ -1,8 +1,8 @@
-//! Reads a block by range: opens a section, fetches column chunks, answers columns and traces.
+//! The Parquet reader: reads a block by range, opens a section, fetches column chunks, answers columns and traces.
 //!
-//! [`Block`] is cheap to make from a cached [`BlockIndex`]; it holds no bytes of the object. [`Block::row_group`] fetches
-//! what is asked for, a range for each column, and gives a [`RowGroup`], from which columns are decoded
-//! on demand, without further IO. A trace costs one request: the whole row group ([`Block::trace`]).
+//! [`Block`] is cheap to make from a cached [`BlockIndex`]; it holds no bytes of the object. [`Block::row_group`]
+//! fetches the requested columns, one range each, and gives a [`RowGroup`], from which columns are decoded on demand,
+//! without further IO. A trace costs one request: the whole row group ([`Block::trace`]).
 //!
 //! Everything handed out was checked by CRC when it was decoded. Nothing is cached here.
 
@@ -145,12 +145,12 @@ impl Block {
         self.fetch(group, columns, ReadAttempt::First).await
     }
 
-    /// The same once more, past whatever is kept: what came first turned out to be damaged.
+    /// Reads a row group again, bypassing caches, after the first read proved corrupt.
     pub async fn row_group_again(&self, group: usize, columns: Columns<'_>) -> Result<RowGroup> {
         self.fetch(group, columns, ReadAttempt::Again).await
     }
 
-    /// Says that bytes read a second time are damaged too; for whoever decodes what [`Block::row_group_again`] gave.
+    /// Reports that the second read was corrupt too; for callers that decode the result of [`Block::row_group_again`].
     pub fn report<T>(&self, second_look: &Result<T>) {
         ReadAttempt::Again.is_not_enough(&self.reader, second_look);
     }
@@ -263,7 +263,7 @@ impl RowGroup {
         &self.index
     }
 
-    /// Its number in the section.
+    /// The row group's number in the section.
     pub fn number(&self) -> usize {
         self.group
     }
@@ -341,7 +341,8 @@ impl RowGroup {
         read(&chunk).map_err(|bad| self.corrupt(column, bad))
     }
 
-    /// Checks every page of the columns that were fetched, which decoding does too but only for what it needs.
+    /// Checks every page of the columns that were fetched, which decoding does too but only for the pages that it
+    /// needs.
     pub fn verify(&self) -> Result<()> {
         for column in 0..self.index.schema().len() {
             match self.chunk(column, |chunk| chunk.verify()) {
@@ -486,7 +487,7 @@ impl RowGroup {
 
     /// Earliest start of each trace of [`RowGroup::traces`], by index. Needs [`Field::TraceStart`].
     ///
-    /// Of a trace that was cut, the earliest of all its pieces.
+    /// For a trace that was cut, the earliest start of all its pieces.
     pub fn trace_starts(&self) -> Result<Vec<u64>> {
         let column = Field::TraceStart.ordinal();
         match self.chunk(column, |chunk| chunk.dictionary())? {
@@ -581,7 +582,7 @@ impl RowGroup {
         Ok((start < end).then_some(start..end))
     }
 
-    /// The physical columns of an attribute of spans: its own, and what stands in the tail. Empty when no row has it.
+    /// The physical columns of an attribute of spans: its own, and its values in the tail. Empty when no row has it.
     /// Needs the columns of [`RowGroup::attribute_columns`].
     pub fn attribute(&self, key: &[u8]) -> Result<Vec<Column>> {
         let mut columns = self.attribute_outside_tail(key)?;
@@ -591,7 +592,7 @@ impl RowGroup {
         Ok(columns)
     }
 
-    /// The same without what is in the tail, which then need not have been read.
+    /// The attribute's columns without its values in the tail, which then need not be fetched.
     pub fn attribute_outside_tail(&self, key: &[u8]) -> Result<Vec<Column>> {
         let mut columns = Vec::new();
         for attribute in attribute_types(key) {

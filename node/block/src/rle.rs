@@ -1,8 +1,8 @@
 //! Parquet's RLE / bit-packed hybrid: dictionary ids and definition levels.
 //!
 //! Encoding takes a page's ids in one slice, so that runs are found by looking ahead instead of by buffering eight
-//! values at a time. Decoding unpacks groups of eight with the bit width as a constant, which is what the scan speed
-//! of hot columns rests on: one page of 8,192 ids is 1,024 groups of straight-line shifts.
+//! values at a time. Decoding unpacks groups of eight with the bit width as a constant, which is the key to fast scans
+//! of hot columns: one page of 8,192 ids is 1,024 groups of straight-line shifts.
 //!
 //! The decoders return `None` for malformed bytes; they never read outside the slice and never produce more values than
 //! were asked for.

@@ -1,8 +1,8 @@
 //! Spans in columns, as the writer takes them: borrowed from a live table or from rows decoded out of a block.
 //!
-//! [`RowsView`] is the one input of the writer, so that a flush and a merge are the same code. [`SpanRows`] is its owned
-//! form: what a row group decodes to. Both are lossless: [`SpanRows::write_span`] gives the OTLP span back, equal field
-//! by field up to attribute order, which means nothing in OTLP.
+//! [`RowsView`] is the one input of the writer, so that a flush and a merge are the same code. [`SpanRows`] is its
+//! owned form, the result of decoding a row group. Both are lossless: [`SpanRows::write_span`] gives the OTLP span
+//! back, equal field by field up to attribute order, which means nothing in OTLP.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl<'a> TextView<'a> {
 pub struct SparseView<'a> {
     /// Which rows.
     pub rows: &'a [u32],
-    /// Their strings.
+    /// The strings of those rows.
     pub text: TextView<'a>,
 }
 
@@ -52,7 +52,7 @@ pub struct SparseView<'a> {
 pub struct CountsView<'a> {
     /// Which rows.
     pub rows: &'a [u32],
-    /// Their numbers.
+    /// The counts of those rows.
     pub counts: &'a [u32],
 }
 
@@ -361,7 +361,7 @@ impl Text {
 pub struct Sparse {
     /// Which rows, ascending.
     pub rows: Vec<u32>,
-    /// Their strings.
+    /// The strings of those rows.
     pub text: Text,
 }
 
@@ -567,7 +567,7 @@ impl SpanRows {
     }
 }
 
-/// Remembers what a foreign id became.
+/// Maps a source's ids to local ones.
 #[derive(Default)]
 struct Ids(Vec<Option<u32>>);
 

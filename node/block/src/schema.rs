@@ -114,7 +114,7 @@ impl Field {
         Field::Tail,
     ];
 
-    /// Its place in the file.
+    /// The column's position in the file.
     pub fn ordinal(self) -> usize {
         self as usize
     }
@@ -275,7 +275,7 @@ pub struct AttributeDef {
     pub(crate) id_like: bool,
 }
 
-/// What is known of an attribute before a block is written.
+/// An attribute's statistics, collected before a block is written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ColumnStats {
     /// Spans that have it.
@@ -286,7 +286,7 @@ pub struct ColumnStats {
     pub distinct_bytes: u64,
 }
 
-/// Statistics of all attributes of what will become one block.
+/// Statistics of all attributes in the input of one block.
 #[derive(Debug, Clone, Default)]
 pub struct BlockStats {
     /// Spans.

@@ -21,13 +21,13 @@ use crate::summary::Summary;
 
 /// The filter of trace ids. No attribute's seed is this: those hash a key.
 pub(crate) const TRACE_SEED: u64 = 0;
-/// A second filter of trace ids, over what the first one hashes them to: a trace that both let pass is here but for one in a
+/// A second filter of trace ids, over the first one's hashes: a trace that both let pass is here but for one in a
 /// million. Blocks of releases before it have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 /// The filter of all text in the tail.
 pub(crate) const TAIL_SEED: u64 = 1;
 
-/// Resources or scopes, numbered for the section, and what their `service.name` is.
+/// Resources or scopes, numbered for the section, with their `service.name`.
 #[derive(Debug, Default)]
 pub(crate) struct ResourceIds {
     pub text: Text,
@@ -255,7 +255,7 @@ pub(crate) struct FilterPlace {
 }
 
 impl FilterPlace {
-    /// Its bytes; `None` if they are not there or damaged.
+    /// The filter's bytes; `None` if they are not there or damaged.
     pub(crate) fn of<'a>(&self, section: &'a [u8]) -> Option<&'a [u8]> {
         let filter = section.get(self.range.clone())?;
         (crc32(filter) == self.crc).then_some(filter)

@@ -1,4 +1,5 @@
-//! Sorts the rows of a column by what a filter says of its distinct values, without spelling the column out.
+//! Predicate pushdown: classifies a column's rows by a filter's verdict on its dictionary, without materializing the
+//! column.
 //!
 //! A filter is asked once per entry of the dictionary. If it wants none, no data page is looked at; else ids become bits
 //! as they are unpacked, a page at a time, so that nothing longer than a page is written and read again.
@@ -13,10 +14,11 @@ use crate::rle;
 use crate::schema::Field;
 
 impl RowGroup {
-    /// Sorts the rows of a column by what `judge` says of each entry of its dictionary. `None` if the column has none.
+    /// Classifies the rows of a column by the verdict of `judge` on each entry of its dictionary. `None` if the column
+    /// has none.
     ///
-    /// Only rows of `wanted` need to be in the answer: row `r` is bit `r % 64` of word `r / 64`, and what is behind its end
-    /// is not wanted.
+    /// Only rows of `wanted` need to be in the answer: row `r` is bit `r % 64` of word `r / 64`, and rows past its end
+    /// are not wanted.
     pub fn sort_rows(
         &self,
         column: usize,
@@ -26,7 +28,7 @@ impl RowGroup {
         self.chunk(column, |chunk| chunk.sort_rows(wanted, judge))
     }
 
-    /// The same for a fixed column in the query's terms, see [`RowGroup::field`].
+    /// Classifies the rows of a fixed column in the query's terms, see [`RowGroup::field`].
     pub fn sort_rows_by(
         &self,
         field: Field,
@@ -93,7 +95,7 @@ impl Chunk<'_> {
     }
 }
 
-/// What is known of a value, so that those of eight rows, each shifted by one more, make a byte of bits each.
+/// Verdict bits of a value, spaced so that those of eight rows, each shifted by one more, form one byte per verdict.
 const KEPT: u32 = 1;
 const UNSURE: u32 = 1 << 8;
 const NO_ENTRY: u32 = 1 << 16;

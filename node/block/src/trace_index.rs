@@ -155,7 +155,7 @@ impl TraceIndex {
     }
 }
 
-/// Takes apart what stands from the directory's start at `offset` to the end of the index.
+/// Parses the bytes from the directory's start at `offset` to the end of the index.
 fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::Corrupt {
         object: object.clone(),

@@ -1,4 +1,4 @@
-//! Writes a block: sections of one tenant each, row groups of whole traces, one object.
+//! The Parquet writer. A block has sections of one tenant each, row groups of whole traces, in one object.
 //!
 //! Synchronous and CPU-bound; bytes leave through a `std::io::Write` as row groups are finished, so the caller decides
 //! whether they go into memory, a file or the parts of an upload ([`Parts`]).
@@ -52,10 +52,9 @@ use crate::summary::Summary;
 /// In the form that Parquet's own version parser understands.
 const CREATED_BY: &str = concat!("vivace version ", env!("CARGO_PKG_VERSION"), " (build block-1)");
 
-/// Where one tenant's part of a block is: what the catalog remembers.
+/// The location of one tenant's part of a block, as the catalog records it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SectionSummary {
-    /// Whose spans.
     pub tenant: TenantId,
     /// Row groups of the object that belong to the section.
     pub row_groups: Range<u32>,
@@ -252,7 +251,7 @@ impl<W: Write + Send> BlockWriter<W> {
     }
 }
 
-/// Counts what passes through, the footer included.
+/// A writer that counts the bytes written, including the footer.
 #[derive(Debug)]
 struct Counted<W> {
     sink: W,
@@ -305,7 +304,7 @@ fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: Grou
     });
 }
 
-/// What the crate needs to splice a chunk.
+/// The metadata that the `parquet` crate needs to splice in a chunk.
 fn close_result(
     descriptor: &SchemaDescriptor,
     column: usize,
@@ -403,7 +402,7 @@ impl<F: FnMut(Bytes) -> std::io::Result<()>> Parts<F> {
         }
     }
 
-    /// Hands over what is left. Without this call the last part is lost.
+    /// Hands over the buffered rest. Without this call the last part is lost.
     pub fn finish(mut self) -> std::io::Result<()> {
         if self.buffer.is_empty() {
             Ok(())

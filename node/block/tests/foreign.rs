@@ -1,4 +1,4 @@
-//! pyarrow and DuckDB read every column of a block and see what we wrote.
+//! pyarrow and DuckDB read every column of a block and see the written values.
 //!
 //! Needs a Python with both, in a virtual environment under `~/.cache/vivace`; made there when it can be, else the test
 //! says loudly that it was skipped: past the harness's capture, and in the list that `.ci/run` prints at its end.
@@ -59,7 +59,7 @@ fn show(value: Option<ValueRef<'_>>) -> String {
     }
 }
 
-/// As `e2e`'s own: `eprintln!` would say it to the harness alone, which keeps what tests that pass have said.
+/// As `e2e`'s own: `eprintln!` would say it to the harness alone, which hides the output of passing tests.
 fn skipped() {
     let line = "SKIPPED: block foreign: no Python with pyarrow and duckdb; `pip install pyarrow duckdb` into \
                 ~/.cache/vivace/parquet-readers\n";
@@ -123,7 +123,7 @@ fn every_column_reads_the_same_everywhere() {
     }
 }
 
-/// What the lines must say, from our own reader (which the round-trip tests hold to the table).
+/// The expected lines, from our own reader (which the round-trip tests hold to the table).
 fn expected(bytes: &[u8], block: &block::BlockSummary) -> Vec<String> {
     let opened = open(bytes, block, 0).unwrap();
     let mut lines = Vec::new();

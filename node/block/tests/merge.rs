@@ -1,4 +1,4 @@
-//! A merge holds what its inputs held, once, with every trace in one piece.
+//! A merge holds its inputs' spans, once, with every trace in one piece.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

@@ -1,4 +1,4 @@
-//! Reading a few pages of a column gives what reading all of them gives.
+//! Reading a few pages of a column gives the same values as reading all of them.
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod support;
@@ -98,7 +98,7 @@ fn a_few_pages_say_what_all_of_them_say() {
     }
 }
 
-/// What a filter says of distinct values sorts the same rows as the values themselves, but only on pages that are wanted.
+/// Filtering by distinct values selects the same rows as the values themselves, but only on pages that are wanted.
 #[test]
 fn rows_are_sorted_by_the_dictionary() {
     let spans = sample_spans(5 * PAGE_ROWS as usize - 100);

@@ -1,4 +1,4 @@
-//! Whatever a table holds comes back out of a block.
+//! Any table round-trips through a block.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

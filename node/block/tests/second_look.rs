@@ -106,7 +106,7 @@ fn a_bit_that_flips_on_the_wire_costs_one_request() {
         assert_eq!(reader.damaged.load(Ordering::Relaxed), 0);
         looked_again += reader.again.load(Ordering::Relaxed);
     }
-    // Whoever reads only a part of what came does not see every flipped bit.
+    // A reader that decodes only part of the fetched bytes misses some flipped bits.
     assert!((REQUESTS - 1..=REQUESTS).contains(&looked_again), "{looked_again}");
 }
 

@@ -63,7 +63,7 @@ pub const START_NANOS: u64 = 1_760_000_000_000_000_000;
 /// Traffic of 27 minutes whatever the number of spans.
 pub const DURATION_NANOS: u64 = 27 * 60 * 1_000_000_000;
 
-/// The requests and what the bench needs to know about them.
+/// The requests and their statistics.
 pub struct Data {
     pub requests: Vec<Vec<u8>>,
     pub spans: usize,

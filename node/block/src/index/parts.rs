@@ -1,6 +1,6 @@
 //! The writer's side of an index section: its parts, and the bytes they become.
 //!
-//! What reads them back is [`super::BlockIndex`]; the layout is drawn in [`crate::format`].
+//! [`super::BlockIndex`] reads them back; the layout is drawn in [`crate::format`].
 
 use model::TenantId;
 use model::proto::{write_sized, write_varint};
@@ -16,7 +16,7 @@ use crate::page::{ChunkMeta, Encoding, crc32};
 use crate::rows::Owners;
 use crate::schema::{AttributeKey, Field, Schema};
 
-/// What the writer hands over to become a section.
+/// The writer's input for an index section.
 #[derive(Debug)]
 pub(crate) struct IndexParts<'a> {
     pub tenant: &'a TenantId,
@@ -33,7 +33,7 @@ pub(crate) struct IndexParts<'a> {
     /// Keys of attributes that were left out of it, ascending; `None` when there were too many of them as well.
     pub other_keys: Option<Vec<&'a [u8]>>,
     pub nested: &'a NestedKeys,
-    /// Per row group, what [`put_chunks`] wrote.
+    /// Per row group, the output of [`put_chunks`].
     pub chunks: &'a [Vec<u8>],
 }
 

@@ -85,7 +85,7 @@ impl<'a> Head<'a> {
         })
     }
 
-    /// What follows the entry.
+    /// A reader positioned after the entry.
     fn end(&self) -> Option<ByteReader<'a>> {
         let mut c = self.rest.clone();
         if self.flags & HAS_LIST != 0 {

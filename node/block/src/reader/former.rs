@@ -1,8 +1,9 @@
 //! Trees of blocks that were written before server spans stood below the client spans whose ids they share.
 //!
-//! In such a block the server's span stands beside the client's, and what the server called below the earlier of the two. A
-//! row group in which that happened is found in two steps: the shape of its trees, which are read anyway, mostly says that
-//! there is no such pair; only where it does not, half a megabyte of span ids has to be read. A merge writes the trees anew.
+//! In such a block the server's span stands beside the client's, and the server's children below the earlier of the
+//! two. A row group in which that happened is found in two steps: the shape of its trees, which are read anyway, mostly
+//! says that there is no such pair; only where it does not, half a megabyte of span ids has to be read. A merge writes
+//! the trees anew.
 
 use hashbrown::HashSet;
 
@@ -15,8 +16,9 @@ const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
 
 impl RowGroup {
-    /// Whether a client and a server span may share their id and stand as they stood before, by what
-    /// [`RowGroup::structure`] and the first of [`RowGroup::traces`] gave. Needs [`Field::Kind`] and [`Field::ParentSpanId`].
+    /// Whether a client and a server span may share their id and stand as they stood before, given the results of
+    /// [`RowGroup::structure`] and the first of [`RowGroup::traces`]. Needs [`Field::Kind`] and
+    /// [`Field::ParentSpanId`].
     pub fn may_share_ids(&self, traces: &[u32], descendants: &[u32], distances: &[u32]) -> Result<bool> {
         if self.index.servers_stand_below_clients() {
             return Ok(false);
@@ -84,8 +86,8 @@ impl RowGroup {
     }
 }
 
-/// The same for spans of one trace that stand below none. Both sides of a call name the same parent, but a server that was
-/// not told of it names none.
+/// Whether parentless spans of one trace may share an id. Both sides of a call name the same parent, but a server that
+/// was not told of it names none.
 fn tops_may_share(tops: &[usize], kinds: &[u64], descendants: &[u32], parent_id: impl Fn(usize) -> [u8; 8]) -> bool {
     if tops.len() < 2 {
         return false;

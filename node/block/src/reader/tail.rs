@@ -39,8 +39,8 @@ impl RowGroup {
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
     }
 
-    /// All attributes in the tail by their keys, each as [`RowGroup::tail_columns`] gives it: one walk for whoever wants
-    /// many of them. Needs [`Field::Tail`].
+    /// All attributes in the tail by their keys, each as [`RowGroup::tail_columns`] gives it: one walk for a caller
+    /// that wants many of them. Needs [`Field::Tail`].
     pub fn tail_attributes(&self) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
         let tail = self.sparse(Field::Tail, &(0..self.len() as u32))?;
         let mut found: HashMap<Vec<u8>, Vec<(ValueType, Builder)>> = HashMap::new();

@@ -1,4 +1,4 @@
-//! Makes a trace-id index of blocks, and of what former indexes know of others.
+//! Builds a trace-id index from new blocks and from the entries of existing indexes.
 //!
 //! ```text
 //! trace ids of a block ─► a sorted run in memory ─┐
@@ -46,9 +46,9 @@ pub struct TraceIndexWriter {
 /// Sorted entries.
 #[derive(Debug)]
 enum Source {
-    /// Of a new block, each a hash and behind it a row group; the last one first.
+    /// A new block's entries, each a hash followed by a row group, in reverse order.
     Run { block: u32, entries: Vec<u64> },
-    /// Of a former index.
+    /// An existing index's entries.
     Former {
         index: TraceIndex,
         /// The new number of each of its blocks; `None`: left out.
@@ -222,8 +222,8 @@ impl TraceIndexWriter {
         self.block_count - 1
     }
 
-    /// Writes the index into `sink`. Answers where its directory starts, and its length: remember them, they are what
-    /// [`TraceIndex::open`] reads. Takes a CPU for 50 ns an entry.
+    /// Writes the index into `sink`. Returns where its directory starts, and its length, which [`TraceIndex::open`]
+    /// needs. Takes a CPU for 50 ns an entry.
     pub async fn write<W: Write>(self, mut sink: W) -> Result<(W, u64, u64)> {
         let Self {
             tenant,
