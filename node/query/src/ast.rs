@@ -1,9 +1,9 @@
-//! The shape of a query: what the parser builds and everyone else reads.
+//! The abstract syntax tree (AST) of a TraceQL query.
 //!
-//! What always holds for a tree that [`crate::parse()`] returned: heights are within [`crate::limits::DEPTH_MAX`], a
-//! [`Expr::Logic`] has at least two operands and its first operand is not the same operator again, a minus before a number
-//! is part of the number. Printing such a tree (its `Display`) and parsing the text gives the same tree.
-//! Whether it means anything is for `check` to say.
+//! Invariants of a tree that [`crate::parse()`] returned: heights are within [`crate::limits::DEPTH_MAX`], a
+//! [`Expr::Logic`] has at least two operands and its first operand is not the same operator again, a minus before a
+//! number is part of the number. Printing such a tree (its `Display`) and parsing the text gives the same tree.
+//! Semantic checks are in `check`.
 
 use crate::field::Field;
 use crate::value::{CompareOp, Static};
@@ -11,13 +11,12 @@ use crate::value::{CompareOp, Static};
 /// A whole query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {
-    /// What is asked.
     pub body: Body,
     /// `with(...)`, in the order written.
     pub hints: Vec<Hint>,
 }
 
-/// What is asked.
+/// A query without its hints.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body {
     /// Which traces.
@@ -29,9 +28,7 @@ pub enum Body {
 /// One `key=value` of `with(...)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Hint {
-    /// Its name.
     pub key: String,
-    /// Its value.
     pub value: Static,
 }
 
@@ -101,7 +98,7 @@ pub enum Relation {
     Sibling,
 }
 
-/// What a structural operator gives.
+/// The variant of a structural operator, which selects the spans that it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flavour {
     /// `>`: right spans that stand so to some left span.
@@ -250,9 +247,9 @@ pub enum MetricsExpr {
     Pipeline {
         /// Which spans.
         spans: Pipeline,
-        /// What is measured.
+        /// The function that turns spans into series.
         first: FirstStage,
-        /// What is done with the series.
+        /// The stages applied to the series.
         second: Vec<SecondStage>,
     },
     /// Series combined label by label. Only `+ - * /`.
@@ -273,13 +270,12 @@ pub enum MetricsExpr {
 /// The stage that turns spans into series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FirstStage {
-    /// What is measured.
     pub function: Function,
     /// Labels of the series.
     pub by: Vec<Field>,
 }
 
-/// What is measured.
+/// A metrics function.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Function {
     /// Spans per second.
@@ -309,7 +305,7 @@ pub enum Function {
     },
 }
 
-/// What is done with series.
+/// A stage that transforms series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SecondStage {
     /// The largest at each point in time.

@@ -1,13 +1,13 @@
-//! How much one query may cost.
+//! The memory limit of a query and its other resource bounds (spans, bytes read, series), with cancellation.
 //!
-//! One budget is shared by all threads that work on one query on this node. Loops over rows call [`Budget::spend_spans`]
-//! once per batch, so that cancelling takes effect within [`BATCH`] rows. Deadlines are kept by whoever owns a clock: it
-//! raises the flag. The same look lets a thread make room for others ([`Budget::pausing`]).
+//! One budget is shared by all threads that work on one query on this node. Loops over rows call
+//! [`Budget::spend_spans`] once per batch, so that cancelling takes effect within [`BATCH`] rows. The caller enforces
+//! timeouts by cancelling. The same check lets a thread make room for others ([`Budget::pausing`]).
 //!
 //! A single trace that costs too much does not end the query: it is left out, and the budget remembers which
 //! ([`Budget::take_left_out`]).
 //!
-//! Invariants: every refusal names the limit as settings do, so that its reader knows what to change.
+//! Invariants: every refusal names the limit as settings do, so that its reader knows which setting to change.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,7 +19,7 @@ use model::TraceId;
 use crate::error::{Error, Result};
 use crate::limits;
 
-/// Rows between two looks at the budget: about 10 µs of work.
+/// Rows between two checks of the budget: about 10 µs of work.
 pub const BATCH: usize = 4096;
 
 /// Limits, spending and the cancel flag of one query. Cloning shares all three.
@@ -37,10 +37,10 @@ struct Spent {
     held: AtomicU64,
     held_most: AtomicU64,
     cancelled: AtomicBool,
-    /// Traces left out, of which nobody has asked yet, and how many there were.
+    /// Traces left out, not yet reported, and how many there were.
     left_out: Mutex<BTreeSet<TraceId>>,
     left_out_count: AtomicU64,
-    /// What other queries hold too: of the same asker, of everybody.
+    /// Memory pools shared with other queries: per tenant and per node.
     shared: Vec<Arc<SharedMemory>>,
 }
 
@@ -61,7 +61,7 @@ impl Spent {
 
 impl Drop for Spent {
     fn drop(&mut self) {
-        // A query that was stopped leaves what it held to nobody else.
+        // Return any memory that a stopped query still holds to the shared pools.
         for shared in &self.shared {
             shared.held.fetch_sub(*self.held.get_mut(), Ordering::Relaxed);
         }
@@ -81,7 +81,8 @@ impl fmt::Debug for Pause {
 /// The limits of a [`Budget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Spans looked at, counted once per chunk and filter stage. Fits 32 bits, so that no sum of what they stand for overflows.
+    /// Spans looked at, counted once per chunk and filter stage. Fits 32 bits, so that no sum of their weights
+    /// overflows.
     pub spans_max: u64,
     /// Bytes read by storage.
     pub bytes_max: u64,
@@ -99,10 +100,9 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         // 2 GiB per sub-query and 10 M join steps per trace: the reliability table. Spans: two billion is a minute of
-        // scanning at the measured 30 ns per span of the dearest filters. Samples: 160 MB of doubles. Series: what a browser
-        // still draws, times 50.
-        // Memory: a row group of 64 k spans with all its columns decoded takes some 60 MiB, and a query looks at
-        // several at once.
+        // scanning at the measured 30 ns per span of the dearest filters. Samples: 160 MB of doubles. Series: 50 times
+        // as many as a browser can draw. Memory: a row group of 64 k spans with all its columns decoded takes some 60
+        // MiB, and a query looks at several at once.
         Limits {
             spans_max: 2_000_000_000,
             bytes_max: 2 << 30,
@@ -123,7 +123,7 @@ pub struct SharedMemory {
 }
 
 impl SharedMemory {
-    /// At most `limit` bytes; `name` is what settings call it.
+    /// At most `limit` bytes; `name` is the limit's setting.
     pub fn new(limit: u64, name: &'static str) -> SharedMemory {
         SharedMemory {
             held: AtomicU64::new(0),
@@ -132,7 +132,7 @@ impl SharedMemory {
         }
     }
 
-    /// Changes the limit; what is held already stays.
+    /// Changes the limit; memory already held stays.
     pub fn set_limit(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
     }
@@ -167,7 +167,7 @@ impl Budget {
         }
     }
 
-    /// A fresh budget, with what is held also counted in each of `shared`.
+    /// A fresh budget whose memory is also charged to each of `shared`.
     pub fn sharing(limits: Limits, shared: Vec<Arc<SharedMemory>>) -> Budget {
         Budget {
             limits,
@@ -176,7 +176,7 @@ impl Budget {
         }
     }
 
-    /// The same budget for one thread, which calls `pause` at every look at it.
+    /// A handle to this budget for one thread, which calls `pause` at every check.
     pub fn pausing(&self, pause: Arc<dyn Fn() + Send + Sync>) -> Budget {
         Budget {
             pause: Some(Pause(pause)),
@@ -283,7 +283,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Gives back what [`Budget::hold`] counted.
+    /// Releases bytes charged by [`Budget::hold`].
     pub fn release(&self, bytes: usize) {
         self.spent.held.fetch_sub(bytes as u64, Ordering::Relaxed);
         for shared in &self.spent.shared {
@@ -296,7 +296,7 @@ impl Budget {
         self.spent.spans.load(Ordering::Relaxed)
     }
 
-    /// Fails if a query that has to go through all of its data would read more than twice what it may, judged by the part
+    /// Fails if a query that has to go through all of its data would read more than twice its limit, judged by the part
     /// that it has gone through. Both are in the same unit.
     pub fn foresee_bytes(&self, done: u64, all: u64) -> Result<()> {
         let expected = u128::from(self.bytes_spent()) * u128::from(all) / u128::from(done.max(1));

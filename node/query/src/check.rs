@@ -1,6 +1,6 @@
-//! Says whether a parsed query means anything: types, operators, arguments.
+//! Type checking and semantic validation of a parsed query: types, operators, arguments.
 //!
-//! Attributes have no type until the data is seen, so they go with everything here; what then clashes at run time is
+//! Attributes have no type until the data is seen, so they go with everything here; a type mismatch at run time is
 //! "no", not an error. The classes of refusal are Tempo's, with two exceptions: `parent.` and arithmetic or comparison
 //! between aggregates are answered here; spanset operators over several spansets per trace are refused here, before
 //! anything is read, rather than at run time.
@@ -55,7 +55,8 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<regex::Regex> {
         .build()
         .map_err(|error| match error {
             regex::Error::CompiledTooBig(bytes) => refused(format!("takes more than {bytes} bytes once compiled")),
-            // What only the anchors bring about: a comment that swallows the second one, one level of nesting too many.
+            // Errors caused only by the added anchors: a comment that swallows the second one, one level of nesting too
+            // many.
             error => refused(last_line(&error)),
         })
 }
@@ -182,7 +183,7 @@ fn check_scalar(scalar: &ScalarExpr) -> Result<Type> {
             }
             Ok(match (aggregate, ty) {
                 (Aggregate::Avg, Type::Int) => Type::Float,
-                // What an attribute turns out to be, it is a number by the time it is compared.
+                // An attribute of any type is a number by the time it is compared.
                 (_, Type::Unknown) => Type::Float,
                 _ => ty,
             })
@@ -336,7 +337,7 @@ pub(crate) fn series_type(metrics: &MetricsExpr) -> Type {
     }
 }
 
-/// Type of what a first stage measures.
+/// The type of the values that a first stage measures.
 pub(crate) fn measured_type(first: &FirstStage) -> Type {
     match &first.function {
         Function::Rate | Function::CountOverTime | Function::HistogramOverTime(_) | Function::Compare { .. } => {

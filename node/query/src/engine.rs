@@ -1,9 +1,9 @@
-//! Answers queries over one chunk.
+//! The TraceQL evaluator: runs a plan over one chunk.
 //!
-//! [`filter`] finds the rows a predicate keeps, column by column; [`pipeline`] runs the stages over the traces that have
-//! such rows, [`whole`] the first of them over all traces at once where it can; [`search`] turns the outcome into answers.
-//! [`context`] holds what they share while they look at a chunk: columns read once, the rows of each trace, trees;
-//! [`expect`] says beforehand what they will be.
+//! [`filter`] finds the rows a predicate keeps, column by column; [`pipeline`] runs the stages over the traces that
+//! have such rows, [`whole`] the first of them over all traces at once where it can; [`search`] turns the outcome into
+//! answers. [`context`] holds their shared state for a chunk: columns read once, the rows of each trace, trees;
+//! [`expect`] announces the reads for prefetching.
 
 pub(crate) mod context;
 mod expect;

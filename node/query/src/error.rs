@@ -1,19 +1,20 @@
-//! What can go wrong with a query, worded by what the asker does next.
+//! Query errors, classified by the client's next step.
 //!
-//! Texts of [`Error::Parse`] are shown to people verbatim by every client, so they name the place and what was expected there.
+//! Texts of [`Error::Parse`] are shown to people verbatim by every client, so they name the place and the expected
+//! input.
 
 use thiserror::Error as ThisError;
 
 use crate::limits;
 
-/// What the reader of an [`Error`] does next.
+/// How the caller should handle an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Fix the query: asking again the same way will fail the same way.
     Rejected,
-    /// Ask for less: a shorter window, a narrower filter. What was found so far may be used and marked partial.
+    /// Ask for less: a shorter window, a narrower filter. The results so far may be used and marked partial.
     TooExpensive,
-    /// Nobody waits for the answer any more, or its deadline has passed. What was found so far may be marked partial.
+    /// The query was abandoned, or its deadline has passed. The results so far may be marked partial.
     Cancelled,
     /// The data could not be read; retry elsewhere or mark the answer partial.
     Unavailable,
@@ -32,13 +33,13 @@ pub enum Error {
         line: u32,
         /// Column of the offending token in characters, from 1.
         col: u32,
-        /// What is wrong there, and what was expected.
+        /// The problem and the expected input.
         message: String,
     },
     /// The text is TraceQL, but it means nothing: types clash, a function got the wrong thing.
     #[error("{message}")]
     Invalid {
-        /// What is wrong, quoting the part it is wrong with.
+        /// The problem, quoting the offending part.
         message: String,
     },
     /// A request parameter that goes with the query is out of bounds.
@@ -46,20 +47,20 @@ pub enum Error {
     Parameter {
         /// The parameter's name as the caller knows it.
         parameter: &'static str,
-        /// What it should have been.
+        /// Describes the valid values.
         message: String,
     },
     /// A budget ran out.
     #[error("query exceeds {name}: {limit} {what}{}", advice(name))]
     Exhausted {
-        /// What ran out, as a plural noun.
+        /// The exhausted resource, as a plural noun.
         what: &'static str,
         /// The limit that was reached.
         limit: u64,
-        /// What settings call the limit.
+        /// The limit's name in the settings.
         name: &'static str,
     },
-    /// A budget would run out, by what a part of the query took.
+    /// A budget would run out, extrapolating from a part of the query.
     #[error(
         "query would exceed {name}: it needs about {expected} {what}, of {limit}{}",
         advice(name)
@@ -71,7 +72,7 @@ pub enum Error {
         expected: u64,
         /// The limit.
         limit: u64,
-        /// What settings call the limit.
+        /// The limit's name in the settings.
         name: &'static str,
     },
     /// The cancel flag was raised or the deadline passed.
@@ -80,7 +81,7 @@ pub enum Error {
     /// A chunk could not be read.
     #[error("reading {what}")]
     Source {
-        /// What was being read.
+        /// The data that was being read.
         what: String,
         /// Whether the bytes are there but wrong (`true`) or could not be had (`false`).
         corrupt: bool,
@@ -97,7 +98,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What to do about it.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
             Error::Parse { .. } | Error::Invalid { .. } | Error::Parameter { .. } => Kind::Rejected,
@@ -126,7 +127,7 @@ fn advice(name: &str) -> &'static str {
     }
 }
 
-/// Cuts what quotes too much.
+/// Truncates an overlong message.
 pub(crate) fn shortened(mut message: String) -> String {
     if let Some((at, _)) = message.char_indices().nth(limits::REFUSAL_CHARS_MAX) {
         message.truncate(at);

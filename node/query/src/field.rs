@@ -85,7 +85,7 @@ macro_rules! intrinsics {
                 match self { $(Intrinsic::$name => $scoped,)* }
             }
 
-            /// Its type, which the text alone tells.
+            /// The intrinsic's static type.
             pub fn ty(self) -> Type {
                 match self { $(Intrinsic::$name => Type::$ty,)* }
             }
@@ -186,7 +186,7 @@ impl Intrinsic {
     }
 }
 
-/// What of the span (or of its parent) a [`Field`] reads.
+/// The part of the span (or of its parent) that a [`Field`] reads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Name {
     /// An intrinsic, and whether its scope is printed.
@@ -209,7 +209,6 @@ pub enum Spelling {
 pub struct Field {
     /// Read from the span's parent (`parent.`) rather than from the span.
     pub of_parent: bool,
-    /// What is read.
     pub name: Name,
 }
 
@@ -235,7 +234,7 @@ impl Field {
         }
     }
 
-    /// What the text tells about its type.
+    /// The static type; unknown for attributes.
     pub fn ty(&self) -> Type {
         match &self.name {
             Name::Intrinsic(which, _) => which.ty(),

@@ -7,8 +7,7 @@ use crate::limits;
 use crate::source::TimeRange;
 use crate::{SearchPlan, SearchRequest};
 
-/// Reads a query and a field. What was read is printed, and what was printed is read as the same; it
-/// is planned or refused.
+/// Parses a query and a field. A parsed query must round-trip through printing, and be planned or refused.
 pub fn traceql_parse(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let _ = crate::parse_field(text);
@@ -31,8 +30,8 @@ pub fn traceql_parse(bytes: &[u8]) {
     }
 }
 
-/// Reads a query that somebody is still typing, whole and cut off at its middle. What is kept of it is bounded, and a
-/// filter of its own: it is printed as one that can be read.
+/// Parses an unfinished query, whole and cut off at its middle. The resulting filter must be bounded, and parse again
+/// once printed.
 pub fn traceql_lenient(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let middle = (0..=text.len() / 2).rev().find(|at| text.is_char_boundary(*at));

@@ -1,7 +1,7 @@
-//! Reads queries that are still being typed: what an editor sends while it asks for suggestions.
+//! Lenient parsing of unfinished queries, which editors send for autocompletion.
 //!
-//! The answer is one filter that keeps a superset of what the finished query could match: complete comparisons are kept,
-//! the rest is ignored. It never fails; from nothing usable follows no filter.
+//! The answer is one filter that keeps a superset of the finished query's possible matches: complete comparisons are
+//! kept, the rest is ignored. It never fails; from nothing usable follows no filter.
 
 use crate::ast::{Body, MetricsExpr, Pipeline, ScalarExpr};
 use crate::ast::{Expr, LogicOp, SpansetExpr, Stage};

@@ -1,4 +1,4 @@
-//! Text to tokens, with positions.
+//! The TraceQL lexer: text to tokens, with positions.
 //!
 //! Invariants: a token's `start..end` are byte offsets of the text, on character boundaries, ascending. White space
 //! and comments (`//` to the end of the line, `/* */`) are between tokens, never tokens.
@@ -100,7 +100,6 @@ impl Sym {
     }
 }
 
-/// What a token is.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Tok<'a> {
     Sym(Sym),
@@ -175,7 +174,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>> {
     }
 }
 
-/// The tokens of a text that is being typed, [`Tok::End`] last. What is no token is [`Tok::Unreadable`] up to where a name
+/// The tokens of a text that is being typed, [`Tok::End`] last. Invalid input is [`Tok::Unreadable`] up to where a name
 /// would end, because more may follow; behind a string or a comment that does not end there is nothing more.
 pub(crate) fn lex_unfinished(text: &str) -> Vec<Token<'_>> {
     let mut lexer = Lexer { text, at: 0 };

@@ -12,7 +12,7 @@ pub const SPANSETS_MAX: usize = 64;
 pub const STAGES_MAX: usize = 128;
 /// Most regular expressions in one query.
 pub const REGEXES_MAX: usize = 16;
-/// Most characters of a refusal before its place: what it quotes may be the whole query.
+/// Most characters of a refusal before its place: it might otherwise quote the whole query.
 pub const REFUSAL_CHARS_MAX: usize = 300;
 /// Compiled program size of one regular expression: `a{1000}{1000}` is refused, honest alternations of 10 k words pass.
 pub const REGEX_BYTES_MAX: usize = 1 << 20;
@@ -20,7 +20,7 @@ pub const REGEX_BYTES_MAX: usize = 1 << 20;
 pub const REGEX_DFA_BYTES_MAX: usize = 8 << 20;
 /// Most `by(...)` attributes of a metrics function, as in Tempo.
 pub const METRICS_BY_MAX: usize = 5;
-/// The same for `quantile_over_time` and `histogram_over_time`, which need one label for themselves.
+/// Most `by` fields of `quantile_over_time` and `histogram_over_time`, which need one label for themselves.
 pub const METRICS_BY_BUCKETED_MAX: usize = 4;
 /// Largest `topN` of `compare()`.
 pub const COMPARE_TOP_MAX: u32 = 1000;

@@ -9,9 +9,9 @@ use crate::check::compile_regex;
 use crate::error::Result;
 use crate::value::{CompareOp, Static};
 
-/// What a value must satisfy. A value of another type than the literal's never does, whatever the operator, except where the
-/// literal is a text: a variable of a dashboard is one whatever the attribute holds. Then numbers and booleans are compared
-/// with what the text says, and patterns look at the text that lists of values show.
+/// The condition that a value must satisfy. A value of another type than the literal's never does, whatever the
+/// operator, except where the literal is a text: a variable of a dashboard is one whatever the attribute holds. Then
+/// numbers and booleans are compared with the parsed text, and patterns look at the text that lists of values show.
 #[derive(Clone, Debug)]
 pub(crate) enum Matcher {
     /// Compare with a literal; never nil, never a list, never a regex operator.
@@ -44,7 +44,7 @@ impl Matcher {
         matches!(self, Matcher::Compare(CompareOp::Ne, _) | Matcher::NotRegex(_))
     }
 
-    /// Text that has not been looked at yet. What is not UTF-8 was refused at ingest; here it just does not match.
+    /// Matches unvalidated text. Invalid UTF-8 was refused at ingest; here it simply does not match.
     pub(crate) fn accepts_bytes(&self, text: &[u8]) -> bool {
         match self {
             Matcher::Compare(CompareOp::Eq, Static::Str(literal)) => is_same(text, literal.as_bytes()),
@@ -88,12 +88,12 @@ impl Matcher {
         }
     }
 
-    /// Whether a number takes long to judge, so that whoever has many should remember what was said of each.
+    /// Whether matching a number is slow enough that callers should memoize the results.
     pub(crate) fn is_slow_with_numbers(&self) -> bool {
         !matches!(self, Matcher::Compare(..))
     }
 
-    /// What it says of all integers from `first` to `last`.
+    /// The verdict for all integers from `first` to `last`.
     pub(crate) fn accepts_range(&self, first: i64, last: i64) -> Verdict {
         if let Matcher::Compare(op, Static::Str(text)) = self {
             return match (number(text), op) {
@@ -105,7 +105,7 @@ impl Matcher {
         let (at_first, at_last) = (self.accepts_int(first), self.accepts_int(last));
         let is_one_sided = |op| matches!(op, CompareOp::Lt | CompareOp::Le | CompareOp::Gt | CompareOp::Ge);
         match self {
-            // Whoever is on the same side at both ends is there in between.
+            // A one-sided comparison with the same result at both ends has that result in between.
             Matcher::Compare(op, _) if is_one_sided(*op) && at_first == at_last => match at_first {
                 true => Verdict::Yes,
                 false => Verdict::No,

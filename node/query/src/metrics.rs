@@ -184,7 +184,7 @@ impl Intervals {
         }
     }
 
-    /// Whether every interval, and what counts at all, ends at a whole second and includes it.
+    /// Whether every interval, and the overall window, ends at a whole second and includes it.
     pub(crate) fn are_of_whole_seconds(&self) -> bool {
         const SECOND: u64 = 1_000_000_000;
         !self.instant && self.first_unix_nanos.is_multiple_of(SECOND) && self.step_nanos.is_multiple_of(SECOND)
@@ -205,7 +205,7 @@ impl Intervals {
     }
 }
 
-/// What a metrics query asks beside its query.
+/// The parameters of a metrics query besides its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetricsRequest {
     /// When.
@@ -244,12 +244,12 @@ pub(crate) struct Leg {
 }
 
 impl Leg {
-    /// Whether what a span contributes can change when more of its trace is known.
+    /// Whether a span's contribution can change when more of its trace is known.
     pub(crate) fn needs_whole_trace(&self) -> bool {
         self.spans.needs_whole_trace()
             || self.first.by.iter().any(Field::needs_whole_trace)
             || self.measured.as_ref().is_some_and(|program| program.fields.iter().any(Field::needs_whole_trace))
-            // It shows the root's name and service.
+            // `compare()` shows the root's name and service.
             || matches!(self.first.function, Function::Compare { .. })
     }
 }
@@ -343,12 +343,12 @@ impl MetricsPlan {
         ranks(&self.expr)
     }
 
-    /// What turns parts of spans into spans.
+    /// The factor that converts fixed-point weights into span counts.
     pub(crate) fn count_scale(&self) -> f64 {
         self.sampling.map_or(1.0, |sampling| sampling.scale) / ONE as f64
     }
 
-    /// What the plan will do, for people.
+    /// A human-readable description of the plan.
     pub fn explain(&self) -> String {
         use std::fmt::Write as _;
         let mut out = String::new();
@@ -386,8 +386,8 @@ impl MetricsPlan {
     /// False only if nothing in the chunk can contribute. Reads no columns. `has_split` as for
     /// [`crate::SearchPlan::may_match`].
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
-        // Whatever is counted starts inside the window, so a chunk outside has nothing to count, and a trace to be joined
-        // is named by a chunk inside.
+        // Every counted span starts inside the window, so a chunk outside has nothing to count, and a trace to be
+        // joined is named by a chunk inside.
         chunk.time_range().overlaps(&self.intervals.window())
             && self.legs.iter().any(|leg| {
                 leg.spans.may_match(chunk) || (has_split && leg.needs_whole_trace() && leg.spans.part_may_match(chunk))

@@ -1,7 +1,7 @@
-//! Tokens to tree: recursive descent with precedence climbing.
+//! The TraceQL parser: recursive descent with precedence climbing.
 //!
-//! Ranks, loose to tight: `|` · `&& ||` (one rank, left to right) · comparisons and structural operators · `+ -` · `!` ·
-//! `* / %` · `^` (right to left). Which operators an operand may take depends on what it is: `>` between spansets is
+//! Ranks, loose to tight: `|` · `&& ||` (one rank, left to right) · comparisons and structural operators · `+ -` · `!`
+//! · `* / %` · `^` (right to left). Which operators an operand may take depends on its kind: `>` between spansets is
 //! structural, between aggregates a comparison, behind a metrics query a filter. Expressions inside `{ }` are in
 //! [`expr`], metrics functions in [`metrics`].
 //!
@@ -58,7 +58,7 @@ struct Tall<T> {
     height: u32,
 }
 
-/// What a bracket or a stage can turn out to be.
+/// The possible results of parsing a bracket or a stage.
 enum Node {
     Spanset(SpansetExpr),
     Scalar(ScalarExpr),
@@ -77,7 +77,7 @@ impl Node {
     }
 }
 
-/// What a pipeline ends in.
+/// The final stage of a pipeline.
 enum Tail {
     Spansets,
     Scalar(ScalarExpr),
@@ -485,7 +485,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         })
     }
 
-    /// What a value without aggregates is worth.
+    /// Evaluates a constant expression.
     fn constant(&self, at: usize, scalar: &ScalarExpr) -> Result<Static> {
         let value = constant(scalar);
         match value {
@@ -560,7 +560,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         Ok(Some(expr))
     }
 
-    /// What stands inside round brackets.
+    /// Parses the contents of parentheses.
     fn bracketed(&mut self) -> Result<Node> {
         let (mut stages, tail) = self.pipe()?;
         Ok(match tail {

@@ -1,21 +1,21 @@
-//! Patterns as Tempo reads them, in the words of the `regex` crate.
+//! Translates regular expressions from Tempo's (Go's RE2) syntax to that of the `regex` crate.
 //!
-//! Tempo's are Go's, with `.` for every sign, line ends too: a stack trace has many lines. Most of both is the same and stays
-//! as it is. Here is what the crate would refuse or take for something else:
+//! Tempo's are Go's, with `.` for every character, line ends too: a stack trace has many lines. Most of both is the
+//! same and stays as it is. These constructs the crate would reject or interpret differently:
 //! - a brace that is no repetition is a brace, as in `/users/{id}`;
 //! - `\d`, `\w`, `\s` and `\b` are about ASCII; `\<` and `\>` are signs; `\Q` to `\E` is text;
 //! - inside of `[ ]` an opening bracket, `&&` and `~~` are signs, and `-` is one behind a class, as in `[\w-.]`.
 
 use regex_syntax::escape;
 
-/// The longest repetition or name of a class is shorter; what opens one and does not close it soon is just a sign.
+/// Longer than any repetition or class name; a bracket that is not closed within it is a literal character.
 const BRACKETED_MAX: usize = 16;
 
 /// A pattern, and where its parts come from.
 #[derive(Debug, Default)]
 pub(crate) struct Pattern {
     text: String,
-    /// Where each sign of what was written begins in `text`.
+    /// The offset in `text` of each character of the original pattern.
     starts: Vec<usize>,
 }
 
@@ -58,10 +58,10 @@ impl Pattern {
         &self.text
     }
 
-    /// The sign of what was written, counted from 1, that stands at a byte of the text.
+    /// The position in the original pattern, counted from 1, that corresponds to a byte of the translation.
     pub(crate) fn sign_at(&self, offset: usize) -> usize {
         let behind = self.starts.partition_point(|start| *start <= offset);
-        // Of several that became one part the first.
+        // If several characters became one part, take the first.
         let start = behind.checked_sub(1).map_or(0, |last| self.starts[last]);
         match offset < self.text.len() {
             true => self.starts.partition_point(|known| *known < start) + 1,
@@ -74,7 +74,7 @@ fn as_written(signs: &[char], len: usize) -> (usize, String) {
     (len, signs[..len].iter().collect())
 }
 
-/// A backslash and what belongs to it.
+/// Translates an escape sequence.
 fn escaped(signs: &[char], in_class: bool) -> (usize, String) {
     let text = match signs.get(1) {
         None => return as_written(signs, 1),
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
     use crate::check::compile_regex;
 
-    /// Pattern, what it matches, what it does not.
+    /// Each row: pattern, matching text, non-matching text.
     #[test]
     fn patterns_mean_what_they_mean_in_tempo() {
         for (pattern, matched, others) in [

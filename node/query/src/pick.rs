@@ -1,4 +1,4 @@
-//! Which spans of a trace to show: those a filter keeps, and so many levels around them.
+//! Selects the spans of a trace to show: a filter's matches, with some levels of ancestors and descendants.
 
 use crate::ast::{Body, Query, SpansetExpr, Stage};
 use crate::budget::{BATCH, Budget};
@@ -13,13 +13,13 @@ use crate::source::Chunk;
 /// How many levels above or below a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Levels {
-    /// So many; 0 for none.
+    /// This many levels; 0 for none.
     UpTo(u32),
     /// To the root, or to the leaves.
     All,
 }
 
-/// A filter, and what is kept around the spans it keeps.
+/// A filter, and the levels to keep above and below its matches.
 #[derive(Clone, Debug)]
 pub struct SpanPick {
     predicate: Predicate,
@@ -35,7 +35,7 @@ impl PartialEq for SpanPick {
 }
 
 impl SpanPick {
-    /// Of a checked query that is one filter.
+    /// Builds a pick from a checked query that consists of one filter.
     ///
     /// Errors: [`Error::Invalid`] for every other query.
     pub fn new(query: &Query, above: Levels, below: Levels) -> Result<SpanPick> {

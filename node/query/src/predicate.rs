@@ -1,6 +1,6 @@
-//! A span filter, compiled: which parts are answered column by column, and which need a look at each span.
+//! A compiled span filter, split into vectorized parts and parts that are evaluated span by span.
 //!
-//! A [`Predicate`] is true or false for a span, never in between: comparisons with what is missing are false, so "not"
+//! A [`Predicate`] is true or false for a span, never in between: comparisons with a missing value are false, so "not"
 //! is the complement. Evaluating it over a chunk is in [`crate::engine::filter`].
 
 use std::collections::HashSet;
@@ -33,8 +33,8 @@ pub(crate) enum Predicate {
     Exists(Field),
     /// The span names no parent.
     NamesNoParent,
-    /// The same, and it stands below no other. Taken as known of a span without its trace, which is wrong only for a server
-    /// span that names no parent, shares its client's id and lies elsewhere: see [`model::tree`].
+    /// The span names no parent and has none in the tree. Taken as known of a span without its trace, which is wrong
+    /// only for a server span that names no parent, shares its client's id and lies elsewhere: see [`model::tree`].
     IsRoot,
     /// Anything else, span by span.
     PerSpan(Program),
@@ -91,7 +91,7 @@ impl Predicate {
         }
     }
 
-    /// False only if no span of the chunk can satisfy it, by what the chunk knows without reading columns.
+    /// False only if the chunk's metadata shows that no span can match.
     pub(crate) fn may_match(&self, chunk: &dyn Chunk) -> bool {
         match self {
             Predicate::Nothing => false,
@@ -204,7 +204,7 @@ pub(crate) fn or(parts: Vec<Predicate>) -> Predicate {
     }
 }
 
-/// `x = "a" || x = "b"` becomes one look into a set.
+/// `x = "a" || x = "b"` becomes one set lookup.
 fn add_alternative(kept: &mut Vec<Predicate>, part: Predicate) {
     if let Predicate::Match(field, matcher) = &part
         && let Some(texts) = texts_of(matcher)
@@ -296,7 +296,7 @@ fn compile_match(field: &Field, op: CompareOp, value: &Static) -> Result<Predica
             (CompareOp::Eq, Some(Intrinsic::ParentId)) => Predicate::NamesNoParent,
             (CompareOp::Eq, _) => Predicate::Not(Predicate::Exists(field.clone()).into()),
             (CompareOp::Ne, _) => Predicate::Exists(field.clone()),
-            // What a division by zero gives compares with nothing.
+            // The result of a division by zero compares with nothing.
             _ => Predicate::Nothing,
         });
     }

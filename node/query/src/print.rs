@@ -133,7 +133,7 @@ impl Display for Field {
                 f.write_str(first.or(second).unwrap_or_default())
             }
             Name::Attribute(scope, key) => {
-                // What would read as something else without quotes: `.5`, `parent."span.x"`, `parent."span:name"`.
+                // Names that would parse differently without quotes: `.5`, `parent."span.x"`, `parent."span:name"`.
                 let misread = match (self.of_parent, scope) {
                     (false, None) => key.starts_with(|c: char| c.is_ascii_digit()),
                     (true, None) => key

@@ -1,4 +1,4 @@
-//! A set of rows of one chunk, one bit each.
+//! A bitmap (selection vector) over the rows of one chunk.
 //!
 //! Invariants: bits at or above `rows` are zero; sets that meet have the same number of rows.
 
@@ -144,7 +144,7 @@ impl RowSet {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a &= !b);
     }
 
-    /// The rows in parts of [`BATCH`], so that somebody can look up in between.
+    /// The rows in parts of [`BATCH`], so that the caller can check its budget in between.
     pub(crate) fn batches(&self) -> impl Iterator<Item = RowBatch<'_>> {
         let words = self.words.chunks(BATCH / 64);
         words

@@ -1,4 +1,4 @@
-//! What the storage side must offer: spans in chunks of rows, seen as columns.
+//! The interface that storage implements for queries: spans in chunks of rows, seen as columns.
 //!
 //! A [`Chunk`] is one head table or one row group of a block. The search crate implements it, this crate asks it; neither
 //! this crate nor the block crate knows the other. A chunk borrows or decodes columns on demand, so the engine asks for as
@@ -60,9 +60,9 @@ pub struct TraceRows<'a> {
 
 /// Shape of the trees of a chunk that stands in depth-first order.
 ///
-/// Who is whose parent says [`model::tree`]. Spans whose parent is not in the trace, and the earliest span of every cycle,
-/// stand at distance 0.
-/// Siblings, roots and orphans stand by start, then span id. (The same rule as the block writer's.)
+/// [`model::tree`] assigns the parents. Spans whose parent is not in the trace, and the earliest span of every cycle,
+/// stand at distance 0. Siblings, roots and orphans stand by start, then span id. (The same rule as the block
+/// writer's.)
 #[derive(Clone, Copy, Debug)]
 pub struct Preorder<'a> {
     /// Per row: how many rows behind it are below it.
@@ -71,7 +71,7 @@ pub struct Preorder<'a> {
     pub parent_distance: &'a [u32],
 }
 
-/// What the values of a column are, each once.
+/// A column's distinct values.
 #[derive(Clone, Copy, Debug)]
 pub enum Distinct<'a> {
     /// Themselves.
@@ -80,7 +80,7 @@ pub enum Distinct<'a> {
     Ranges(&'a [(i64, i64)]),
 }
 
-/// What is about to be read of a chunk.
+/// The parts of a chunk that a query is about to read.
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
     /// Columns, perhaps some twice.
@@ -140,8 +140,8 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
-    /// Sorts all rows by what `judge` says of their values, one verdict for each. Rows without a value are not kept, nor are
-    /// they unsure. Only rows of `wanted` matter, a bit each as in the answer.
+    /// Classifies all rows by the verdicts of `judge` on their values, one verdict for each. Rows without a value are
+    /// not kept, nor are they unsure. Only rows of `wanted` matter, a bit each as in the answer.
     ///
     /// None where storage has the column in memory or has to spell it out anyway, and where a row may have several values.
     fn sort_rows(
@@ -157,8 +157,8 @@ pub trait Chunk: Send + Sync {
     /// The physical columns of `column`; empty when no row has it.
     fn columns(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>>;
 
-    /// The same for somebody who looks at many columns and at each once: storage that keeps what was asked for, and counts it
-    /// in the query's memory, does neither.
+    /// Reads a column for a caller that visits many columns once each: storage neither retains it nor charges it to the
+    /// query's memory.
     fn columns_once(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         self.columns(column)
     }
@@ -189,14 +189,14 @@ pub trait Chunk: Send + Sync {
         None
     }
 
-    /// What was left here under this name.
+    /// The note cached under this name, if any.
     fn recall(&self, name: &str) -> Result<Option<Note>> {
         let _ = name;
         Ok(None)
     }
 
-    /// Leaves something that was worked out from all of this chunk and nothing else, which somebody who asks the same may
-    /// find ([`Chunk::recall`]) or not. `bytes`: its memory. Storage whose spans never change overrides both.
+    /// Caches a result derived from this whole chunk and nothing else; [`Chunk::recall`] may or may not find it later.
+    /// `bytes`: its memory. Storage whose spans never change overrides both.
     fn remember(&self, name: &str, note: Note, bytes: usize) {
         let _ = (name, note, bytes);
     }

@@ -1,4 +1,4 @@
-//! Names and values to choose from while a query is written: what attributes there are, and what they are worth.
+//! Tag names and tag values for autocompletion.
 //!
 //! Suggestions, so a superset is fine: conditions that need whole traces are taken as fulfilled. Collections keep the
 //! smallest entries when they are full, so that they do not depend on the order of chunks, and say that they were cut.
@@ -194,7 +194,7 @@ impl TagNames {
         self.last.insert(scope, Arc::clone(list));
     }
 
-    /// Adds what another collection has.
+    /// Merges another collection into this one.
     pub fn merge(&mut self, other: TagNames) {
         self.is_cut |= other.is_cut;
         for (scope, names) in other.scopes {
@@ -273,17 +273,16 @@ pub fn collect_tag_names(
 pub struct TagValue {
     /// `string`, `int`, `float`, `bool`, `duration` or `keyword`.
     pub kind: &'static str,
-    /// Its text.
     pub text: String,
 }
 
 /// Values of one field.
 ///
-/// What is added waits, until there is about as much of it as there is sorted, or somebody asks; then everything is brought
-/// together at once, the smallest first, and what has no room is not looked at. What comes from one column is sorted where it
-/// lies, before it is copied. Once the collection is full, the first value that found no room is a ceiling: what is not below
-/// it is dropped after one comparison. Texts lie end to end in one buffer: there may be tens of thousands, which come and go.
-/// A text that would have no room even alone is left out, and is no ceiling: one such value must not hide all others.
+/// Added values are buffered until they are about as many as the sorted ones, or until they are read; then all are
+/// merged, smallest first, up to the limit. Values from one column are sorted in place before they are copied. Once the
+/// collection is full, the first value that found no room is a ceiling: a value that is not below it is dropped after
+/// one comparison. Texts lie end to end in one buffer: there may be tens of thousands, which come and go. A text that
+/// would have no room even alone is left out, and is no ceiling: one such value must not hide all others.
 #[derive(Clone, Debug, Default)]
 pub struct TagValues {
     texts: Vec<u8>,
@@ -292,7 +291,7 @@ pub struct TagValues {
     waiting: Vec<Entry>,
     /// Other collections, whose own values are sorted and do not wait.
     others: Vec<Arc<TagValues>>,
-    /// Their memory.
+    /// The memory held by `others`.
     others_bytes: usize,
     limit: usize,
     is_cut: bool,
@@ -313,7 +312,7 @@ fn kind_word(number: u8) -> &'static str {
     KINDS.get(usize::from(number)).copied().unwrap_or_default()
 }
 
-/// The type of a single value as Tempo names it; None for what is none.
+/// The type of a single value as Tempo names it; `None` for nil and lists.
 fn kind_of(value: &Static) -> Option<&'static str> {
     Some(match value {
         Static::Nil | Static::List(_) => return None,
@@ -376,7 +375,7 @@ impl TagValues {
         };
         self.texts.extend_from_slice(text);
         self.waiting.push(entry);
-        // What was cut away or known already lies about until then.
+        // Truncated and duplicate values occupy the buffer until the next sort.
         if self.waiting.len() > self.sorted.len().max(SORTED_AT_ONCE)
             || self.texts.len() > 4 * limits::TAG_VALUES_BYTES_MAX
         {
@@ -413,9 +412,9 @@ impl TagValues {
         self.merge_sorted(Arc::new(sorted));
     }
 
-    /// Adds what another collection has.
+    /// Merges another collection into this one.
     pub fn merge(&mut self, mut other: TagValues) {
-        // What waits there waits here as well: one look at all of it is cheaper than one there and one here.
+        // Take over the pending lists unmerged: one merge here is cheaper than one on each side.
         for known in std::mem::take(&mut other.others) {
             self.merge_sorted(known);
         }
@@ -435,7 +434,7 @@ impl TagValues {
         }
     }
 
-    /// Sorts what waits, and keeps no more memory than that takes.
+    /// Sorts the pending values and frees spare capacity.
     fn settle(&mut self) {
         self.sort();
         self.texts.shrink_to_fit();
@@ -447,7 +446,7 @@ impl TagValues {
         self.texts.capacity() + (self.sorted.capacity() + self.waiting.capacity()) * size_of::<Entry>()
     }
 
-    /// Brings together what is sorted and what waits, and cuts.
+    /// Merges the pending values into the sorted ones and truncates to the limit.
     fn sort(&mut self) {
         let mut others = std::mem::take(&mut self.others);
         self.others_bytes = 0;
@@ -455,7 +454,7 @@ impl TagValues {
             return;
         }
         self.is_cut |= others.iter().any(|other| other.is_cut);
-        // Beyond what one of them lacks nothing is of use: it would stand in the place of what is smaller.
+        // Values above any input's ceiling are unusable: they would take the place of smaller ones that it dropped.
         let ceilings = others.iter().filter_map(|other| other.ceiling.as_ref());
         self.ceiling = ceilings.chain(&self.ceiling).min().cloned();
         let is_new = self.sorted.is_empty() && self.waiting.is_empty();
@@ -514,7 +513,7 @@ impl TagValues {
 
     fn add_static(&mut self, value: &Static) {
         match value {
-            // What a span without one reads as; nothing to choose.
+            // A missing value reads as the empty string, which is no useful suggestion.
             Static::Str(text) if text.is_empty() => return,
             Static::List(items) => return items.iter().for_each(|item| self.add_static(item)),
             _ => {}
@@ -573,7 +572,7 @@ pub fn collect_tag_values(
         }
         return Ok(());
     }
-    // Of all spans the values are always the same: sorted once, then only merged.
+    // Without a filter a chunk's values never change: sort them once and cache them.
     let name = format!("values of {field}");
     if let Some(known) = chunk.recall(&name)?.and_then(|note| note.downcast::<TagValues>().ok()) {
         into.merge_sorted(known);

@@ -17,7 +17,6 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Status {
-    /// Nobody said.
     Unset = 0,
     /// Explicitly fine.
     Ok = 1,
@@ -56,7 +55,6 @@ impl Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum SpanKind {
-    /// Nobody said.
     Unspecified = 0,
     /// Inside one process.
     Internal = 1,
@@ -221,7 +219,7 @@ impl Static {
         matches!(self, Static::Str(text) if text.len() > limits::SHOWN_BYTES_MAX)
     }
 
-    /// Its type; lists have the type of their first element.
+    /// The value's type; lists have the type of their first element.
     pub fn ty(&self) -> Type {
         match self {
             Static::Nil => Type::Nil,
@@ -428,7 +426,7 @@ pub fn shown_text(text: &str) -> Cow<'_, str> {
 
 /// Nanoseconds of a duration literal without sign (`1h30m`, `1.5s`, `2d`). None if it is not one or does not fit.
 ///
-/// Exact integer arithmetic: what is below a nanosecond is cut.
+/// Exact integer arithmetic: fractions of a nanosecond are truncated.
 pub fn parse_duration(text: &str) -> Option<i64> {
     const UNITS: [(&str, u64); 11] = [
         // Longer spellings first, so that `ms` is not read as `m`.

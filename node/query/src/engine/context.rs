@@ -1,4 +1,4 @@
-//! What all steps share while they look at one chunk.
+//! State shared by all evaluation steps on one chunk.
 //!
 //! Columns are asked for once and kept; the rows of each trace, its tree and its summary are worked out when first
 //! needed. One context lives on one thread for one query over one chunk.
@@ -81,7 +81,7 @@ impl<'a> TraceRun<'a> {
     }
 }
 
-/// What is known of a trace as a whole.
+/// Trace-level values: time range and root span.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Summary {
     pub(crate) start_unix_nanos: u64,
@@ -124,7 +124,7 @@ impl<'c> Context<'c> {
         self.columns.borrow().contains_key(column)
     }
 
-    /// The same, good for `rows` only, and only kept by the caller.
+    /// Reads a column whose values are valid for `rows` only; the result is not cached.
     pub(crate) fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Physical<'c>> {
         if let Some(known) = self.columns.borrow().get(column) {
             return Ok(known.clone());
@@ -444,7 +444,7 @@ impl<'c> Context<'c> {
                         row: nodes.len() as u32,
                     });
                 }
-                // Mostly nobody asks.
+                // Loaded lazily, because the kinds are rarely needed.
                 let kinds = OnceCell::new();
                 let tree = Tree::build(nodes, |node| {
                     let kinds = kinds.get_or_init(|| self.columns(&ColumnRef::Kind));
@@ -526,7 +526,7 @@ impl<'c> Ints<'c> {
         })
     }
 
-    /// Of columns that may hold only some of the rows.
+    /// Reads integers from columns that may cover only some rows.
     pub(crate) fn of_some(columns: Physical<'c>) -> Result<Ints<'c>> {
         let is_int = |column: &model::column::ColumnCow<'_>| matches!(column.view().values, Values::Int(_));
         if columns.iter().all(is_int) && columns.len() <= 1 {

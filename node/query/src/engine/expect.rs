@@ -1,8 +1,8 @@
-//! What a query is about to read of a chunk, said in one breath: storage that is far away then fetches it in one go
-//! instead of column by column, each waiting for the one before.
+//! Prefetch hints: announces a query's reads of a chunk together, so that remote storage fetches them in one round
+//! instead of column by column.
 //!
-//! Only what is certainly or very likely read: the columns of filters, of groups and of what is measured. What depends on
-//! the rows that are left is said when they are known.
+//! Only certain or very likely reads are announced: the columns of filters, groups and measured values. Reads that
+//! depend on the surviving rows are announced once those are known.
 
 use super::read::intrinsic_column;
 use crate::field::{Field, Name};

@@ -1,7 +1,7 @@
-//! Which rows of a chunk a predicate keeps.
+//! Vectorized filtering: selects the rows of a chunk that match a predicate.
 //!
 //! A matcher looks at each dictionary value once and then at ids; values without a dictionary are looked at in place;
-//! only what is left is worked out row by row, and only for rows that are still in the running.
+//! only the rest is evaluated row by row, and only for rows that are still in the running.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -125,7 +125,7 @@ fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Row
     match_read(ctx, field, matcher, within, Some(&rows))
 }
 
-/// By what the matcher says of the distinct values, where storage can sort its rows by that.
+/// Evaluates the matcher on the distinct values, if storage can classify its rows by them.
 fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<Option<RowSet>> {
     let (column, meaning, missing) = match &field.name {
         _ if field.of_parent => return Ok(None),
@@ -139,7 +139,7 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
         },
         Name::Attribute(..) | Name::Intrinsic(..) => return Ok(None),
     };
-    // Who matches without a value is not to be had from the values.
+    // Rows that match without having a value cannot be found through the values.
     if (missing != Static::Nil && matcher.accepts_static(&missing)) || ctx.has_read(&column) {
         return Ok(None);
     }
@@ -257,7 +257,7 @@ fn accepts_cell(matcher: &Matcher, cell: &super::row_expr::Cell) -> bool {
     }
 }
 
-/// What a matcher thinks of one stored value.
+/// A matcher's result for one stored value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     /// There is no value.
@@ -284,8 +284,8 @@ fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
     }
 }
 
-/// Of the rows `within`, those with a value, and those whose value satisfies the matcher; perhaps others too. The first is
-/// only filled if `need_present`.
+/// Among the rows `within`, those with a value, and those whose value satisfies the matcher; perhaps others too. The
+/// first is only filled if `need_present`.
 fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_present: bool) -> Result<(RowSet, RowSet)> {
     let rows = within.rows();
     let mut present = RowSet::empty(rows);
@@ -301,7 +301,7 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
                 if need_present {
                     present.add_all(&judge.dense(within, |v| v != Verdict::Absent));
                 }
-                // One value per row: what is not Yes is no match, so nothing has failed that matched elsewhere, unless
+                // One value per row: anything but Yes is no match, so nothing has failed that matched elsewhere, unless
                 // the attribute has values of several types in one span, which cannot be.
             }
             Rows::Sparse(at_rows) => {
@@ -422,7 +422,7 @@ impl<'v> Judge<'v> {
         if yes { Verdict::Yes } else { Verdict::No }
     }
 
-    /// The same by what was said of the value before.
+    /// Tests an integer, memoizing the result in `judged`.
     fn accepts_known(&self, value: i64, judged: &mut HashMap<i64, bool>) -> bool {
         if let Some(known) = judged.get(&value) {
             return *known;

@@ -10,7 +10,7 @@ use crate::value::{SpanKind, Static, Status};
 /// The physical columns of one [`crate::source::ColumnRef`], kept for the time a chunk is looked at.
 pub(crate) type Physical<'c> = Rc<Vec<ColumnCow<'c>>>;
 
-/// What the numbers in a column mean.
+/// How to interpret a column's numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Meaning {
     /// Themselves.

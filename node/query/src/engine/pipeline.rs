@@ -20,7 +20,7 @@ use crate::predicate::Predicate;
 use crate::rowset::RowSet;
 use crate::value::Static;
 
-/// Some spans of one trace, and what is known of them together.
+/// Some spans of one trace, with attributes of the set as a whole.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Spanset {
     /// Ascending, never empty once it left a stage.
@@ -44,7 +44,7 @@ pub(crate) struct Run<'p, 'c> {
 
 /// Which of the first step's filters keep, or may keep once the trace is joined, a span of a trace: a bit each.
 ///
-/// What its parts are marked with adds up; [`Plan::may_join`] says whether the whole may be in the answer.
+/// The marks of a trace's parts are combined; [`Plan::may_join`] says whether the whole may be in the answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks(pub(crate) u64);
 
@@ -102,8 +102,8 @@ impl<'p, 'c> Run<'p, 'c> {
         }
     }
 
-    /// Evaluates the first step's filters. Must come before all else. Gives the traces that are also elsewhere and may be
-    /// in the answer once joined, by ordinal, with the marks of what stands here.
+    /// Evaluates the first step's filters. Must come before all else. Gives the traces that are also elsewhere and may
+    /// be in the answer once joined, by ordinal, with the marks of their local parts.
     ///
     /// Only traces of `wanted`, a set of ordinals, are looked at; None: all. None of `is_split`: no trace is elsewhere.
     pub(crate) fn look(
@@ -117,7 +117,7 @@ impl<'p, 'c> Run<'p, 'c> {
             Some(wanted) => ctx.rows_of_traces(wanted)?,
         };
         let leaves = &self.plan.leaves[..self.plan.first_leaves];
-        // Of a part of a trace it is not known yet what a filter keeps that needs all of it.
+        // A filter that needs the whole trace cannot be decided on a part of it.
         let is_relaxed = |leaf: &Predicate| is_split.is_some() && leaf.may_become_true();
         let mut kept = Vec::with_capacity(leaves.len());
         let mut any = RowSet::empty(ctx.rows);
@@ -463,7 +463,7 @@ impl<'p, 'c> Run<'p, 'c> {
     }
 }
 
-/// What a scalar filter comes across.
+/// Values collected while a scalar filter is evaluated.
 #[derive(Default)]
 struct Noted {
     attributes: Vec<(String, Static)>,

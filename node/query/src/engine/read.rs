@@ -1,4 +1,5 @@
-//! Reads fields row by row: for what cannot be answered column by column, and for showing values in answers.
+//! Reads fields row by row: for expressions that cannot be evaluated column by column, and for showing values in
+//! answers.
 
 use std::rc::Rc;
 
@@ -30,7 +31,8 @@ pub(crate) struct Group<'c> {
     pub(crate) each: bool,
 }
 
-/// The column an intrinsic stands in, what its numbers mean, and what a row without a value has. None if it is computed.
+/// An intrinsic's column, the meaning of its numbers, and the default for a row without a value. `None` if it is
+/// computed.
 pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, Meaning, Static)> {
     let empty = Static::str("");
     Some(match which {

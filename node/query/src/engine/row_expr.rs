@@ -9,7 +9,7 @@ use crate::field::Field;
 use crate::matcher::Matcher;
 use crate::value::{CompareOp, Static};
 
-/// A value and, for lists, what the list is.
+/// A value and, for a list, how its elements are compared.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Cell {
     pub(crate) value: Static,
@@ -37,7 +37,7 @@ impl Cell {
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     pub(crate) expr: Expr,
-    /// What it reads; [`Node::Field`] indexes into it.
+    /// The fields that the program reads; [`Node::Field`] indexes into it.
     pub(crate) fields: Vec<Field>,
     root: Node,
 }

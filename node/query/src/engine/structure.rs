@@ -1,7 +1,7 @@
-//! Structural operators inside one trace: linear in its spans, whatever the sets are.
+//! Structural operators (child, descendant, sibling) inside one trace: linear in its spans, whatever the sets are.
 //!
-//! Relations follow the tree of [`super::tree`]. Roots count as siblings of each other; spans whose parent is not in the
-//! trace are nobody's siblings, but what hangs below them is related as usual.
+//! Relations follow the tree of [`super::tree`]. Roots count as siblings of each other; spans whose parent is not in
+//! the trace have no siblings, but their descendants are related as usual.
 
 use super::tree::{NONE, Tree};
 use crate::ast::{Flavour, Relation};

@@ -132,8 +132,8 @@ impl Tree {
     }
 }
 
-/// Cuts the parent link of the earliest span of every circle, as the block writer does: it then is an orphan like any other,
-/// and what hung from the circle goes on hanging.
+/// Cuts the parent link of the earliest span of every cycle, as the block writer does: it then is an orphan like any
+/// other, and the cycle's descendants keep their parents.
 fn open_circles(sorted: &[u32], parent: &mut [u32]) {
     let mut rank = vec![0; sorted.len()];
     for (place, at) in (0u32..).zip(sorted) {

@@ -11,7 +11,7 @@ use crate::plan::{SpansetStep, Step};
 use crate::rowset::RowSet;
 use crate::source::Preorder;
 
-/// What only damaged storage says.
+/// Only corrupt storage causes this error.
 const OUTSIDE: Error = Error::Inconsistent {
     what: "a parent stands before the first row",
 };

@@ -126,7 +126,7 @@ pub(crate) fn compare_rows(
     let starts = ctx.starts()?;
     for scope in [Scope::Span, Scope::Resource] {
         for key in ctx.chunk.attribute_keys(scope)? {
-            // Kept by nobody: that would hold every column of the chunk at once.
+            // Not retained, or every column of the chunk would be in memory at once.
             let columns: Physical<'_> = ctx
                 .chunk
                 .columns_once(&ColumnRef::Attribute(scope, key.clone()))?
@@ -228,7 +228,7 @@ fn count_columns(
     Ok(counts)
 }
 
-/// Of a list every element counts.
+/// Every element of a list counts.
 fn add_value(counts: &mut AttributeCounts, value: Static, side: Side, index: u32, count: u64) {
     match value {
         Static::Nil => {}

@@ -1,9 +1,10 @@
-//! Spans that stand for what was counted.
+//! Exemplars: sample spans that link a series to traces.
 //!
-//! Of all traces with a counted span those with the smallest hashes are chosen, some more than are shown. At each interval of
-//! a group the best of them is shown: that of the trace with the smallest hash, and of its spans the one with the smallest
-//! id; of two that share an id, the one that starts first, then the shorter one. So the choice does not depend on how spans are cut into chunks, and a chunk reads the same rows for every query
-//! about the same spans, however they are grouped.
+//! Among the traces with a counted span, those with the smallest hashes are chosen, some more than are shown. At each
+//! interval of a group the best of them is shown: that of the trace with the smallest hash, and of its spans the one
+//! with the smallest id; of two that share an id, the one that starts first, then the shorter one. So the choice does
+//! not depend on how spans are cut into chunks, and a chunk reads the same rows for every query about the same spans,
+//! however they are grouped.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
@@ -46,7 +47,7 @@ impl ExemplarTraces {
     }
 }
 
-/// What a chunk offers: the traces it has chosen, and the best exemplar of each group and interval.
+/// A chunk's candidates: the traces it has chosen, and the best exemplar of each group and interval.
 #[derive(Default)]
 pub(super) struct ExemplarCandidates {
     pub(super) chosen: ExemplarTraces,
@@ -73,13 +74,13 @@ fn packed((group, index): (u32, u32)) -> u64 {
     u64::from(group) << 32 | u64::from(index)
 }
 
-/// Of all of the id, so that traces with the same half of it are told apart.
+/// Hashes the whole id, so that ids with one equal half differ.
 fn hash(id: &TraceId) -> u64 {
     let id = id.to_u128();
     mix(id as u64 ^ mix((id >> 64) as u64))
 }
 
-/// Chooses among the rows that were counted. `spot` says in which group and interval a row was, `value` what it shows.
+/// Chooses among the rows that were counted. `spot` gives a row's group and interval, `value` its exemplar value.
 pub(super) fn offer(
     ctx: &Context<'_>,
     shown_max: usize,

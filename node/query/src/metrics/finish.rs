@@ -43,11 +43,10 @@ impl Series {
 /// A span behind a series.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SeriesExemplar {
-    /// Its trace.
     pub trace_id: TraceId,
-    /// Its start.
+    /// The span's start.
     pub unix_nanos: u64,
-    /// What was measured; where spans are counted, the sample of its interval.
+    /// The measured value; where spans are counted, the sample of its interval.
     pub value: f64,
 }
 
@@ -188,7 +187,7 @@ fn math_name(expr: &MetricsExpr) -> String {
     }
 }
 
-/// Series without labels are named after what they are.
+/// Gives series without labels `name` as their name label.
 fn named(mut lines: Vec<Line>, name: &str) -> Vec<Line> {
     for line in &mut lines {
         line.labels.retain(|(label, _)| label != NAME);
@@ -376,7 +375,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
     Ok(lines.made)
 }
 
-/// What a point of a series takes: its value, and then timestamp and value in the answer.
+/// Memory per point: its value, and then timestamp and value in the answer.
 const POINT_BYTES: usize = 24;
 
 /// Series that are made one by one, within bounds.
@@ -421,7 +420,7 @@ fn fill(points: usize, empty: f64, buckets: &Timeline, value: &dyn Fn(&Bucket) -
     values
 }
 
-/// The quantile, never outside what was seen: so a single value, the smallest and the largest are exact.
+/// The quantile, clamped to the observed range, so a single value, the smallest and the largest are exact.
 fn quantile(bucket: &Bucket, q: f64) -> Option<f64> {
     let measured = bucket.measured.as_ref()?;
     let value = measured.sketch.as_ref()?.quantile(q)?;

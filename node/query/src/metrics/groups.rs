@@ -1,4 +1,5 @@
-//! Which series each row of a chunk belongs to: numbers instead of labels, dictionary ids where the field has a dictionary.
+//! Group by: which series each row of a chunk belongs to: numbers instead of labels, dictionary ids where the field has
+//! a dictionary.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -129,7 +130,8 @@ fn code_rows(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<Enco
     if let Reader::Columns { groups, missing } = &reader
         && groups.iter().all(|group| is_simple(ctx.rows, group))
     {
-        // They do not depend on the rows that are asked for, and dashboards ask for the same groups again and again.
+        // The codes do not depend on the rows that are asked for, and dashboards ask for the same groups again and
+        // again.
         let name = format!("codes of {field}");
         let known = ctx
             .chunk
@@ -166,9 +168,9 @@ fn code_rows(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<Enco
 }
 
 struct Coder {
-    /// Of texts, which are most.
+    /// Codes of strings, the common case.
     texts: HashMap<Arc<str>, u32>,
-    /// Of other values.
+    /// Codes of all other values.
     codes: BTreeMap<GroupKey, u32>,
     values: Vec<Static>,
 }
@@ -243,7 +245,7 @@ fn is_simple(rows: usize, group: &Group<'_>) -> bool {
     })
 }
 
-/// The same for a column with a dictionary and a value in every row: each used entry is looked at once, when it is first
+/// Encodes a column with a dictionary and a value in every row: each used entry is looked at once, when it is first
 /// met.
 fn code_dense(ids: &[u32], dict: &DictView<'_>, meaning: Meaning, codes: &mut [u32], coder: &mut Coder) {
     let mut by_id = vec![NOT_MET; dict.len()];

@@ -1,4 +1,4 @@
-//! What is known of the series so far: merges in any order, with any cut of the spans, to the same.
+//! Partial aggregates of series. Merging gives the same result in any order and for any partition of the spans.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub struct Log2Bucket {
 }
 
 impl Log2Bucket {
-    /// The bucket of a value; None for what is negative or no number.
+    /// The bucket of a value; `None` unless it is a finite, non-negative number.
     pub(crate) fn of(value: &Static) -> Option<Log2Bucket> {
         let number = value.as_f64().filter(|v| *v >= 0.0 && v.is_finite())?;
         let is_duration = matches!(value, Static::Duration(_));
@@ -75,7 +75,7 @@ impl Log2Bucket {
     }
 }
 
-/// What one interval of one series has collected. Small, because most only count.
+/// The aggregate of one interval of one series. Small, because most only count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bucket {
     /// Spans, or values where a field is measured, in parts of [`ONE`].
@@ -86,7 +86,7 @@ pub struct Bucket {
     pub exemplar: Option<Box<Exemplar>>,
 }
 
-/// What is known of the measured values of one interval. Never of none.
+/// Aggregates of one interval's measured values, of which there is at least one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measured {
     /// Smallest value.
@@ -105,18 +105,17 @@ pub struct Measured {
     pub powers: BTreeMap<Log2Bucket, u64>,
 }
 
-/// A span that shows what a sample is made of.
+/// One of the spans behind a sample.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Exemplar {
     /// Decides which of several spans is kept: the smallest.
     pub hash: u64,
-    /// Its trace.
     pub trace_id: TraceId,
     /// The span.
     pub span_id: SpanId,
-    /// Its start.
+    /// The span's start.
     pub unix_nanos: u64,
-    /// What was measured; None where spans are only counted.
+    /// The measured value; None where spans are only counted.
     pub value: Option<f64>,
 }
 
@@ -129,7 +128,7 @@ impl Exemplar {
 }
 
 impl Measured {
-    /// Of the first value.
+    /// The state before the first value is added.
     pub(crate) fn new() -> Measured {
         Measured {
             min: f64::INFINITY,
@@ -203,7 +202,7 @@ impl Bucket {
     }
 }
 
-/// A number as series carry it: durations in seconds. None for what is not a number.
+/// A number as series carry it: durations in seconds. `None` for non-numeric values.
 pub(crate) fn seconds(value: &Static) -> Option<f64> {
     match value {
         Static::Duration(v) => Some(*v as f64 / 1e9),
@@ -247,7 +246,7 @@ impl Timeline {
 }
 
 impl FromIterator<(u32, Bucket)> for Timeline {
-    /// In any order; what is of one interval is added up.
+    /// Accepts any order; buckets of the same interval are merged.
     fn from_iter<I: IntoIterator<Item = (u32, Bucket)>>(buckets: I) -> Timeline {
         let mut buckets: Vec<(u32, Bucket)> = buckets.into_iter().collect();
         if !buckets.is_sorted_by(|(a, _), (b, _)| a < b) {
@@ -331,7 +330,7 @@ impl MetricsPartial {
         }
     }
 
-    /// Adds what was found elsewhere. `series_max` bounds the series of each pipeline; see
+    /// Merges another partial result. `series_max` bounds the series of each pipeline; see
     /// [`crate::budget::Limits::series_max`].
     pub fn merge(&mut self, other: MetricsPartial, series_max: usize) {
         if self.legs.len() < other.legs.len() {

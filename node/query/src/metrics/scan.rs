@@ -33,16 +33,15 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Expected, TimeRange};
 use crate::value::Static;
 
-/// What one chunk contributes to a metrics query.
+/// One chunk's contribution to a metrics query.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChunkMetrics {
     /// To be merged.
     pub partial: MetricsPartial,
     /// Traces to be loaded whole and asked again, as in a search. Empty unless the plan needs whole traces.
     pub split: Vec<SplitCandidate>,
-    /// What was looked at.
     pub inspected: Inspected,
-    /// Memory of the partial answer, held in the budget until whoever takes it gives it back.
+    /// Memory of the partial answer, held in the budget until the caller releases it.
     pub held_bytes: usize,
 }
 
@@ -86,7 +85,7 @@ pub fn metrics_chunk(
         return Ok(found);
     }
     found.inspected.spans = ctx.rows as u64;
-    // One answer must come from one look at a trace: if any pipeline joins it, all do.
+    // One answer must come from one view of a trace: if any pipeline joins it, all do.
     let needs_whole = plan.needs_whole_trace();
     // How spans stand to each other is had from their rows.
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.asks_for_relations();
@@ -107,7 +106,8 @@ pub fn metrics_chunk(
             _ => {
                 let run = Run::new(&ctx, &leg.spans);
                 for (ordinal, marks) in run.look(is_split, None)? {
-                    // Its spans inside the window are counted where they stand; a part without any has nothing to say.
+                    // A trace's spans inside the window are counted where they are stored; a part without any is
+                    // irrelevant.
                     if !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)) {
                         continue;
                     }
@@ -138,7 +138,7 @@ pub fn metrics_chunk(
     Ok(found)
 }
 
-/// What is read before any row is measured; where every span is, that too.
+/// The columns needed to select rows, plus those for measuring if every span is selected.
 fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expected {
     let mut expected = Expected {
         traces,
@@ -160,7 +160,7 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expect
     expected
 }
 
-/// What measuring reads.
+/// The columns needed for measuring.
 fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg) -> Expected {
     let mut expected = Expected {
         traces: plan.exemplars > 0,
@@ -349,7 +349,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
             rows
         }
     };
-    // What a row shows as an exemplar; asked of few.
+    // A row's exemplar value; computed for few rows.
     let shown = |row: u32| {
         Ok(match &source {
             Measure::Nothing => None,

@@ -14,7 +14,7 @@ use crate::engine::context::{Context, Ints};
 use crate::error::{Error, Result};
 use crate::rowset::RowBatch;
 
-/// What only damaged storage says.
+/// Only corrupt storage causes this error.
 pub(super) const OUT_OF_RANGE: Error = Error::Inconsistent {
     what: "a span starts outside of its chunk's range",
 };

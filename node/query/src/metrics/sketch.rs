@@ -1,4 +1,5 @@
-//! Quantiles with a bounded relative error: counts in buckets whose edges grow by a constant factor (DDSketch).
+//! Quantiles (percentiles) with a bounded relative error: counts in buckets whose edges grow by a constant factor
+//! (DDSketch).
 //!
 //! Merging adds counts, so it loses nothing and knows no order. Values below [`SMALLEST`] in size count as zero.
 
@@ -11,10 +12,10 @@ use model::weight::ONE;
 /// See the module's documentation.
 #[derive(Clone, Debug, Default)]
 pub struct Sketch {
-    /// Of code 0, which is far from all others.
+    /// The count of code 0, which is far from all other codes.
     zeros: u64,
     counts: Counts,
-    /// Of all.
+    /// The total count.
     count: u64,
     /// The histogram of a summary's cell, in place of `zeros` and `counts` until something is added. Most cells of a long range
     /// are never added to.
@@ -181,7 +182,7 @@ impl PartialEq for Sketch {
 }
 
 impl Sketch {
-    /// Of zeros and of counts by code, ascending, in parts of [`ONE`].
+    /// Builds a sketch from zeros and counts by code, ascending, in parts of [`ONE`].
     pub(crate) fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
         Sketch {
             zeros,

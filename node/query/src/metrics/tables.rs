@@ -1,6 +1,7 @@
 //! Tables in which durations are counted: by place and bucket of a quantile, by place and power of two.
 //!
-//! A place is a number that [`super::tally`] gives out. What does not fit into a table stands in a map; both give the same.
+//! A place is a number that [`super::tally`] gives out. Counts that do not fit into a table go into a map, with the
+//! same results.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -16,7 +17,7 @@ use crate::budget::BATCH;
 use crate::engine::context::Context;
 use crate::error::Result;
 
-/// Mixes one number: the keys are our own, nobody can choose them so that they collide.
+/// A cheap integer hash. The keys are internal, so clients cannot force collisions.
 #[derive(Default)]
 pub(super) struct IntHasher(u64);
 
@@ -66,7 +67,7 @@ pub(super) enum BucketCounts {
     /// Else laid out place by place in the end, so that each can be counted in a table of its own.
     Rows {
         first: i32,
-        /// What [`Buckets`] says of rows: behind its first.
+        /// The rows' bucket numbers from [`Buckets`], relative to its first.
         buckets: Vec<u16>,
         /// One for each.
         places: Vec<u32>,
@@ -175,8 +176,8 @@ impl Sketches {
         let (zeros, counts) = match self {
             Sketches::Counted { first, width, counts } => {
                 let (zeros, counts) = counts.get(place * *width..(place + 1) * *width)?.split_last()?;
-                // Which buckets are used is anybody's guess, and a processor that guesses wrong waits: so each is written, and
-                // the next over it if it was empty.
+                // Branchless, because the used buckets are unpredictable: each is written, and overwritten by the next
+                // if it was empty.
                 let mut used = vec![(0, 0); counts.len() + 1];
                 let mut len = 0;
                 for (code, count) in (*first..).zip(counts) {
@@ -223,7 +224,7 @@ impl Sketches {
 
 /// The bucket of each duration of a chunk: worked out once where its spans never change.
 pub(super) struct Buckets {
-    /// Of the shortest above zero.
+    /// The code of the shortest duration above zero.
     first: i32,
     /// With all behind it up to that of the longest.
     count: usize,

@@ -28,7 +28,7 @@ pub(super) struct Batch {
     pub(super) places: Vec<u32>,
 }
 
-/// What is known of the durations at a place.
+/// The range of the durations at a place.
 #[derive(Clone, Copy)]
 struct Nanos {
     min: i64,
@@ -37,7 +37,7 @@ struct Nanos {
 
 const NO_NANOS: Nanos = Nanos { min: i64::MAX, max: -1 };
 
-/// Places brought together between two looks at the budget: each may take some microseconds, and others wait meanwhile.
+/// Places aggregated between two budget checks: each may take microseconds, and other queries wait meanwhile.
 const PLACES: usize = 256;
 
 /// How places are numbered.
@@ -81,7 +81,7 @@ pub(super) struct Tally {
     kind: Kind,
 }
 
-/// What is collected at each place.
+/// The aggregate collected at each place.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Count,
@@ -148,7 +148,7 @@ impl Tally {
         }
     }
 
-    /// The place of a row's group and interval; None if nobody said that there are such.
+    /// The place of a row's group and interval; `None` if they are outside the declared ranges.
     #[inline(always)]
     pub(super) fn place(&mut self, group: u32, index: u32) -> Option<u32> {
         match &self.numbers {
@@ -177,8 +177,8 @@ impl Tally {
         number
     }
 
-    /// Where the places of an interval begin, those of its groups follow; of none, where rows go that do not count. None if
-    /// places are numbered as they come, or nobody said that there is such an interval.
+    /// The first place of an interval; its groups' places follow. With no `index`, the place for uncounted rows. `None`
+    /// if places are numbered on demand or the interval is outside the declared range.
     pub(super) fn first_place(&self, index: Option<u32>) -> Option<u32> {
         let Numbers::All { groups, first, count } = &self.numbers else {
             return None;
@@ -241,7 +241,7 @@ impl Tally {
         are_known
     }
 
-    /// Takes in durations of spans, by row; what is below zero counts as zero. `buckets`: for quantiles of spans that stand
+    /// Takes in durations of spans, by row; negative ones count as zero. `buckets`: for quantiles of spans that stand
     /// for themselves.
     pub(super) fn measure(
         &mut self,
@@ -265,7 +265,7 @@ impl Tally {
         }
         match (self.kind, buckets) {
             (Kind::Quantile, Some(buckets)) => {
-                // Where places are numbered as they come nobody knows how many there will be.
+                // With on-demand numbering the number of places is unknown.
                 let places = match &self.numbers {
                     Numbers::All { .. } => self.counts.len(),
                     Numbers::Met { .. } => usize::MAX,
@@ -323,7 +323,7 @@ impl Tally {
         }
     }
 
-    /// Brings together what was measured at each place.
+    /// Collects the aggregates of each place.
     fn measured(&mut self, used: &[((u32, u32), usize)], budget: &Budget) -> Result<Vec<Option<Box<Measured>>>> {
         let mut all = std::mem::take(&mut self.measured);
         if all.is_empty() {

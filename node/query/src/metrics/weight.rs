@@ -1,7 +1,7 @@
-//! How many spans a span stands for: what sampling left out, here or at the sender.
+//! Sampling weights: how many spans a span stands for, after sampling by the query or by the sender.
 //!
-//! What senders left out is in `tracestate` ([`model::weight`]); the hint `extrapolate` counts it in. Sampling asked for by
-//! the query chooses by hash, so the same spans everywhere, and scales what is counted.
+//! The sender's sampling rate is in `tracestate` ([`model::weight`]); the hint `extrapolate` counts it in. Sampling
+//! asked for by the query chooses by hash, so the same spans everywhere, and scales the counts.
 
 use model::TraceId;
 use model::column::{Rows, Values, slice_at};
@@ -25,7 +25,7 @@ pub(crate) struct Sampling {
     /// Hashes below it are measured.
     threshold: u64,
     of: Sampled,
-    /// What counts are multiplied with.
+    /// The multiplier for counts.
     pub(crate) scale: f64,
 }
 
@@ -38,8 +38,8 @@ enum Sampled {
 }
 
 impl Sampling {
-    /// What the hints `sample`, `span_sample` and `trace_sample` ask for. `sample=true` leaves the rate to the engine,
-    /// which measures everything. A plan that looks at whole traces samples those.
+    /// The sampling that the hints `sample`, `span_sample` and `trace_sample` ask for. `sample=true` leaves the rate to
+    /// the engine, which measures everything. A plan that looks at whole traces samples those.
     pub(crate) fn of(hints: &[Hint], needs_whole_trace: bool) -> Option<Sampling> {
         let rate = |hint: &Hint| match hint.value {
             Static::Float(rate) if rate > 0.0 && rate < 1.0 => Some(rate),

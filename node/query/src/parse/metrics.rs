@@ -156,10 +156,10 @@ impl Parser<'_, '_> {
         }
     }
 
-    /// What samples of this type are compared with.
+    /// Evaluates the threshold for samples of this type.
     ///
-    /// Durations go with series of durations, or of attributes, whose type nobody knows yet; beside counts and rates, where
-    /// Tempo takes them for seconds, they are a slip.
+    /// Durations go with series of durations, or of attributes, whose type is not known yet; beside counts and rates,
+    /// where Tempo takes them for seconds, they are a mistake.
     pub(super) fn threshold(&self, at: usize, scalar: &ScalarExpr, series: Type) -> Result<Static> {
         let value = self.constant(at, scalar)?;
         if value.as_f64().is_none() {

@@ -1,4 +1,4 @@
-//! The words of the language, and which of them somebody may have meant.
+//! TraceQL's keywords, and suggestions for misspelled ones.
 
 use super::metrics;
 use crate::field::Intrinsic;

@@ -1,4 +1,4 @@
-//! Plans as text, for people who ask why a query is slow.
+//! EXPLAIN: renders plans as text, to diagnose slow queries.
 //!
 //! Below the steps stands how each part of their filters is answered, in the order in which it is tried. `index` and `bloom`
 //! say of a row group that it lacks a value, before anything is read of it. Then the part is asked once for each text of a

@@ -1,11 +1,11 @@
-//! Values whose order shows in a number.
+//! Tag value entries with an integer sort key.
 //!
 //! Comparing texts means looking for them in memory, again and again. So an entry begins with those bytes of its text that tell
 //! it from others; numbers are sorted, and only texts with the same number are compared.
 
 /// Fewer texts than this are compared right away.
 const FEW: usize = 32;
-/// How often those that begin alike are sorted by what follows, before they are compared whole.
+/// How many times entries with equal prefixes are sorted by their next bytes before they are compared whole.
 const DEPTH: u32 = 4;
 
 /// Longest text of an entry.
@@ -41,7 +41,7 @@ impl Entry {
         texts.get(start..start + self.len()).unwrap_or_default()
     }
 
-    /// The same with its text somewhere else.
+    /// This entry with its text at another offset.
     pub(super) fn moved(self, at: u32) -> Entry {
         Entry(self.0 & !(u128::from(u32::MAX) << AT) | u128::from(at) << AT)
     }

@@ -1,4 +1,4 @@
-//! Lists of values that ascend, brought together into one that does.
+//! K-way merge of ascending lists of values.
 //!
 //! A tournament: each place of a binary tree remembers which list lost there. When the smallest entry is taken, only the
 //! places above its list are played again: as many comparisons as the lists can be halved, mostly of two numbers.
@@ -15,7 +15,7 @@ struct List<'a> {
 }
 
 impl<'a> List<'a> {
-    /// Of the first entry what two of them are compared by first, see [`Entry::key`].
+    /// The sort key of the first entry; see [`Entry::key`].
     #[inline]
     fn key(&self, skipped: usize) -> u128 {
         let first = self.entries.first();
@@ -27,10 +27,10 @@ impl<'a> List<'a> {
     }
 }
 
-/// All entries of several lists with their texts, ascending. What is in two lists comes twice.
+/// All entries of several lists with their texts, ascending. Duplicates are not removed.
 pub(super) struct Merge<'a> {
     lists: Vec<List<'a>>,
-    /// Of each list's first entry.
+    /// The sort key of each list's first entry.
     keys: Vec<u128>,
     /// By place; at the first the winner of all.
     losers: Vec<usize>,

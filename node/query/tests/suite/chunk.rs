@@ -468,7 +468,7 @@ impl Chunk for MemoryChunk {
                 Verdict::Yes => &mut sorted.kept,
                 Verdict::Unsure => &mut sorted.unsure,
             };
-            // What is not wanted is rubbish, as the trait allows.
+            // Unwanted rows get arbitrary bits, as the trait allows.
             if wanted[row / 64] != 0 || row % 2 == 0 {
                 words[row / 64] |= 1 << (row % 64);
             }

@@ -1,4 +1,4 @@
-//! The engine over chunks cut anywhere answers what the naive evaluator answers over all spans at once.
+//! The engine over chunks cut anywhere agrees with the naive evaluator over all spans at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::naive;
 use crate::random::{UNTOLD, any_query, any_spans};
 use crate::spans::{Span, trace_id};
 
-/// What the executor does, over chunks in memory.
+/// Emulates the executor over chunks in memory.
 pub(crate) fn execute(query: &Query, request: SearchRequest, chunks: &[Vec<Span>]) -> Vec<TraceMatch> {
     let plan = SearchPlan::new(query, request).unwrap();
     let again = query::parse(plan.text()).unwrap();

@@ -1,4 +1,5 @@
-//! Cases in text files under `testdata/`: input, `----`, what is expected, a blank line. `UPDATE_EXPECT=1` rewrites them.
+//! Cases in text files under `testdata/`: input, `----`, expected output, a blank line. `UPDATE_EXPECT=1` rewrites
+//! them.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -38,7 +38,7 @@ pub(crate) fn any_field() -> impl Strategy<Value = Field> {
     prop_oneof![attribute, intrinsic]
 }
 
-/// Labels of series and keys of attributes are what Tempo writes, for dashboards are made for its names.
+/// Labels of series and keys of attributes match Tempo's, because dashboards are made for its names.
 #[test]
 fn every_intrinsic_has_tempos_name() {
     let names = "duration name status statusMessage kind span:childCount span:id span:parentID parent nestedSetLeft \
@@ -267,7 +267,7 @@ fn any_query() -> impl Strategy<Value = Query> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Most of these queries mean nothing, so they are read without the check; what is refused is refused for its size.
+    /// Most of these queries mean nothing, so they are read without the check; only size limits may refuse them.
     #[test]
     fn a_printed_query_reads_back_as_itself(query in any_query()) {
         let text = query.to_string();

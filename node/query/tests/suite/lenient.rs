@@ -1,5 +1,5 @@
-//! Filters of unfinished queries lose nothing: whatever is put where a query is unfinished, the spans of its answer satisfy
-//! the filter that was read from what was typed. The naive evaluator says what the answer is and who satisfies the filter.
+//! Filters of unfinished queries lose nothing: however a query is completed, the spans of its answer satisfy the filter
+//! that was read from the unfinished text. The naive evaluator is the oracle for both.
 //!
 //! A text that is cut off where it could also end is read as if it ended there; such cuts are not made here.
 
@@ -24,7 +24,7 @@ pub(crate) struct Case {
     typed: String,
 }
 
-/// Conditions joined left to right, each with what stands before it.
+/// Conditions joined left to right, each with its preceding operator.
 type Conditions = Vec<(&'static str, String)>;
 
 fn any_conditions() -> impl Strategy<Value = Conditions> {
@@ -86,7 +86,8 @@ fn any_case() -> impl Strategy<Value = Case> {
     })
 }
 
-/// The beginning of a condition, which is none by itself, and leaves nothing open that what follows would be a part of.
+/// A prefix of a condition that is not a condition itself, and leaves nothing open that would swallow the following
+/// text.
 fn unfinished(condition: &str, cut: prop::sample::Index, is_open: bool) -> &str {
     let begun = &condition[..cut.index(condition.len())];
     let count = |wanted: char| begun.chars().filter(|other| *other == wanted).count();
@@ -125,7 +126,7 @@ fn check(case: &Case) -> Result<(), TestCaseError> {
     implied(&query, &case.typed, &case.spans)
 }
 
-/// A whole query is read as what it asks: one filter as exactly that.
+/// A complete query keeps its meaning: a single filter is read exactly.
 fn check_whole(text: &str, spans: &[Span]) -> Result<(), TestCaseError> {
     let Ok(query) = query::parse(text) else { return Ok(()) };
     if let Body::Search(pipeline) = &query.body

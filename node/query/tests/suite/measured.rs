@@ -18,7 +18,7 @@ use crate::span_text::read_spans;
 use crate::spans::{Span, trace_id};
 use crate::{equivalence, random, series};
 
-/// What the executor does, over chunks in memory.
+/// Emulates the executor over chunks in memory.
 fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> SeriesSet {
     let plan = MetricsPlan::new(query, request).unwrap();
     let mut homes: BTreeMap<u8, BTreeSet<usize>> = BTreeMap::new();
@@ -113,7 +113,7 @@ fn measured(data: &str, text: &str) -> String {
     describe(&execute(&query, request, &[read_spans(data)]).series)
 }
 
-/// What a sender says of itself may be any number.
+/// A sender may claim any sampling weight.
 #[test]
 fn spans_that_stand_for_many_overflow_nothing() {
     let one = read_spans("1.1 1000+100 a span.tracestate=ot=th:ffffffffffffff span.n=9223372036854775807");
@@ -256,7 +256,7 @@ fn the_busiest_of_too_many_series_is_found() {
     }
     let maths = format!("({counted}) / ({{ span.n > 4 }} | count_over_time() by(span.n))");
     assert_eq!(answer(&maths, None).unwrap(), ("{span.n=5} 1000:1\n".to_owned(), false));
-    // Whoever keeps fewer all the same is told, and given no wrong winner.
+    // With a lower series limit the query is refused, rather than returning a wrong winner.
     let refused = answer(&format!("{counted} | topk(1)"), Some(2)).unwrap_err();
     assert!(
         refused.to_string().starts_with("query exceeds metrics_series_max: "),

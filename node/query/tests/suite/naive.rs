@@ -326,7 +326,7 @@ impl Trace {
         }
     }
 
-    /// What an expression is worth for a span.
+    /// Evaluates an expression for a span.
     pub(crate) fn value(&self, expr: &Expr, at: usize) -> Values {
         let truth = |value: bool| (vec![Static::Bool(value)], false);
         match expr {
@@ -567,7 +567,7 @@ impl Trace {
     }
 }
 
-/// A number or boolean beside a text of the query: compared with what the text says.
+/// Compares a number or boolean with a string literal, by parsing the literal.
 fn compare_with_text(op: CompareOp, value: &Static, text: &str) -> bool {
     let said: Vec<Static> = match value {
         Static::Bool(_) if !matches!(op, CompareOp::Eq | CompareOp::Ne) => return false,

@@ -1,4 +1,4 @@
-//! Random spans and random queries, for whoever holds an engine against the naive evaluator.
+//! Random spans and random queries, for differential tests of an engine against the naive evaluator.
 //!
 //! The shard's tests include this file, `spans` and `naive` by path: the same dice for chunks in memory and for blocks.
 

@@ -1,7 +1,7 @@
 //! How long the engine takes, for people: `cargo test -p vivace-query --release -- --ignored --nocapture speed`.
 //!
-//! One chunk of 64 Ki spans in depth-first order with columns as a block reader hands them out, all in memory: what is
-//! measured is this crate alone. Minimum of several runs.
+//! One chunk of 64 Ki spans in depth-first order with columns as a block reader hands them out, all in memory: only
+//! this crate is measured. Minimum of several runs.
 
 use std::cell::RefCell;
 use std::collections::HashSet;

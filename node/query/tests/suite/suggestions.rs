@@ -197,7 +197,7 @@ fn collections_are_bounded_and_say_so() {
     assert_eq!(values.values().collect::<Vec<_>>(), [value("a"), value("b")]);
 }
 
-/// What found no room in one collection leaves none for anything larger.
+/// A value that found no room in one collection leaves none for anything larger.
 #[test]
 fn values_do_not_depend_on_who_collected_them() {
     let long = |letter: &str| letter.repeat(query::limits::TAG_VALUES_BYTES_MAX / 2 + 1);
@@ -237,7 +237,7 @@ fn a_value_that_never_has_room_hides_no_others() {
 }
 
 proptest! {
-    /// Whatever order values come in and however they are divided: the smallest that fit.
+    /// For any order and partition of the values, the smallest that fit are kept.
     #[test]
     fn collections_keep_the_smallest_values(
         texts in proptest::collection::vec("[a-c]{1,3}", 0..60),

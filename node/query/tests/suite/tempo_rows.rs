@@ -1,13 +1,13 @@
-//! Every row of what we know of Tempo's language has a golden case.
+//! Every row of our inventory of Tempo's language has a golden case.
 //!
-//! `testdata/tempo_rows.txt` names them: a row, then lines of `rule :: golden file :: query`, or `rule :: file.rs :: test` of
-//! this suite for what no golden file can show. Out of scope: the answers, which are in the golden files and tested there
-//! (`golden`, `measured`).
+//! `testdata/tempo_rows.txt` names them: a row, then lines of `rule :: golden file :: query`, or
+//! `rule :: file.rs :: test` of this suite for rules that no golden file can show. Out of scope: the answers, which are
+//! in the golden files and tested there (`golden`, `measured`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The rows of Tempo's language, by section of what we know of it: language, operators, pipelines, types and matching,
+/// The rows of Tempo's language, by section of our inventory: language, operators, pipelines, types and matching,
 /// metrics, hints, samples. The table in `tempo_rows.txt` names for each at least one golden case.
 const TEMPO_ROWS: [(&str, &[&str]); 7] = [
     (
