@@ -19,7 +19,7 @@ impl<'a> ByteReader<'a> {
         Self { rest: bytes }
     }
 
-    /// What has not been read yet.
+    /// The unread bytes.
     #[inline]
     pub fn rest(&self) -> &'a [u8] {
         self.rest

@@ -1,4 +1,4 @@
-//! Time, handed in. `server` gives the system's clock, simulations give their own.
+//! The injectable clock. `server` gives the system's clock, simulations give their own.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

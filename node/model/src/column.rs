@@ -1,4 +1,4 @@
-//! What a query sees of stored spans: typed columns over the rows of one chunk, borrowed from a head or a decoded block.
+//! A query's view of stored spans: typed columns over the rows of one chunk, borrowed from a head or a decoded block.
 //!
 //! A predicate is evaluated once per dictionary value and then on ids; the view therefore shows dictionaries as they are
 //! stored and never one string per row.
@@ -42,7 +42,6 @@ pub enum Values<'a> {
     Dict {
         /// One per value.
         ids: &'a [u32],
-        /// What the ids mean.
         dict: DictView<'a>,
     },
     /// Text that was not worth a dictionary.
@@ -145,7 +144,6 @@ pub enum OwnedValues {
     Dict {
         /// One per value.
         ids: Vec<u32>,
-        /// What the ids mean.
         dict: Arc<Dict>,
     },
     /// Text.
@@ -174,15 +172,15 @@ pub enum OwnedValues {
     },
 }
 
-/// What a filter says of a distinct value, or of all values in a range.
+/// A filter's result for a distinct value, or for all values in a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Verdict {
-    /// It is left out.
+    /// The value does not match.
     No = 0,
-    /// It is kept.
+    /// The value matches.
     Yes = 1,
-    /// Some of the range are kept, others not.
+    /// Some values of the range may match.
     Unsure = 2,
 }
 
@@ -200,11 +198,12 @@ pub struct Sorted {
 pub struct Seconds {
     /// Per row: index into `bounds`.
     pub rows: Vec<u32>,
-    /// First and last start that have this index, in nanoseconds since the epoch. A whole second ends what is before it.
+    /// First and last start that have this index, in nanoseconds since the epoch. A whole second belongs to the
+    /// interval that ends at it.
     pub bounds: Vec<(u64, u64)>,
 }
 
-/// One physical column of a chunk, owned: what a block reader decodes, or what is gathered from events and links.
+/// One physical column of a chunk, owned: decoded from a block, or gathered from events and links.
 #[derive(Debug, Clone)]
 pub struct Column {
     /// `None`: one value per row of the chunk.

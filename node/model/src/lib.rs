@@ -1,4 +1,5 @@
-//! The words every room shares: identifiers, values, the OTLP span in its wire form, and the columnar table of spans.
+//! The data model shared by all crates: identifiers, values, the OTLP span in its wire form, and the columnar table of
+//! spans.
 //!
 //! Owns no state and does no IO. Everything else in `node/` depends on this crate and this crate depends on none of them.
 //!

@@ -1,14 +1,14 @@
 //! How a limit is named to people: by its setting and its value, in the same words everywhere.
 //!
-//! Whoever refuses or cuts something says what was too much and then which limit that was; [`Limit`] is the second half of
-//! that sentence. Out of scope: the limits themselves (`settings`).
+//! A refusal or truncation message names the excess and then the limit; [`Limit`] is the second half of that sentence.
+//! Out of scope: the limits themselves (`settings`).
 
 use std::fmt;
 
 /// A limit that was reached. Prints as `limit trace_spans_max 50,000`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// Its name in the settings file; empty for one that no setting changes.
+    /// The limit's name in the settings file; empty for one that no setting changes.
     pub setting: &'static str,
     /// How much it allows.
     pub max: u64,

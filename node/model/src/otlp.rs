@@ -53,7 +53,7 @@ pub mod span_field {
 /// Highest `SpanKind` that OTLP defines (`CONSUMER`).
 pub const KIND_MAX: u8 = 5;
 
-/// The `Span` messages of a request, in order, for those who need not know whose they are.
+/// The `Span` messages of a request, in order, without their resources and scopes.
 pub fn spans(body: &[u8]) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     let inner = |message: Result<_, Malformed>| match message {
         Ok(message) => (Some(members(message, 2)), None),
@@ -127,12 +127,12 @@ pub enum Repeated<'a> {
     Event(Entry<'a>),
     /// A `Link` message.
     Link(Entry<'a>),
-    /// A text or message of which a span has one, that was sent before, and what it was then. For a text the last one
-    /// counts, a message is all of them together.
+    /// A singular string or message field that occurs again, with its previous value. For a text the last one counts, a
+    /// message is all of them together.
     Again {
         /// The field.
         number: u32,
-        /// Its bytes until now.
+        /// The field's previous bytes.
         before: &'a [u8],
     },
     /// A field this version does not know.
@@ -398,7 +398,7 @@ mod tests {
             proto::write_bytes(&mut message, 1, key.as_bytes());
             proto::write_bytes(&mut message, 2, &value);
             prop_assert_eq!(read_key_value(&message), read_any_key_value(&message));
-            // Whatever is not the usual form must not pass for it.
+            // A damaged message must not pass for the usual form.
             message.truncate(cut);
             if let Some(byte) = message.get_mut(usize::from(flip.0)) {
                 *byte = flip.1;

@@ -1,4 +1,4 @@
-//! The columnar table of spans of one tenant: what the head keeps live and what the block writer turns into pages.
+//! The columnar table of spans of one tenant: the head's in-memory format and the block writer's input.
 //!
 //! A row is appended straight from OTLP bytes, once. Traces, resources, scopes, names and repeated attribute values are
 //! interned, so that a predicate looks at each distinct value once, and so that the block writer gets its dictionaries for
@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;
-//! - nothing of a span is lost: what has no column stands raw in `tail` (attributes) or `extra` (other fields);
+//! - nothing of a span is lost: a field without a column stands raw in `tail` (attributes) or `extra` (other fields);
 //! - a failed append leaves the table as it was.
 //!
 //! Out of scope: locks (`shard::head`), sort order and pages (`block`).
@@ -37,13 +37,13 @@ use crate::value::ValueRef;
 /// a few hundred keys (447 in the data set the layout was measured on).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 4096;
 
-/// Who an attribute belongs to.
+/// The entity that an attribute belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Scope {
     /// The span itself.
     Span = 1,
-    /// What produced the span: a process, a pod.
+    /// The span's source: a process, a pod.
     Resource = 2,
     /// The instrumentation library.
     Instrumentation = 3,
@@ -71,7 +71,6 @@ impl Scope {
 pub struct TraceSize {
     /// OTLP bytes of its spans.
     pub bytes: u64,
-    /// Its spans.
     pub spans: u32,
 }
 
@@ -122,7 +121,7 @@ pub struct SpanTable {
     otlp_bytes: u64,
     min_start: u64,
     max_end: u64,
-    /// Of each span what lies within [`crate::times::JOINED_WITHIN_NANOS`] of its end.
+    /// The part of each span that lies within [`crate::times::JOINED_WITHIN_NANOS`] of its end.
     joined_times: TimeCoverage,
     /// At which other times longer spans count.
     long_times: TimeCoverage,
@@ -494,7 +493,7 @@ impl SpanTable {
         index
     }
 
-    /// Takes back what a failed append left behind in sparse columns of bytes.
+    /// Rolls back a failed append in the sparse byte columns.
     fn forget(&mut self, row: u32) {
         self.attributes.iter_mut().for_each(|column| column.forget(row));
         for column in [

@@ -23,8 +23,8 @@ pub struct SpanTimes {
 }
 
 impl SpanTimes {
-    /// Of a span from `start` to `end`. One that ends before it starts has no duration; one without a start counts as of its
-    /// end.
+    /// The times of a span from `start` to `end`. One that ends before it starts has no duration; one without a start
+    /// counts as of its end.
     pub fn new(start_unix_nanos: u64, end_unix_nanos: u64) -> Self {
         let end = end_unix_nanos.max(start_unix_nanos);
         let start = if start_unix_nanos == 0 { end } else { start_unix_nanos };
@@ -41,7 +41,7 @@ impl SpanTimes {
         starts_inside || (self.recent <= end_unix_nanos && start_unix_nanos <= self.end)
     }
 
-    /// Its last part, near which other parts of its trace are looked for.
+    /// The span's last part, near which other parts of its trace are looked for.
     pub fn joined(&self) -> (u64, u64) {
         (self.start.max(self.end.saturating_sub(JOINED_WITHIN_NANOS)), self.end)
     }
@@ -88,7 +88,7 @@ impl TimeCoverage {
         }
     }
 
-    /// Covers what `other` covers.
+    /// Adds all intervals of `other`.
     pub fn add_all(&mut self, other: &Self) {
         for (start, end) in &other.intervals {
             self.add(*start, *end);

@@ -1,4 +1,4 @@
-//! Who is whose parent in a trace: one rule for blocks, live spans, answers and everything that draws a tree.
+//! Parent-child links in a trace: one rule for blocks, live spans, answers and everything that draws a tree.
 //!
 //! The parent of a span is the span of its trace whose id is its parent id; of several with that id the earliest, and never
 //! the span itself. One case is different: instrumentation for Zipkin, Envoy and Istio give the client's and the server's
@@ -11,13 +11,13 @@
 //! any     id 3, parent 2
 //! ```
 //! - each server span is a child of the earliest client span, whatever its own parent id is;
-//! - what names that id as its parent was called by the server: by the last one that had started by then, as a call that
-//!   was repeated has several, or by the first if none had.
+//! - a span that names that id as its parent was called by the server: by the last one that had started by then, as a
+//!   call that was repeated has several, or by the first if none had.
 //!
 //! Spans are stored with the ids they came with. Answers to clients, which know spans by id alone, give the server span
 //! another id ([`distinct_ids`]).
 //!
-//! Out of scope: circles, which whoever walks the tree has to open, and the order of siblings.
+//! Out of scope: cycles, which the caller must break, and the order of siblings.
 
 use hashbrown::HashSet;
 use twox_hash::XxHash3_64;
@@ -36,7 +36,6 @@ const CLIENT: u8 = 3;
 pub struct Node {
     /// Start in nanoseconds since the epoch.
     pub start: u64,
-    /// Its id.
     pub id: u64,
     /// The id of its parent; 0 for none.
     pub parent: u64,
@@ -67,7 +66,7 @@ pub struct Linker {
     by_id: Vec<(u64, u32)>,
     /// By id.
     calls: Vec<Call>,
-    /// Of each call together, by start.
+    /// Server spans, grouped by call and ordered by start.
     servers: Vec<u32>,
 }
 
@@ -163,14 +162,13 @@ impl Linker {
 pub struct ShownAs {
     /// [`Node::row`] of the span.
     pub row: u32,
-    /// Its id.
     pub id: u64,
-    /// Its parent's id.
+    /// The parent id to show.
     pub parent: u64,
 }
 
-/// What is to be shown with other ids so that every span of a trace can be found by its id, ascending by row: server spans
-/// that share their client's, and their children. Mostly nothing.
+/// The spans to show with other ids so that every span of a trace can be found by its id, ascending by row: server
+/// spans that share their client's, and their children. Usually empty.
 ///
 /// The new id of a span is a hash of its trace, id and start, so that links to it last. Copies of one span get one id.
 pub fn distinct_ids(trace: TraceId, mut spans: Vec<Node>, kind: impl Fn(&Node) -> u8) -> Vec<ShownAs> {

@@ -28,7 +28,7 @@ pub enum DecodeError {
     /// A required field is not there, or it is one that this program does not know.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A field holds what no version wrote.
+    /// A field holds a value that no version wrote.
     #[error("{0} is out of range")]
     OutOfRange(&'static str),
     /// A tenant name that ingest would have refused.

@@ -1,4 +1,4 @@
-//! How many spans a span stands for: what its sender's sampling left out.
+//! Adjusted counts: how many spans a span stands for after its sender's sampling.
 //!
 //! Senders that sample by OpenTelemetry's rules write the rejection threshold into `tracestate`
 //! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). A weight is a whole number of parts,

@@ -1,7 +1,8 @@
 //! The outer messages of a request, walked once from front to back.
 //!
-//! What spans share may stand before or behind them: OTLP's encoders write the schema url last. Looking for it first would
-//! read a request twice, so a visitor is given spans as they come, and their resource and scope once these are known to be whole.
+//! Resource and scope fields may precede or follow the spans: OTLP's encoders write the schema url last. Looking for it
+//! first would read a request twice, so a visitor is given spans as they come, and their resource and scope once these
+//! are known to be whole.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use super::{Fields, Malformed};
 /// Where a request is malformed, and how.
 pub type Fault<'a> = (&'a [u8], Malformed);
 
-/// What all spans of a `ResourceSpans` or `ScopeSpans` share: the resource or the instrumentation scope.
+/// The data that all spans of a `ResourceSpans` or `ScopeSpans` share: the resource or the instrumentation scope.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Owner<'a> {
     /// The `Resource` or `InstrumentationScope`; `None` when the sender left it out. Owned if it was sent in several pieces,

@@ -46,7 +46,6 @@ pub enum AttributeData {
     Dict {
         /// One per value.
         ids: Vec<u32>,
-        /// What the ids mean.
         dict: Interner,
     },
     /// Text that hardly repeats. The rows stand in here.

@@ -1,4 +1,4 @@
-//! Distinct byte strings, numbered in the order they were first seen.
+//! String interning: distinct byte strings, numbered in the order they were first seen.
 
 use std::hash::BuildHasher;
 
