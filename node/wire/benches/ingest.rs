@@ -1,4 +1,4 @@
-//! What one span costs on the way in: `cargo bench -p vivace-wire [-- scan]`. Prints nanoseconds per span, best of several runs.
+//! Ingest cost per span: `cargo bench -p vivace-wire [-- scan]`. Prints nanoseconds per span, best of several runs.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 
@@ -64,7 +64,7 @@ fn main() {
     );
 }
 
-/// Runs what the first argument names, or everything.
+/// Runs the benchmark that the first argument names, or everything.
 fn measure<T>(name: &str, mut work: impl FnMut() -> T) {
     if std::env::args()
         .skip(1)

@@ -4,12 +4,12 @@
 //! `TracesData`), grouped by equal resource and equal scope in the order they first came. A span that is there already is left
 //! out: a retry that came too late for the log's own duplicate check ends here.
 //!
-//! An answer to a client has every message that Grafana's data source reads without asking whether it is there: `resource`,
-//! `scope` and `status`. It has no parent ids and no ids in links that are none, as those of zeros that some exporters send:
-//! clients would look for their spans. What is stored stays as it was sent.
+//! An answer to a client has every message that Grafana's data source reads without asking whether it is there:
+//! `resource`, `scope` and `status`. It has no parent ids and no ids in links that are none, as those of zeros that
+//! some exporters send: clients would look for their spans. Stored spans stay as they were sent.
 //!
 //! Invariants: the result has at most the given number of bytes; when that left spans out, it says so. Whether two
-//! spans are the same is decided by what was sent.
+//! spans are the same is decided by their original contents.
 //!
 //! Out of scope: which spans there are (`query`).
 
@@ -232,7 +232,7 @@ fn write_message(out: &mut Vec<u8>, number: u32, content: impl FnOnce(&mut Vec<u
     write_bytes(out, number, &message);
 }
 
-/// What [`identity`] learns about a span.
+/// The result of [`identity`] for a span.
 struct Identity {
     hash: u128,
     has_status: bool,
@@ -344,7 +344,6 @@ pub fn trace_v1_json(trace: &[u8]) -> Result<Vec<u8>, Error> {
 pub struct TraceAnswer<'a> {
     /// The `Trace` message; empty when the trace was not found, which is not an error there.
     pub trace: &'a [u8],
-    /// What the search cost.
     pub metrics: TraceByIdMetrics,
     /// Whether everything that may hold spans of the trace was read.
     pub status: PartialStatus,
@@ -368,7 +367,7 @@ impl TraceAnswer<'_> {
         out
     }
 
-    /// The same as JSON: `{"trace":{"resourceSpans":[…]},"metrics":{…},"status":"PARTIAL","message":"…"}`.
+    /// The answer as JSON: `{"trace":{"resourceSpans":[…]},"metrics":{…},"status":"PARTIAL","message":"…"}`.
     pub fn to_json(&self) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(self.trace.len() * 2);
         json::write(

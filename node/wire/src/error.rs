@@ -1,10 +1,10 @@
-//! Everything that can be wrong with bytes that come in, sorted by what the sender should do next.
+//! Errors in incoming bytes, classified by the sender's next step.
 //!
 //! `server` derives HTTP status, gRPC code and metric label from [`Kind`], once.
 
 use model::proto::Malformed;
 
-/// What the reader of an [`Error`] does next.
+/// How the caller should handle an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// Fix the request; sending it again cannot help. HTTP 400, INVALID_ARGUMENT.
@@ -20,7 +20,7 @@ pub enum Kind {
 /// Why bytes were refused.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A `Content-Encoding` or `grpc-encoding` nobody here can undo.
+    /// An unsupported `Content-Encoding` or `grpc-encoding`.
     #[error("unsupported content encoding {0:?}")]
     UnknownEncoding(String),
     /// The body is larger than accepted once decompressed.
@@ -40,7 +40,7 @@ pub enum Error {
     Decompress {
         /// The encoding that was declared.
         encoding: &'static str,
-        /// What the decompressor said.
+        /// The decompressor's error.
         #[source]
         source: std::io::Error,
     },
@@ -55,7 +55,6 @@ pub enum Error {
     Otlp {
         /// Offset in the decompressed body of the message that could not be read.
         position: usize,
-        /// What is wrong there.
         #[source]
         source: Malformed,
     },
@@ -64,7 +63,6 @@ pub enum Error {
     Json {
         /// Offset in the decompressed body.
         position: usize,
-        /// What is wrong there.
         reason: JsonReason,
     },
     /// A frame of ours that does not read back.
@@ -75,7 +73,7 @@ pub enum Error {
     Stored(#[from] Malformed),
 }
 
-/// What is wrong with a JSON text, for the client to read. Never quotes the text.
+/// Why a JSON text is invalid, for the client to read. Never quotes the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JsonReason {
     /// The text ends too early.
@@ -111,7 +109,7 @@ pub enum JsonReason {
     /// Bytes that are not base64.
     #[error("field {0}: not base64")]
     Base64(&'static str),
-    /// An enumeration name nobody knows.
+    /// An unknown enumeration name.
     #[error("field {0}: unknown enumeration name")]
     Enum(&'static str),
     /// The same field twice in one object, or two members of a value.
@@ -122,31 +120,31 @@ pub enum JsonReason {
     TooDeep,
 }
 
-/// What is wrong with a frame.
+/// Why a frame is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameReason {
     /// The frame ends too early.
     #[error("it ends too early")]
     Truncated,
-    /// It is not the frame that was asked for.
+    /// The tag is not that of the expected frame type.
     #[error("it starts with another tag")]
     Tag,
-    /// Its format is newer than this program.
+    /// The format is newer than this program.
     #[error("its format {0} is not known")]
     Format(u8),
-    /// Its tenant is not one.
+    /// The tenant id is invalid.
     #[error("its tenant name is not valid")]
     Tenant,
     /// A length, count or index that contradicts the rest.
     #[error("its counts contradict each other")]
     Count,
-    /// Its payload does not decompress to what the header says.
+    /// The decompressed payload does not match the header.
     #[error("its payload does not decompress")]
     Payload,
 }
 
 impl Error {
-    /// What the reader does next.
+    /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
             Self::UnknownEncoding(_) => Kind::UnknownEncoding,
@@ -158,7 +156,7 @@ impl Error {
         }
     }
 
-    /// The message and those of its causes in one line: what the client is told.
+    /// The message and those of its causes in one line, for the client.
     pub fn to_client_text(&self) -> String {
         let mut text = self.to_string();
         let mut cause = std::error::Error::source(self);

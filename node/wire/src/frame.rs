@@ -8,9 +8,9 @@
 //! ```
 //! Headers read without decompressing: followers and a new leader's duplicate check need no more.
 //!
-//! Invariants: the byte after the tag is the format; a format once released decodes for ever
-//! (`testdata/v1`). Decoding borrows, never panics, and allocates a small multiple of its input; decompressing allocates
-//! what the headers promise, at most [`ENTRY_BODY_BYTES_MAX`].
+//! Invariants: the byte after the tag is the format; a format once released decodes for ever (`testdata/v1`). Decoding
+//! borrows, never panics, and allocates a small multiple of its input; decompressing allocates the size that the
+//! headers declare, at most [`ENTRY_BODY_BYTES_MAX`].
 
 use bytes::Bytes;
 use model::{ByteReader, TenantId};
@@ -53,8 +53,8 @@ impl BatchHash {
         Self(XxHash3_128::oneshot_with_seed(seed, body))
     }
 
-    /// The hash of the request without some of its spans; `rows` is a hash of which. What is left out for the state of the
-    /// store may be taken by a retry, which is then another batch.
+    /// The hash of the request without some of its spans; `rows` is a hash of which. Spans dropped because of the state
+    /// of the store may be taken by a retry, which is then another batch.
     pub(crate) fn without(self, rows: u64) -> Self {
         Self(XxHash3_128::oneshot_with_seed(rows, &self.0.to_le_bytes()))
     }
@@ -111,7 +111,6 @@ impl SubBatch {
         }
     }
 
-    /// What the sub-batch is.
     pub fn header(&self) -> &SubBatchHeader {
         &self.header
     }

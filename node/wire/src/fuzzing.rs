@@ -1,6 +1,7 @@
-//! One entry per parser of bytes from outside, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
+//! Fuzz targets: one per parser of bytes from outside, for the fuzzer (`fuzz/`) and for the test that replays its
+//! corpus.
 //!
-//! Each takes any bytes, must not panic, and holds what was parsed to a property of its own.
+//! Each takes any bytes, must not panic, and checks a property of the parsed value.
 
 use bytes::Bytes;
 use model::ShardId;
@@ -12,7 +13,7 @@ use crate::ingest::{self, IngestLimits};
 use crate::json;
 use crate::tempopb::table;
 
-/// Scans an export request and reads back what was accepted.
+/// Scans an export request and reads back the accepted spans.
 pub fn otlp_proto(bytes: &[u8]) {
     let limits = IngestLimits {
         received_unix_nanos: 1_700_000_000_000_000_000,
@@ -35,8 +36,8 @@ pub fn otlp_proto(bytes: &[u8]) {
     assert_eq!(found, accepted);
 }
 
-/// Reads OTLP/JSON; what was read is no larger than the text (half more from UTF-16), scans without a fault of its form, and
-/// can be written again.
+/// Reads OTLP/JSON; the result is no larger than the text (half more from UTF-16), scans without a fault of its form,
+/// and can be written again.
 pub fn otlp_json(text: &[u8]) {
     let Ok(bytes) = json::export_request(text) else { return };
     assert!(bytes.len() <= text.len() / 2 * 3 + 64);

@@ -1,4 +1,4 @@
-//! Undoes the content encoding of a whole request body, within bounds.
+//! Decompresses a whole request body, with bounds against decompression bombs.
 //!
 //! Bodies are wanted in one buffer because [`crate::ingest`] hands out slices of it. The size is checked while
 //! decompressing, on the decompressed side, so a small body never becomes a large allocation: at most
@@ -25,7 +25,7 @@ pub enum Encoding {
     Snappy,
     /// The framed snappy stream.
     SnappyFramed,
-    /// RFC 1950, which is what HTTP calls deflate.
+    /// RFC 1950, which HTTP calls deflate.
     Zlib,
     /// One LZ4 frame.
     Lz4,
@@ -52,7 +52,7 @@ impl Default for InflateLimits {
     }
 }
 
-/// Decompressed bytes taken between two looks at the limits.
+/// Decompressed bytes taken between two checks of the limits.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// No snappy element makes more than 64 bytes out of 3.
@@ -170,7 +170,7 @@ impl Read for Starvable<'_> {
     }
 }
 
-/// The growing output and what it is measured against.
+/// The growing output and its limits.
 struct Sink<'a> {
     encoding: Encoding,
     limits: &'a InflateLimits,

@@ -1,13 +1,13 @@
-//! Reads an export request once, whole, and sorts its spans by shard.
+//! Parses and validates an OTLP export request in one pass, and sorts its spans by shard.
 //!
-//! [`scan`] borrows the decompressed body: every byte is checked before any span is accepted, so what is malformed
-//! (wire types, nesting, number of values) refuses the request as a whole, while spans that are merely unwanted (bad ids, too
-//! old, too large) are left out one by one and counted. What can be repaired is ([`rewrite`], [`times`]): one bad character is
-//! no reason to lose the spans of everybody else in a Collector's batch. Nothing is left out or changed silently:
-//! [`Outcome::partial_success`] says it to the exporter, the counters in [`Outcome`] to the operator.
+//! [`scan`] borrows the decompressed body: every byte is checked before any span is accepted, so malformed input (wire
+//! types, nesting, number of values) refuses the request as a whole, while spans that are merely unwanted (bad ids, too
+//! old, too large) are left out one by one and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad
+//! character is no reason to lose the spans of everybody else in a Collector's batch. Nothing is left out or changed
+//! silently: [`Outcome::partial_success`] says it to the exporter, the counters in [`Outcome`] to the operator.
 //!
-//! What always holds afterwards: every accepted span is a well-formed OTLP `Span` whose strings are UTF-8 and whose ids have
-//! the right length and are not zero. The crates below rely on it and do not check again.
+//! Postcondition: every accepted span is a well-formed OTLP `Span` whose strings are UTF-8 and whose ids have the right
+//! length and are not zero. The crates below rely on it and do not check again.
 //!
 //! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`server`).
 
@@ -35,7 +35,7 @@ pub use limits::{Excess, IngestLimits, Outcome, Oversize, Rejection, Repaired, V
 use rewrite::Rewrite;
 pub use traces::{Limited, TraceExcess, TraceLimits};
 
-/// A request that was read completely: its accepted spans by shard, and what became of the others.
+/// A request that was read completely: its accepted spans by shard, and counts of the others.
 #[derive(Debug)]
 pub struct Scan<'a> {
     outcome: Outcome,
@@ -156,13 +156,13 @@ const ROW_BODY_BYTES_GUESS: usize = 256;
 /// A resource or scope of the request: its index, or why none of its spans can be accepted.
 type Shared = Result<u32, Rejection>;
 
-/// What equal resources or scopes are recognised by: message and schema url.
+/// The key that deduplicates resources or scopes: message and schema url.
 type Name<'a> = (Option<&'a [u8]>, &'a [u8]);
 
-/// The same before it has an index: the message as it is kept.
+/// A resource or scope before it has an index: the message as it is stored.
 type Kept<'a> = Result<Option<Cow<'a, [u8]>>, Rejection>;
 
-/// What resources and scopes differ in.
+/// The parts of scanning that differ between resources and scopes.
 struct OwnerKind {
     number: usize,
     table: for<'s, 'a> fn(&'s mut Scan<'a>) -> &'s mut SharedTable<'a>,
@@ -245,7 +245,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     /// The index of a resource or scope. `place` is where it stands.
     fn shared(&mut self, owner: Owner<'a>, kind: &OwnerKind, place: &'a [u8]) -> Result<Shared, Fault<'a>> {
         let schema_url = owner.schema_url;
-        // Nobody sends owners in pieces, so equal ones of these are not recognised.
+        // Owners split into pieces do not occur in practice, so they are not deduplicated.
         let name = match &owner.message {
             None => Some((None, schema_url)),
             Some(Cow::Borrowed(message)) => Some((Some(*message), schema_url)),
@@ -409,7 +409,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Rejects the spans accepted since `began`: what they share cannot be.
+    /// Rejects the spans accepted since `began`, because their resource or scope is rejected.
     fn take_back(&mut self, began: Mark, reason: Rejection) {
         let spans = self.rows.len() - began.rows;
         self.outcome.cut = began.cut;
@@ -418,12 +418,11 @@ impl<'a> Scan<'a> {
         self.rows.truncate(began.rows);
         self.runs.truncate(began.runs);
         if let Some(run) = self.runs.last_mut() {
-            // It may have gone on past the mark.
+            // The last run may extend past the mark.
             run.row_count = run.row_count.min(began.rows as u32 - run.first_row);
         }
     }
 
-    /// What became of the spans.
     pub fn outcome(&self) -> &Outcome {
         &self.outcome
     }

@@ -29,8 +29,8 @@ pub enum Dialect {
 
 /// Turns an OTLP/JSON export request into the protobuf bytes of `ExportTraceServiceRequest`.
 ///
-/// Only the form is checked here; what the spans are worth is for [`crate::ingest::scan`]. What its sender should be told is
-/// in [`export`].
+/// Only the form is checked here; [`crate::ingest::scan`] validates the spans. For the warnings to the sender, see
+/// [`export`].
 pub fn export_request(text: &[u8]) -> Result<Vec<u8>, Error> {
     export(text).map(|request| request.message)
 }

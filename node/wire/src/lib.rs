@@ -1,4 +1,4 @@
-//! Bytes at ingest: what comes in from exporters, what travels between our nodes, what goes out to Grafana.
+//! Wire formats: OTLP from exporters, frames between nodes, and Tempo's messages to Grafana.
 //!
 //! The way in: [`inflate`] undoes the content encoding, [`json`] turns OTLP/JSON into protobuf, [`ingest`] checks every byte
 //! of the request in one pass and sorts its spans by shard, [`frame`] packs them into the sub-batches that the log keeps.
@@ -8,11 +8,11 @@
 //!
 //! Invariants:
 //! - Spans stay the bytes they arrived in. Nothing on the way in builds a struct per span.
-//! - A request is read completely before any of it is accepted: what is malformed is refused whole.
+//! - A request is read completely before any of it is accepted: a malformed one is refused whole.
 //! - Arbitrary bytes never panic, and never allocate more than a small multiple of their size plus a constant.
 //!
-//! Out of scope: sockets, calls, routes and what exporters are answered (`server`), what a span means (`model`), the log
-//! itself (`wal`).
+//! Out of scope: sockets, calls, routes and responses to exporters (`server`), the span model (`model`), the log itself
+//! (`wal`).
 
 pub mod assemble;
 pub mod error;

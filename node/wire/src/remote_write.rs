@@ -1,16 +1,16 @@
 //! Prometheus remote write: the messages of 1.0 and 2.0, written series by series.
 //!
-//! Owns the message types and [`RequestWriter`], which makes a request without a struct per series. The types decode what was
-//! sent: to halve a request that was too large, to send one of 2.0 as 1.0, and in tests. Field numbers are those of the
-//! specifications; exemplars and native histograms of 1.0 are Prometheus's own.
+//! Owns the message types and [`RequestWriter`], which makes a request without a struct per series. The types decode
+//! sent requests: to halve a request that was too large, to send one of 2.0 as 1.0, and in tests. Field numbers are
+//! those of the specifications; exemplars and native histograms of 1.0 are Prometheus's own.
 //!
-//! Out of scope: HTTP, and what is sent when (`server`).
+//! Out of scope: HTTP, and scheduling (`server`).
 
 mod writer;
 
 pub use writer::{Metric, Point, RequestWriter, Version};
 
-/// What says that a series ended: a NaN of its own.
+/// Prometheus's staleness marker: a special NaN that ends a series.
 pub const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 
 /// Request of 1.0.
@@ -41,7 +41,7 @@ pub struct Label {
     pub value: String,
 }
 
-/// The same in both versions.
+/// A sample; both protocol versions share this type.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Sample {
     #[prost(double, tag = "1")]
@@ -79,10 +79,10 @@ pub struct Histogram {
     pub zero_count: Option<ZeroCount>,
     #[prost(message, repeated, tag = "11")]
     pub positive_spans: Vec<BucketSpan>,
-    /// Of whole counts: each bucket minus the one before.
+    /// For integer counts: each bucket minus the one before.
     #[prost(sint64, repeated, tag = "12")]
     pub positive_deltas: Vec<i64>,
-    /// Of counts that are not whole.
+    /// For fractional counts.
     #[prost(double, repeated, tag = "13")]
     pub positive_counts: Vec<f64>,
     #[prost(int64, tag = "15")]
@@ -164,7 +164,8 @@ pub mod v2 {
     }
 
     impl Request {
-        /// The same as a request of 1.0, which has no start timestamps. Places that are not in the table are empty texts.
+        /// Converts to a request of 1.0, which has no start timestamps. Places that are not in the table are empty
+        /// texts.
         pub fn into_v1(self) -> super::WriteRequest {
             let text = |place: &u32| {
                 let symbol = usize::try_from(*place).ok().and_then(|place| self.symbols.get(place));

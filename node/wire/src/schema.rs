@@ -1,4 +1,4 @@
-//! What JSON needs to know about a protobuf message: the names, numbers and types of its fields.
+//! The protobuf message descriptors for JSON conversion: the names, numbers and types of its fields.
 //!
 //! One set of tables drives both directions ([`crate::json`]): JSON into bytes at ingest, bytes into JSON in answers. No
 //! struct is ever built in between. The tables are generated from `proto/*.proto` together with the Rust types and checked
@@ -7,20 +7,19 @@
 /// One message.
 #[derive(Debug)]
 pub struct Message {
-    /// Its name, for errors.
+    /// The message's name, for errors.
     pub name: &'static str,
-    /// Its fields in the order of declaration, which is the order they are written in.
+    /// The fields in the order of declaration, which is the order they are written in.
     pub fields: &'static [Field],
 }
 
 /// One field.
 #[derive(Debug)]
 pub struct Field {
-    /// Its number on the wire.
+    /// The protobuf field number.
     pub number: u32,
-    /// Its name in JSON.
+    /// The field's name in JSON.
     pub json: &'static str,
-    /// Its type.
     pub kind: Kind,
     /// How often it occurs.
     pub shape: Shape,

@@ -73,7 +73,7 @@ pub mod table {
 
 /// A message that has a table.
 pub trait Tabled: Message {
-    /// Its table.
+    /// The message's descriptor.
     const TABLE: &'static crate::schema::Message;
 }
 

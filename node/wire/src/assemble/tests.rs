@@ -126,7 +126,7 @@ fn an_answer_has_no_ids_that_are_none() {
         let span = answered(TraceAssembler::for_answer(usize::MAX), none);
         assert_eq!((&span.parent_span_id[..], &*span.name), (&[][..], "GET /"), "{none:?}");
         assert_eq!(span.links, [link(&[], &[]), link(&[3; 16], &[4; 8]), link(&[], &[])]);
-        // What is stored is what came.
+        // The span is stored as it was sent.
         assert_eq!(answered(TraceAssembler::new(usize::MAX), none), sent(none));
     }
     let child = answered(TraceAssembler::for_answer(usize::MAX), &[5; 8]);
@@ -175,7 +175,7 @@ fn answers_have_every_message() {
     for (resource, scope, status) in [
         (absent, absent, None),
         (empty, absent, Some(&failed[..])),
-        // Sent again by somebody who spells it out: another span, as in a trace that is stored.
+        // Sent again with an explicit empty value: another span, as in a trace that is stored.
         (absent, absent, Some(b"")),
         (absent, absent, None),
         (blob(Some(b"\x10\x01"), ""), empty, None),
@@ -228,7 +228,7 @@ fn a_trace_has_a_size() {
         assert!(trace.bytes.len() <= bytes_max);
         assert_eq!(names(&trace).concat().concat().len(), kept);
     }
-    // Once a span was left out none is added: what is there is a beginning, not a selection.
+    // Once a span was left out none is added: the result is a prefix, not a selection.
     let mut assembler = TraceAssembler::new(200);
     for (id, length) in [(1, 10), (2, 500), (3, 10)] {
         assembler

@@ -1,4 +1,4 @@
-//! The body of a sub-batch: what its spans share, once, and the spans.
+//! The body of a sub-batch: its resources and scopes, once each, and the spans.
 //!
 //! ```text
 //! varint resources · each: varint (length + 1, or 0 when absent), Resource, varint length, schema_url

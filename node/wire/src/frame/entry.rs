@@ -1,4 +1,4 @@
-//! What one log entry carries: the headers of several sub-batches, and their bodies compressed together.
+//! The payload of one log entry: the headers of several sub-batches, and their bodies compressed together.
 
 use std::cell::RefCell;
 use std::io::Read;
@@ -55,7 +55,7 @@ impl EntryBuilder {
         self.sub_batches.is_empty()
     }
 
-    /// Compresses and frames what was collected: about 1 ns per byte of CPU, so it belongs on the CPU pool.
+    /// Compresses and frames the collected sub-batches: about 1 ns per byte of CPU, so it belongs on the CPU pool.
     pub fn finish(&self) -> Bytes {
         let mut frame = Vec::with_capacity(self.body_bytes / 6 + 64 * self.len() + 64);
         frame.extend_from_slice(&[ENTRY_TAG, FORMAT]);
@@ -68,8 +68,8 @@ impl EntryBuilder {
     }
 }
 
-/// What compressing needs besides its input, kept from entry to entry: clearing half a megabyte of tables and asking the
-/// kernel for fresh pages costs as much as compressing does.
+/// Compression state and buffers, reused across entries: clearing half a megabyte of tables and asking the kernel for
+/// fresh pages costs as much as compressing does.
 struct Scratch {
     compressor: Compressor<'static>,
     bodies: Vec<u8>,

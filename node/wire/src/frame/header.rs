@@ -5,10 +5,9 @@ use model::{ByteReader, TenantId};
 use super::{BatchHash, FORMAT};
 use crate::error::FrameReason;
 
-/// What a sub-batch is, readable without its body.
+/// A sub-batch's metadata, readable without its body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubBatchHeader {
-    /// Whose spans they are.
     pub tenant: TenantId,
     /// Recognises a retry.
     pub hash: BatchHash,

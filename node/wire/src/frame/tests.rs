@@ -190,7 +190,7 @@ fn fingerprint(header: &SubBatchHeader, contents: &Contents<'_>) -> String {
     )
 }
 
-/// The files are never written again: formats are added, not changed. `WRITE_TESTDATA=1` writes what is missing.
+/// The files are never written again: formats are added, not changed. `WRITE_TESTDATA=1` writes missing files.
 #[test]
 fn frames_of_every_released_format_decode_for_ever() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/v1");

@@ -230,7 +230,7 @@ fn zstd_frames_to_be_skipped_are_no_part_of_the_body() {
     ];
     assert_eq!(&inflate(mixed.concat()).unwrap()[..], b"onetwo");
     assert!(inflate(skippable(9)).unwrap().is_empty());
-    // One that says it is longer than what is there, up to the largest there can be.
+    // A frame whose declared length exceeds the input, up to the maximum length.
     for (length, sent) in [(9_u32, 8), (u32::MAX, 0), (u32::MAX, 64)] {
         let mut body = frame(b"one");
         body.extend_from_slice(&skippable(0)[..4]);

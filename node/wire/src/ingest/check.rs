@@ -1,8 +1,8 @@
-//! Reads every byte of a span, a resource or a scope once: wire types, nesting, text that is not UTF-8, and what is beyond
-//! the limits.
+//! Reads every byte of a span, a resource or a scope once: wire types, nesting, text that is not UTF-8, and limit
+//! violations.
 //!
-//! This is the hot loop of ingest. It allocates nothing and touches each string once. It only finds what has to be changed;
-//! [`super::rewrite`] changes it.
+//! This is the hot loop of ingest. It allocates nothing and touches each string once. It only finds violations;
+//! [`super::rewrite`] fixes them.
 
 use model::otlp::{self, Repeated, SpanView};
 use model::proto::{Entry, Fields, Malformed};
@@ -18,10 +18,10 @@ pub(super) struct Checker<'l> {
     findings: Findings,
 }
 
-/// What has to be changed in a message before it is kept.
+/// The changes that a message needs before it is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Findings {
-    /// What it has beyond the limits.
+    /// The amounts over the limits.
     pub(super) excess: Excess,
     /// Texts in it that are not UTF-8.
     pub(super) bad_texts: u64,
@@ -30,11 +30,9 @@ pub(super) struct Findings {
 /// A well-formed span.
 #[derive(Debug)]
 pub(super) struct Checked<'a> {
-    /// Its fields.
     pub(super) view: SpanView<'a>,
-    /// What has to be changed.
     pub(super) findings: Findings,
-    /// Its status was sent in several pieces, which the crates below do not expect.
+    /// The span's status was sent in several pieces, which the crates below do not expect.
     pub(super) in_pieces: bool,
 }
 

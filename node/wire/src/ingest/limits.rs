@@ -1,4 +1,4 @@
-//! How much of everything one request and one span may carry, and what was done about more.
+//! Ingest limits per request and per span, and the counts of rejections and truncations.
 //!
 //! Out of scope: the sentences that exporters read about it ([`super::told`]).
 
@@ -7,7 +7,7 @@ use model::limit::Limit;
 
 use super::check::Findings;
 
-/// What happens to a span that carries more than allowed.
+/// The policy for a span that exceeds a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Oversize {
     /// The excess is cut and the exporter is told so in a warning.
@@ -33,11 +33,11 @@ pub struct IngestLimits {
     /// Bytes of one string or bytes value, nested ones included.
     pub value_bytes_max: usize,
     /// Bytes of one span, and equally of one resource or scope; never more than [`crate::frame::SPAN_BYTES_CEILING`].
-    /// Of larger ones the values are cut further; what is still too large is rejected.
+    /// Larger ones have their values truncated further, and are rejected if still too large.
     pub span_bytes_max: usize,
     /// Attributes and list members in one request, at any depth. More refuses the whole request.
     pub nodes_max: usize,
-    /// What happens to a span beyond the limits.
+    /// The policy for a span that exceeds these limits.
     pub oversize: Oversize,
     /// A span that ended and started before this is rejected; zero accepts any age. A span without times is accepted.
     pub oldest_unix_nanos: u64,
@@ -46,7 +46,7 @@ pub struct IngestLimits {
 }
 
 impl Default for IngestLimits {
-    /// Generous ones: what an instrumentation records is kept whole.
+    /// Generous defaults, under which ordinary instrumentation is never truncated.
     fn default() -> Self {
         Self {
             attributes_max: 128,
@@ -192,7 +192,7 @@ impl Excess {
     }
 }
 
-/// What was changed in accepted spans though no limit of their tenant was reached.
+/// Changes made to accepted spans though no limit of their tenant was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Repaired {
     /// Texts with bytes that are not UTF-8, which became U+FFFD.
@@ -223,7 +223,7 @@ impl Repaired {
     }
 }
 
-/// What became of a request that was read completely.
+/// The outcome of a fully parsed request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Outcome {
     /// Spans in the request.
@@ -232,9 +232,9 @@ pub struct Outcome {
     pub rejections: [u64; Rejection::ALL.len()],
     /// The first reason a span was rejected for.
     pub first_rejection: Option<Rejection>,
-    /// What was cut from the accepted spans.
+    /// Truncations of the accepted spans.
     pub cut: Excess,
-    /// What else was changed in them.
+    /// Other changes to the accepted spans.
     pub repaired: Repaired,
     /// The first trace that had no room for a span, and the limit that it reached.
     pub full_trace: Option<(TraceId, Limit)>,
@@ -254,7 +254,7 @@ impl Outcome {
         counted.filter(|(_, count)| *count > 0)
     }
 
-    /// Counts what was changed in something that is kept. `shortened` values were cut because it was too large as a whole,
+    /// Counts the changes to an accepted message. `shortened` values were cut because it was too large as a whole,
     /// those over the limit for values among them.
     pub(super) fn count(&mut self, findings: Findings, shortened: u64) {
         let mut excess = findings.excess;

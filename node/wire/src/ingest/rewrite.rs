@@ -20,7 +20,7 @@ use super::limits::{IngestLimits, Oversize};
 
 const ELLIPSIS: &str = "…";
 
-/// What values are cut to, one after the other, where a whole message is too large.
+/// Successively shorter value lengths to try when a whole message is too large.
 const SHORTER_BYTES: [usize; 4] = [16 << 10, 4 << 10, 1 << 10, 256];
 
 /// Rewrites one kind of message.
@@ -95,7 +95,7 @@ pub(super) fn shorten(
 #[derive(Debug)]
 pub(super) struct Rewriter<'l> {
     limits: &'l IngestLimits,
-    /// That of the limits, or a smaller one.
+    /// The configured limit, or a smaller one.
     value_bytes_max: usize,
     /// Why values are cut to it.
     reason: String,
@@ -277,7 +277,7 @@ impl Rewriter<'_> {
             return self.repair(text);
         }
         let mark = if max >= mark.len() { mark } else { "" };
-        // What is cut in the middle of a character here is broken, and beyond `end`.
+        // A character split by this slice becomes invalid, but lies beyond `end`.
         let mut cut = self.repair(&text[..max]).into_owned();
         let mut end = max - mark.len();
         while end > 0 && cut.get(end).is_some_and(|byte| byte & 0xc0 == 0x80) {
@@ -353,7 +353,7 @@ impl Quota {
 
     fn finish(&self, out: &mut Vec<u8>) {
         if self.dropped > 0 {
-            // The field is a uint32; what does not fit there says "at least".
+            // The field is a uint32, so the count saturates.
             proto::write_varint_field(out, self.dropped_field, self.dropped.min(u64::from(u32::MAX)));
         }
     }

@@ -1,4 +1,4 @@
-//! What is accepted, rejected, cut and refused: requests of one span, and what becomes of them.
+//! Tests acceptance, rejection, truncation and refusal with single-span requests.
 
 mod limits;
 mod live_traces;
@@ -65,7 +65,7 @@ fn stored(scan: Scan<'_>) -> Vec<Span> {
     spans
 }
 
-/// What becomes of one span: what is stored of it, and the outcome.
+/// Ingests one span; returns its stored form and the outcome.
 fn ingest(span: Span, limits: &IngestLimits) -> (Option<Span>, Outcome) {
     let body = body_of(vec![span]);
     let scan = scan(&body, limits, one_shard).unwrap();

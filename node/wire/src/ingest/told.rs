@@ -1,15 +1,15 @@
-//! What an exporter is told about a request that was taken: the sentences of `partial_success`.
+//! The `partial_success` messages for an accepted request.
 //!
-//! Every limit is named with its value and its setting, and a trace by its id, so that whoever reads the exporter's log
-//! knows what to change. The words are tested exactly.
+//! Every limit is named with its value and its setting, and a trace by its id, so that the exporter's log shows which
+//! setting to change. The words are tested exactly.
 
 use model::limit::{Grouped, Limit};
 
 use super::limits::{IngestLimits, Outcome, Rejection, Repaired};
 
 impl Outcome {
-    /// What the exporter is told beyond success: the number of rejected spans and a message. `None` when every span was
-    /// kept as it came. A message with zero rejected spans is OTLP's form of a warning.
+    /// The contents of `partial_success`: the number of rejected spans and a message. `None` when every span was kept
+    /// as it came. A message with zero rejected spans is OTLP's form of a warning.
     pub fn partial_success(&self, limits: &IngestLimits) -> Option<(u64, String)> {
         let mut parts = Vec::new();
         if let Some(first) = self.first_rejection {

@@ -1,5 +1,5 @@
-//! Keeps one trace from growing without end: spans beyond what a trace may hold while it is live are rejected one by one.
-//! Before that comes to pass, long values go: from half of its bytes on, a trace keeps only the beginning of each, so that the
+//! Keeps one trace from growing without end: spans beyond a live trace's size limit are rejected one by one. Before
+//! that comes to pass, long values go: from half of its bytes on, a trace keeps only the beginning of each, so that the
 //! prompts and stack traces of its first spans do not cost it the last ones.
 //!
 //! Only the leader of a trace's shard knows how large the trace is, so it decides, over the sub-batch that it is about to
@@ -8,7 +8,7 @@
 //! A sub-batch whose spans would all fit into the largest live trace is let through without looking at any trace
 //! ([`TraceLimits::let_pass`]): nearly all are.
 //!
-//! Out of scope: what is live (`shard`), which is asked by whoever calls.
+//! Out of scope: the sizes of live traces (`shard`), which the caller supplies.
 
 use std::borrow::Cow;
 use std::hash::Hasher as _;
@@ -23,7 +23,7 @@ use super::{IngestLimits, Outcome, Oversize, Rejection, Run, Scan, rewrite};
 use crate::error::{Error, FrameReason};
 use crate::frame::{BodyWriter, FrameSpan, SharedTable, SubBatch, SubBatchHeader};
 
-/// What is left of a value in a trace that is half full.
+/// The length to which values are truncated once a trace is half full.
 const CROWDED_VALUE_BYTES: usize = 2 << 10;
 
 /// How much of one trace may be live. Both maxima are inclusive.
@@ -31,7 +31,7 @@ const CROWDED_VALUE_BYTES: usize = 2 << 10;
 pub struct TraceLimits {
     /// OTLP bytes of its spans.
     pub bytes_max: u64,
-    /// Its spans.
+    /// Maximum spans per trace.
     pub spans_max: u64,
 }
 
@@ -49,7 +49,7 @@ impl TraceLimits {
     }
 }
 
-/// What was left out of accepted spans, or cut in them, because their traces are large.
+/// Spans dropped and values truncated because their traces are large.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TraceExcess {
     /// Spans that their traces had no room for.
@@ -62,19 +62,19 @@ pub struct TraceExcess {
     pub crowded_trace: Option<(TraceId, Limit)>,
 }
 
-/// What a leader makes of a sub-batch.
+/// A sub-batch after the leader has applied the trace limits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Limited {
-    /// What of it is to be stored; `None` for nothing.
+    /// The part to store; `None` if it is empty.
     pub sub_batch: Option<SubBatch>,
-    /// What was left out or cut.
+    /// The dropped spans and truncated values.
     pub excess: TraceExcess,
-    /// How large its traces are with what is to be stored, ascending.
+    /// The traces' sizes including the part to store, ascending by trace id.
     pub sizes: Vec<(TraceId, TraceSize)>,
 }
 
 impl Outcome {
-    /// Counts what the leader of a shard left out or cut.
+    /// Counts the drops and truncations made by a shard's leader.
     pub fn count_excess(&mut self, excess: &TraceExcess) {
         if excess.spans > 0 {
             self.reject(Rejection::TraceSize, excess.spans);
@@ -99,7 +99,7 @@ struct Room<'l> {
 }
 
 impl<'l> Room<'l> {
-    /// `traces` in any order; `live` says how large they are, in ascending order, and what it leaves out counts as nothing.
+    /// `traces` in any order; `live` says how large they are, in ascending order, and omitted sizes count as zero.
     fn new(
         limits: &'l TraceLimits,
         ingest: &'l IngestLimits,
@@ -168,8 +168,8 @@ impl SubBatch {
     /// Leaves out the spans that would make a trace larger than `limits` allow. Earlier spans of a trace are kept before later
     /// ones.
     ///
-    /// `live` says how large some traces are, which ascend, in their order; what it leaves out counts as nothing. `ingest` are
-    /// the limits under which the spans were accepted.
+    /// `live` returns the sizes of the given ascending traces, in order; omitted sizes count as zero. `ingest` are the
+    /// limits under which the spans were accepted.
     ///
     /// Blocking CPU work: it reads every span, and copies them if anything is left out.
     pub fn limit_traces(
@@ -230,7 +230,8 @@ impl SubBatch {
         let kept = kept.iter().map(|(span, bytes)| FrameSpan { span: bytes, ..**span });
         let body = BodyWriter::new(&mut resources, &mut scopes).write(kept.clone());
         let header = SubBatchHeader {
-            // The same spans again are the same batch; what is left out now may be taken by a retry, which is another.
+            // The same spans again are the same batch; spans dropped now may be taken by a retry, which is then another
+            // batch.
             hash: if excess.spans > 0 {
                 header.hash.without(left_out.finish())
             } else {
@@ -258,7 +259,7 @@ fn place(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
 }
 
 impl Scan<'_> {
-    /// [`SubBatch::limit_traces`] for a whole request, by whoever leads all of its shards.
+    /// [`SubBatch::limit_traces`] for a whole request, on a node that leads all of its shards.
     #[deprecated(note = "only the leader of a shard knows its traces: use `SubBatch::limit_traces` there")]
     pub fn limit_traces(
         &mut self,
@@ -294,7 +295,7 @@ impl Scan<'_> {
                     run.row_count = kept;
                 }
             }
-            // Those after the first that had no room were not asked for.
+            // `room.excess.spans` is incomplete: spans after a trace's first rejected one were not checked.
             outcome.count_excess(&TraceExcess {
                 spans: 0,
                 ..room.excess
@@ -314,7 +315,7 @@ fn grown(size: TraceSize, span_bytes: usize, limits: &TraceLimits) -> Result<Tra
         size.bytes.saturating_add(span_bytes as u64),
         size.spans.saturating_add(1),
     );
-    // What cannot be counted any more is too much.
+    // A saturated counter counts as over the limit.
     if u64::from(spans) > limits.spans_max || size.spans == u32::MAX {
         Err(Limit::new("trace_spans_max", limits.spans_max))
     } else if bytes > limits.bytes_max {

@@ -1,8 +1,8 @@
-//! Export requests as people send them: OTLP/JSON, and what is nearly that.
+//! Tolerant parsing of export requests: OTLP/JSON and its common deviations.
 //!
-//! A request refused as a whole may not be sent again, so what can be understood is, and the sender is told what was odd
-//! ([`ExportRequest::note`], OTLP's warning beside success): a byte order mark, UTF-16, several documents in one body, fields
-//! of another spelling, the JSON of another product. A body that is no JSON at all is refused.
+//! A request refused as a whole may not be sent again, so the parser accepts all that it can and warns the sender of
+//! deviations ([`ExportRequest::note`], OTLP's warning beside success): a byte order mark, UTF-16, several documents in
+//! one body, fields of another spelling, the JSON of another product. A body that is no JSON at all is refused.
 
 use std::borrow::Cow;
 
@@ -20,14 +20,14 @@ use crate::tempopb::table;
 pub struct ExportRequest {
     /// The `ExportTraceServiceRequest`. Its texts may have bytes that are not UTF-8, which [`crate::ingest::scan`] replaces.
     pub message: Vec<u8>,
-    /// What its sender should know. Empty when there is nothing to say.
+    /// A warning for the sender; empty if there is none.
     pub note: String,
 }
 
-/// What a request looks like.
+/// The expected shape of a request, for error messages.
 const EXPECTED: &str = r#"expected OTLP/JSON: {"resourceSpans":[{"scopeSpans":[{"spans":[…]}]}]}"#;
 
-/// Fields that people send who have another JSON than OTLP's, and whose they are.
+/// Fields that reveal another JSON format than OTLP's, each with that format's name.
 const FOREIGN: [(&str, &str); 7] = [
     (
         "instrumentationLibrarySpans",
@@ -60,11 +60,11 @@ pub fn export(text: &[u8]) -> Result<ExportRequest, Error> {
     Ok(ExportRequest { message, note })
 }
 
-/// What a body is made of.
+/// The top-level structure of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Documents {
-    /// So many requests, one a line, as the Collector's file exporter writes them. Protobuf of several messages one after the
-    /// other is that of all of them.
+    /// This many requests, one a line, as the Collector's file exporter writes them. Protobuf of several messages one
+    /// after the other is that of all of them.
     Requests(u64),
     /// A list, which no request is.
     List,
@@ -92,15 +92,14 @@ fn documents(reader: &mut Reader<'_>) -> Result<Documents, JsonReason> {
     }
 }
 
-/// What was odd in a request and did not refuse it.
+/// Deviations that were tolerated in a request.
 #[derive(Debug, Default)]
 pub(super) struct Tolerated {
     /// Values with more than one member.
     pub(super) values_with_members: u64,
-    /// The first field with a name that one of ours has but for its letter case and underscores: what it is called, and what
-    /// it would be.
+    /// The first field that matches a known one except for case and underscores: the name as sent, and the correct one.
     misspelt: Option<(String, &'static str)>,
-    /// The first field that nobody knows.
+    /// The first unknown field.
     unknown: Option<String>,
 }
 
@@ -164,7 +163,7 @@ impl Tolerated {
     }
 }
 
-/// A field's name, to be repeated to whoever sent it.
+/// Sanitizes a field name for echoing to the sender.
 fn printable(name: &[u8]) -> String {
     let name = name.iter().take(NAME_BYTES_MAX);
     name.map(|byte| match byte {

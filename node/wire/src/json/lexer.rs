@@ -1,7 +1,7 @@
 //! JSON's tokens.
 //!
-//! Strict: RFC 8259 and nothing more. Strings without escapes are borrowed. What is no character, half a surrogate pair or
-//! bytes that are not UTF-8, is an error or left to the reader, as [`InvalidText`] says.
+//! Strict: RFC 8259 and nothing more. Strings without escapes are borrowed. Invalid text (half a surrogate pair, or
+//! bytes that are not UTF-8) is an error or left to the reader, as [`InvalidText`] says.
 
 use std::borrow::Cow;
 
@@ -11,13 +11,13 @@ use crate::error::JsonReason;
 /// per level of value.
 pub(super) const DEPTH_MAX: usize = 160;
 
-/// What becomes of text in strings that is no text.
+/// How invalid Unicode in strings is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum InvalidText {
-    /// It is an error.
+    /// Invalid text is an error.
     Refused,
-    /// Bytes that are not UTF-8 stay as they are, and half a surrogate pair becomes [`NO_CHARACTER`]: whoever reads the
-    /// strings replaces and counts both.
+    /// Bytes that are not UTF-8 stay as they are, and half a surrogate pair becomes [`NO_CHARACTER`]: the caller
+    /// replaces and counts both.
     Kept,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Lexer<'a> {
 }
 
 impl<'a> Lexer<'a> {
-    /// Reads `text`, which is UTF-8 unless what is broken is to be kept.
+    /// Reads `text`, which is UTF-8 unless invalid text is to be kept.
     pub(super) fn new(text: &'a [u8], broken: InvalidText) -> Self {
         Self {
             text,

@@ -1,8 +1,8 @@
 //! JSON into protobuf bytes, by table.
 //!
-//! The rules are those of OTLP/JSON, which are protobuf's with hexadecimal ids: fields nobody knows are ignored, `null` means
-//! absent, 64-bit integers may be strings or numbers, enumerations numbers or names, doubles also `"NaN"`, `"Infinity"` and
-//! `"-Infinity"`. The same field twice is an error: keeping either would lose the other.
+//! The rules are those of OTLP/JSON, which are protobuf's with hexadecimal ids: unknown fields are ignored, `null`
+//! means absent, 64-bit integers may be strings or numbers, enumerations numbers or names, doubles also `"NaN"`,
+//! `"Infinity"` and `"-Infinity"`. The same field twice is an error: keeping either would lose the other.
 //!
 //! [`Reader`] can be told to bear more ([`super::export`]).
 
@@ -33,7 +33,7 @@ pub(super) struct Reader<'t> {
     pub(super) lexer: Lexer<'t>,
     dialect: Dialect,
     pub(super) out: Vec<u8>,
-    /// What was odd and is borne. `None`: nothing odd is.
+    /// The tolerated deviations so far. `None`: strict parsing.
     pub(super) odd: Option<Tolerated>,
 }
 
@@ -342,7 +342,7 @@ fn quoted_number(text: &[u8]) -> Option<&str> {
     (number.len() == text.len()).then_some(number)
 }
 
-/// What a number with a point or an exponent is.
+/// The integer value, if any, of a number with a decimal point or an exponent.
 #[derive(Debug, PartialEq, Eq)]
 enum Scaled {
     Integer(i128),

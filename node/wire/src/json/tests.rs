@@ -1,4 +1,4 @@
-//! OTLP/JSON against the same request as protobuf, the odd spellings one by one, and what is refused.
+//! OTLP/JSON against the same request as protobuf, the odd spellings one by one, and invalid input.
 
 mod export;
 
@@ -81,7 +81,7 @@ fn the_same_request_as_json_and_as_protobuf_is_the_same() {
         let theirs = serde_json::to_vec(&synthetic::request(seed, 120)).unwrap();
         let read = ExportTraceServiceRequest::decode(&export_request(&theirs).unwrap()[..]).unwrap();
         assert!(read == synthetic::request(seed, 120));
-        // What we write is JSON by another's judgement, and reads the same there.
+        // An independent parser accepts our JSON and reads the same values.
         let back: ExportTraceServiceRequest = serde_json::from_slice(&ours).unwrap();
         assert_eq!(back.resource_spans.len(), read.resource_spans.len());
     }
@@ -301,7 +301,7 @@ fn strings_are_decoded() {
     assert_eq!(reason(&in_span("\"name\":\"a\nb\"")), JsonReason::Control);
 }
 
-/// What we read of ourselves must be right.
+/// Our own output is parsed strictly.
 #[test]
 fn only_requests_may_have_broken_text_and_values_with_members() {
     let strict = |text: &[u8]| match read(&table::TRACE, text, Dialect::Tempo) {
@@ -373,7 +373,7 @@ fn nesting_is_limited() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// What we take for JSON another parser takes for JSON too, and the other way round for anything it can hold.
+    /// Our parser and serde_json accept the same texts, within serde_json's limits.
     #[test]
     fn agrees_with_serde_on_damaged_texts(seed in 0u64..20, damage in prop::collection::vec((any::<prop::sample::Index>(), 0x20u8..0x7f), 1..4)) {
         let mut text = Vec::new();

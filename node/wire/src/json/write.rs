@@ -11,7 +11,7 @@ use model::proto::{Entry, Fields, Malformed};
 use super::{Dialect, base64};
 use crate::schema::{Field, Kind, Message, Shape};
 
-/// Deeper messages are refused; what came in at ingest is at most half as deep.
+/// Deeper messages are refused; ingested data is at most half as deep.
 const DEPTH_MAX: usize = 100;
 
 /// Appends the JSON of `bytes`, a protobuf `message`.
@@ -280,7 +280,7 @@ fn is_zero(kind: Kind, entry: Entry<'_>) -> Result<bool, Malformed> {
     })
 }
 
-/// Appends a JSON string. Text was checked at ingest; what is not UTF-8 all the same is replaced, never written raw.
+/// Appends a JSON string. Text was checked at ingest; any invalid UTF-8 that remains is replaced, never written raw.
 pub fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     // Without a branch for each byte, so that most texts are looked at sixteen bytes at a time.

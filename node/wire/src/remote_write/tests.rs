@@ -1,4 +1,4 @@
-//! What is written decodes to what was meant, in both versions.
+//! Written requests decode to the intended series, in both versions.
 
 use std::collections::BTreeMap;
 

@@ -16,7 +16,7 @@ pub enum Version {
     V2,
 }
 
-/// What kind of metric a series belongs to.
+/// The metric type of a series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Metric {
     Counter = 1,
@@ -24,7 +24,7 @@ pub enum Metric {
     Histogram = 3,
 }
 
-/// What a series is at one moment.
+/// A series' value at one moment.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Point {
     Sample(Sample),

@@ -107,7 +107,7 @@ fn keys_and_values_are_limited_wherever_they_are() {
         })
     };
     let long = "abcdefghijk";
-    // (within the limit, beyond it, what is kept of it, reason)
+    // (within the limit, beyond it, after truncation, reason)
     let cases: Vec<(KeyValue, KeyValue, KeyValue, Rejection)> = vec![
         (
             pair("k", text(&long[..10])),
@@ -190,7 +190,7 @@ fn keys_and_values_are_limited_wherever_they_are() {
     );
 }
 
-/// Whoever looks at a value that was cut sees so, and by what; it has as many bytes as it may.
+/// A truncated value carries a marker that names the limit, and uses the full allowed length.
 #[test]
 fn a_value_that_was_cut_says_so_itself() {
     let limits = IngestLimits {
@@ -268,7 +268,7 @@ fn a_span_that_is_too_large_has_its_values_cut_before_it_is_given_up() {
     );
 }
 
-/// What an exporter is told names the limit, its value and its setting, and the trace where it is about one.
+/// The message to an exporter names the limit, its value and its setting, and the trace where it is about one.
 #[test]
 fn rejections_name_their_limit() {
     let limits = IngestLimits {

@@ -18,7 +18,7 @@ fn spans_of(trace: u8, count: u8, bytes: usize) -> Vec<Span> {
     (1..=count).map(of).collect()
 }
 
-/// The one sub-batch of a request, and what became of the request before it was limited.
+/// The single sub-batch of a request, and the request's outcome before trace limits.
 fn sub_batch_of(spans: Vec<Span>) -> (SubBatch, Outcome) {
     let body = body_of(spans);
     let scan = scan(&body, &IngestLimits::default(), one_shard).unwrap();
@@ -28,7 +28,7 @@ fn sub_batch_of(spans: Vec<Span>) -> (SubBatch, Outcome) {
     (routed.remove(0).sub_batch, outcome)
 }
 
-/// What is stored of a request, and what its sender is told, when trace 1 has `live` already.
+/// A request's stored part and outcome when trace 1 has `live` already.
 fn limited(spans: Vec<Span>, limits: &TraceLimits, live: TraceSize) -> (Option<SubBatch>, Outcome) {
     let (sub_batch, mut outcome) = sub_batch_of(spans);
     let size = |trace: &TraceId| if trace.0[0] == 1 { live } else { TraceSize::default() };
@@ -159,7 +159,7 @@ fn what_was_left_out_for_a_full_trace_may_be_sent_again() {
     assert_eq!(hash(0), None);
 }
 
-/// Whoever uses the former name limits what nobody else has, and to the same.
+/// The older whole-request API applies the same limits.
 #[test]
 #[expect(deprecated, reason = "it is kept for others")]
 fn a_whole_request_is_limited_likewise() {

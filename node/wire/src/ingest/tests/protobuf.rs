@@ -40,7 +40,7 @@ fn a_resource_or_scope_in_pieces_is_one() {
         message(1, &|| piece(late).encode_to_vec()),
     ];
     let body = field(1, &resource_spans.concat());
-    // What any other reader of protobuf makes of it.
+    // The result of a reference protobuf decoder.
     let expected = ExportTraceServiceRequest::decode(&body[..])
         .unwrap()
         .resource_spans
@@ -82,7 +82,8 @@ fn a_cut_request_is_refused_unless_it_ends_between_messages() {
     assert_eq!(scan(&[], &IngestLimits::default(), one_shard).unwrap().span_count(), 0);
 }
 
-/// A span, followed by fields that it has already or that belong elsewhere: what is stored is what prost makes of it.
+/// A span, followed by fields that it has already or that belong elsewhere: the stored span must match prost's
+/// decoding.
 #[test]
 fn a_field_that_is_sent_again_is_checked_and_counts_as_protobuf_says() {
     let field = |number: u32, bytes: &[u8]| {
@@ -139,7 +140,7 @@ fn a_field_that_is_sent_again_is_checked_and_counts_as_protobuf_says() {
         assert_eq!(theirs.is_ok(), good, "{what}");
         match scan(&body, &IngestLimits::default(), one_shard) {
             Ok(scan) => {
-                // What was accepted is whole after the table, too.
+                // The accepted span also survives the span table.
                 let kept = stored(scan);
                 assert_eq!(kept, [theirs.expect(what)], "{what}");
                 let mut table = model::SpanTable::new();
@@ -178,7 +179,7 @@ fn a_text_that_was_bad_and_is_sent_again_is_the_good_one() {
     }
 }
 
-/// The same for what spans share: pieces are joined, and each must be a message.
+/// Repeated fields of resources and scopes: pieces are joined, and each must be a message.
 #[test]
 fn a_schema_url_or_resource_that_is_sent_again_is_checked() {
     let field = |number: u32, bytes: &[u8]| {
@@ -282,8 +283,8 @@ fn every_field() -> ExportTraceServiceRequest {
     request
 }
 
-/// What we accept, prost reads, but for text that we repair; what prost reads and we refuse is an old group or nested too
-/// deeply. What we store of it, prost reads in any case.
+/// prost reads every input that we accept, except text that we repair. We refuse input that prost reads only for legacy
+/// groups or deep nesting. prost always reads the stored form.
 fn agrees_with_prost(body: &[u8]) -> Result<(), TestCaseError> {
     let theirs = ExportTraceServiceRequest::decode(body);
     match scan(body, &IngestLimits::default(), one_shard) {

@@ -1,4 +1,4 @@
-//! What is stored of a request, span by span, and in which parts.
+//! Tests a request's stored spans and their division into sub-batches.
 
 use super::*;
 
@@ -214,7 +214,8 @@ fn a_large_request_is_cut_into_the_same_parts_by_every_retry() {
     assert_eq!(hashes.len(), first.len());
 }
 
-/// What a span belongs to is known after it was read: taking it back leaves its neighbours of the same trace alone.
+/// A span's resource and scope are known only after it was read: rejecting it then leaves its neighbours of the same
+/// trace alone.
 #[test]
 fn spans_of_a_rejected_resource_or_scope_go_without_their_neighbours() {
     let long = || vec![pair("a key that is too long", text("v"))];

@@ -310,7 +310,7 @@ fn no_span_is_lost_for_being_mended() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Whatever bytes stand in a text, every span is stored, and what was valid is as it came.
+    /// With any bytes in a text, every span is stored and valid text is unchanged.
     #[test]
     fn any_bytes_in_a_text_cost_nothing_else(
         place in 0..PLACES.len(),

@@ -7,7 +7,7 @@ const RECEIVED: u64 = 1_700_000_000_000_000_000;
 /// A span: trace, start, end.
 type Times = (u8, u64, u64);
 
-/// What is stored of these spans.
+/// The stored times of these spans, and the outcome.
 fn placed(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outcome) {
     let spans = spans.iter().zip(1..).map(|((trace, start, end), id)| Span {
         trace_id: vec![*trace; 16],
@@ -72,6 +72,6 @@ fn spans_without_a_start_are_given_one() {
             "gave 1 span without a start time one: the end, else the start of the trace, else now".into()
         ))
     );
-    // Nobody knows what time it is.
+    // The time of receipt is unknown.
     assert_eq!(placed(&[(1, 0, 0)], 0).0, [(1, 0, 0)]);
 }

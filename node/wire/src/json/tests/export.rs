@@ -1,4 +1,4 @@
-//! What people send that is nearly OTLP/JSON: what is read of it, and what they are told.
+//! Input that is nearly OTLP/JSON: the spans read from it, and the warnings.
 
 use super::*;
 use crate::ingest::scan;
@@ -9,7 +9,7 @@ fn with(spans: &str) -> String {
     format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#)
 }
 
-/// How many spans are read, and what the sender is told.
+/// The number of spans read, and the warning for the sender.
 fn read_as(text: &[u8]) -> (usize, String) {
     let request = export(text).unwrap();
     let decoded = ExportTraceServiceRequest::decode(&request.message[..]).unwrap();
@@ -94,7 +94,7 @@ fn json_of_another_shape_is_named() {
         (spans, told.as_str()),
         (1, r#"field "span_id" is not understood, it is spelt "spanId""#)
     );
-    // What is no JSON is refused, whatever it begins like.
+    // Invalid JSON is refused, regardless of how it begins.
     for text in ["[", "[1", "[1,]", "[]x", "[] []", "[]\n{}", r#"{"resource_spans":[}"#] {
         assert!(export(text.as_bytes()).is_err(), "{text}");
     }
