@@ -1,5 +1,5 @@
-//! What it costs to count a span: `cargo bench -p vivace-span-metrics`. Prints nanoseconds per span, the best of several runs,
-//! and the ratio to appending the same spans to their table. The spans are those of `vivace load`.
+//! The cost of counting a span: `cargo bench -p vivace-span-metrics`. Prints nanoseconds per span, the best of several
+//! runs, and the ratio to appending the same spans to their table. The spans are those of `vivace load`.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 #![allow(clippy::expect_used, reason = "a benchmark may stop at the first surprise")]
@@ -17,7 +17,7 @@ const TABLES: u64 = 6;
 const SLICE: u32 = 8192;
 const BEGIN_UNIX_MS: u64 = 1_800_000_000_000;
 
-/// Names and what they count.
+/// The variants' names and processors.
 const VARIANTS: [(&str, &str); 4] = [
     ("spans", "processors: [span-metrics]"),
     ("edges", "processors: [service-graphs]"),

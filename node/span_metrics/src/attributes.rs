@@ -24,7 +24,7 @@ impl Attribute {
     }
 }
 
-/// Collects what combinations must tell apart.
+/// Collects the sources whose values distinguish combinations.
 #[derive(Debug, Default)]
 pub(crate) struct Sources(Vec<Source>);
 

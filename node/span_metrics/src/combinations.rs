@@ -1,7 +1,8 @@
-//! Which rows of a span table count in the same way, so that labels are made once per combination and not per row.
+//! The label cache: which rows of a span table count in the same way, so that labels are made once per combination and
+//! not per row.
 //!
-//! A combination is an operation and what its spans say of the sources that matter. Which ones do is seen when the first of
-//! them is looked at: what was asked then is asked of all others, in the same order, and nothing else is read.
+//! A combination is an operation plus its spans' values for the relevant sources. The first span determines which
+//! sources are relevant: the same ones are read for all others, in the same order, and nothing else is read.
 //!
 //! ```text
 //! operation ─► db.name? ─┬─ none ─► peer.service? ─┬─ none ──► made
@@ -29,14 +30,14 @@ const UNKNOWN: u32 = u32::MAX;
 #[derive(Debug)]
 enum Node<T> {
     Made(T),
-    /// What comes next depends on a source; `otherwise` is for spans that say nothing of it.
+    /// A branch on a source's value; `otherwise` is for spans that lack it.
     Asks {
         source: usize,
         otherwise: u32,
     },
 }
 
-/// What leads to a node.
+/// An edge of the decision tree.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Operation(u32),
@@ -56,7 +57,7 @@ pub(crate) struct Combinations<T> {
     texts: Interner,
 }
 
-/// What is known of all spans of a combination.
+/// The values common to all spans of a combination.
 pub(crate) struct Facts<'a> {
     pub(crate) resource: &'a Resource,
     pub(crate) name: &'a str,
@@ -68,7 +69,8 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// The text of a source, by its position. What is asked tells combinations apart, so ask for nothing in vain.
+    /// The text of a source, by its position. Every source that is read splits combinations, so read only the necessary
+    /// ones.
     pub(crate) fn source(&self, position: usize) -> Option<Arc<str>> {
         (self.ask)(position)
     }
@@ -92,7 +94,7 @@ impl<T> Combinations<T> {
         }
     }
 
-    /// Begins with a slice; [`Self::find`] is to be given what this returns. What was found before is no longer good.
+    /// Begins with a slice; pass the result to [`Self::find`]. Invalidates earlier results.
     pub(crate) fn look_at<'t>(&mut self, slice: &Slice<'t>, operations: &Operations) -> SourceValues<'t> {
         if self.nodes.len() > NODES_MAX {
             *self = Self::new(Arc::clone(&self.sources));
@@ -201,7 +203,7 @@ impl<T> Combinations<T> {
         new
     }
 
-    /// What was made of a combination.
+    /// The value cached for a combination.
     #[inline]
     pub(crate) fn made_mut(&mut self, combination: u32) -> Option<&mut T> {
         match self.nodes.get_mut(combination as usize)? {

@@ -1,4 +1,4 @@
-//! Requests between services: the metrics `traces_service_graph_*`.
+//! The service graph (requests between services): the metrics `traces_service_graph_*`.
 //!
 //! Every parent and child of different services are an edge, whatever their kinds: a gateway may have a single span. So are a
 //! client span and the server span below it, in one service too. Where it is clear that one side will not come, the other tells
@@ -26,12 +26,12 @@ use crate::slice::Slice;
 use crate::waiting_sides::{Place, PlacedSide, WaitingSides};
 use crate::weights::{PackedParts, Weights, spans};
 
-/// Who called, when nothing is known of it.
+/// The client name for an unknown caller.
 const USER: &str = "user";
 /// Pairs of sides whose label set is remembered.
 const KNOWN_MAX: usize = 20_000;
 
-/// Flags of a span that say whether its parent is in another process: that they are set, and what they say.
+/// Flags of a span that say whether its parent is in another process: a validity bit and the value.
 const REMOTE_KNOWN: u32 = 0x100;
 const REMOTE: u32 = 0x200;
 
@@ -83,7 +83,7 @@ impl ShardSpans {
         }
     }
 
-    /// Spans that went before it was clear who belongs to them.
+    /// Spans evicted before their pairing was settled.
     pub(crate) fn dropped(&self) -> u64 {
         self.recent.dropped()
     }
@@ -95,18 +95,18 @@ fn is_edge(parent: &Side, child: &Side) -> bool {
     is_call || parent.service != child.service
 }
 
-/// Whether it is a message rather than a request. What a consumer calls in turn is none.
+/// Whether the edge is a message rather than a request. A consumer's own calls are not messages.
 fn is_message(client: Option<&Side>, server: Option<&Side>) -> bool {
     let is = |side: Option<&Side>, role| side.is_some_and(|side| side.is_messaging && side.role == role);
     is(client, Role::Calls) || is(server, Role::Serves)
 }
 
-/// What is counted for one edge.
+/// The counters of one edge.
 #[derive(Debug)]
 struct Totals {
     /// Weighted.
     requests: u64,
-    /// The same of those that failed on either side.
+    /// The weighted count of requests that failed on either side.
     failed: Option<(SeriesStart, u64)>,
     server: Durations,
     client: Durations,
@@ -293,7 +293,7 @@ impl EdgeSets {
         }
     }
 
-    /// Of a label set.
+    /// The size of one label set.
     fn size(&self) -> SetSize {
         let Names {
             requests,
@@ -374,7 +374,7 @@ impl EdgeSets {
             if role == Role::Serves && *parent == [0; 8] {
                 self.count_edge(*trace, None, Some(half.with(side)), options, now);
             }
-            // Its parent is in the same process, so there is no edge between them.
+            // The span's parent is in the same process, so there is no edge between them.
             let is_local = flags & (REMOTE_KNOWN | REMOTE) == REMOTE_KNOWN && role != Role::Serves;
             let may_be_alone = role == Role::Calls && (side.database.is_some() || side.peer.is_some());
             let place = sides.hold(placed, recent.next_number(), |number| recent.has_gone(number));
@@ -401,7 +401,7 @@ impl EdgeSets {
         sides.shrink(|number| recent.has_gone(number));
     }
 
-    /// The same when nothing more comes.
+    /// Settles all remaining spans once no more will arrive.
     pub(crate) fn finish(&mut self, spans: &mut ShardSpans, options: &Options, now: Now) {
         let ShardSpans { recent, sides } = spans;
         let wait = self.wait;

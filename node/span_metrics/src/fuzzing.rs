@@ -31,7 +31,7 @@ static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
     Options::of(&settings.span_metrics, "").expect("they name processors")
 });
 
-/// The first byte says how long the resource is. What can be stored is counted, and its series are as they should be.
+/// The first byte says how long the resource is. A storable span must be counted and yield valid series.
 pub fn metrics_of_span(bytes: &[u8]) {
     let Some((length, rest)) = bytes.split_first() else {
         return;

@@ -9,7 +9,7 @@ use crate::native::NativeDurations;
 use crate::series::{Exemplar, Histogram, Value};
 use crate::weights::spans;
 
-/// What histograms of one metric look like.
+/// The kind and bucket bounds of one metric's histograms.
 #[derive(Debug, Clone)]
 pub(crate) struct HistogramForm {
     kind: HistogramKind,
@@ -42,7 +42,7 @@ impl HistogramForm {
         }
     }
 
-    /// About what one histogram takes on the heap.
+    /// Approximate heap size of one histogram.
     pub(crate) fn heap_bytes(&self) -> usize {
         match self.kind {
             HistogramKind::Classic => self.nanos.len() * 8 + 8,

@@ -1,8 +1,9 @@
-//! The label sets of one metric family, with what is counted for each: admitted up to a limit, ended when nothing came for a
-//! while.
+//! The cardinality limit: one metric family's label sets and their counters, admitted up to a limit and expired when
+//! idle.
 //!
-//! What comes beyond the limit is counted in one overflow set per service, so that sums by service stay right. Invariants:
-//! - an admitted set stays until it is stale, whoever else comes;
+//! Label sets beyond the limit are counted in one overflow set per service, so that sums by service stay right.
+//! Invariants:
+//! - an admitted set stays until it is stale, regardless of newer sets;
 //! - whatever is counted is counted in exactly one set.
 
 use std::hash::BuildHasher;
@@ -21,7 +22,7 @@ const OVERFLOW: &str = "metric_overflow";
 const OVERFLOW_SERVICES_MAX: usize = 1000;
 /// Label sets of overflow that are told apart, to say how many there are.
 const OVERFLOWED_MAX: usize = 100_000;
-/// What a set costs beside its labels and values: places in maps, allocations.
+/// A set's overhead beside its labels and values: places in maps, allocations.
 const SET_BYTES: usize = 160;
 
 /// When something happens.
@@ -41,7 +42,7 @@ pub(crate) struct SeriesStart {
 
 impl SeriesStart {
     pub(crate) fn new(now: Now) -> Self {
-        // What is counted at this moment came before it.
+        // The series must start before the spans counted at this moment.
         let started_ms = now.unix_ms.saturating_sub(1);
         Self {
             started_ms,
@@ -65,15 +66,15 @@ impl SeriesStart {
     }
 }
 
-/// What a label set takes beside its labels.
+/// A label set's size, excluding its labels.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SetSize {
-    /// Of its value on the heap, in bytes.
+    /// Heap bytes of the value.
     pub(crate) heap: usize,
     pub(crate) text: PageText,
 }
 
-/// One label set and what is counted for it.
+/// One label set and its counters.
 #[derive(Debug)]
 pub(crate) struct Set<V> {
     pub(crate) labels: Labels,
@@ -161,7 +162,7 @@ impl<V> LabelSets<V> {
         self.insert(labels, (memory, page), true, now, new_value())
     }
 
-    /// What a set takes in memory.
+    /// A set's memory usage.
     fn bytes(labels: &Labels, size: SetSize) -> usize {
         SET_BYTES + size_of::<Set<V>>() + labels.heap_bytes() + size.heap
     }
@@ -217,13 +218,14 @@ impl<V> LabelSets<V> {
         Some(&mut set.value)
     }
 
-    /// The same for one of many increments: [`Self::count`] has to follow once for all of them, or the set goes stale.
+    /// A set's value, for one of many increments: [`Self::count`] has to follow once for all of them, or the set goes
+    /// stale.
     #[inline]
     pub(crate) fn value_mut(&mut self, id: SetId) -> Option<&mut V> {
         self.sets.get_mut(id.0 as usize).map(|set| &mut set.value)
     }
 
-    /// Ends what had no increments for so long.
+    /// Expires the sets that had no increments for `stale_after`.
     pub(crate) fn expire(&mut self, now: Now, stale_after: Duration) {
         let is_fresh = |last: Duration| now.monotonic.saturating_sub(last) < stale_after;
         self.overflowed.retain(|_, seen| {

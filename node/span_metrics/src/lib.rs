@@ -9,7 +9,7 @@
 //! ```
 //! Counts are integers (see [`model::weight`]), so totals do not depend on the order in which spans are counted.
 //!
-//! Out of scope: which spans a node counts (`shard::span_counter`), and who reads the series (`server::span_metrics`).
+//! Out of scope: which spans a node counts (`shard::span_counter`), and exporting the series (`server::span_metrics`).
 
 mod attributes;
 mod combinations;

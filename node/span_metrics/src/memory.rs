@@ -1,7 +1,7 @@
 //! Budgets of bytes: the memory that all counters of a node share, and the text of a tenant's page.
 //!
-//! Label sets leave an eighth of a budget to what must have room however many of them there are: of the memory to recent
-//! spans, without which there is no service graph; of the page to overflow sets.
+//! Label sets leave an eighth of each budget in reserve: of the memory for recent spans, without which there is no
+//! service graph; of the page for overflow sets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +26,7 @@ impl Memory {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether what is held is within the limit.
+    /// Whether usage is within the limit.
     pub(crate) fn fits(&self) -> bool {
         self.bytes() <= self.bytes_max
     }
@@ -42,7 +42,7 @@ impl Memory {
         self.has_room().then_some(share)
     }
 
-    /// Takes a share whether or not it fits: for what has a bound of its own.
+    /// Takes a share whether or not it fits: for data that has a bound of its own.
     pub(crate) fn take_anyway(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Reservation {
@@ -55,7 +55,7 @@ impl Memory {
 /// The budgets from which label sets take their shares.
 #[derive(Debug, Clone)]
 pub(crate) struct Budgets {
-    /// Of the node.
+    /// The node-wide memory budget.
     pub(crate) memory: Arc<Memory>,
     /// Text at `/metrics/spans`, of the tenant.
     pub(crate) page: Arc<Memory>,

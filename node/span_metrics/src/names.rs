@@ -1,4 +1,4 @@
-//! Words of Tempo's metrics generator, and span names without what changes from call to call.
+//! Names used by Tempo's metrics generator, and the normalization of span names that contain numbers or ids.
 
 /// Labels of `SpanKind`, by its number.
 pub(crate) const KINDS: [&str; 6] = [
@@ -12,7 +12,7 @@ pub(crate) const KINDS: [&str; 6] = [
 /// Labels of `StatusCode`, by its number.
 pub(crate) const STATUSES: [&str; 3] = ["STATUS_CODE_UNSET", "STATUS_CODE_OK", "STATUS_CODE_ERROR"];
 
-/// What stands for a number or an id.
+/// The placeholder for a number or an id.
 const ANY: &str = "<_>";
 /// Shorter hexadecimal words may be words: `feed`, `added`.
 const HEX_DIGITS_MIN: usize = 8;

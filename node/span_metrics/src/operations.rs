@@ -1,5 +1,5 @@
-//! Numbers the operations of a span table: a resource's spans with the same name, kind and status. Most of what is to be known
-//! of a span is known of its operation, and a table has few.
+//! Numbers the operations of a span table: a resource's spans with the same name, kind and status. The operation
+//! determines most of a span's labels, and a table has few.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use crate::resource::Resource;
 use crate::slice::Slice;
 
-/// What the dense columns of a table say of a span, by the table's own numbers.
+/// A span's values in the table's dense columns, as the table's own ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Numbers {
     resource: u32,
@@ -17,7 +17,7 @@ struct Numbers {
     status: u8,
 }
 
-/// What all spans of an operation have in common.
+/// The fields common to all spans of an operation.
 #[derive(Debug)]
 pub(crate) struct Operation {
     pub(crate) resource: Arc<Resource>,

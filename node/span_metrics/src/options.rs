@@ -1,4 +1,4 @@
-//! What is counted for one tenant.
+//! One tenant's span metrics options.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// What the settings say of this tenant; `None` if nothing is counted for it.
+    /// The tenant's options from the settings; `None` if nothing is counted for it.
     pub fn of(settings: &SpanMetricsSettings, tenant: &str) -> Option<Self> {
         let mut generator = settings.of(tenant);
         // Scrapers read text, which has no native histograms.

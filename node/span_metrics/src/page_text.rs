@@ -1,7 +1,7 @@
 //! How much text a label set is at `/metrics/spans`, where every line repeats its labels.
 //!
-//! Scrapers read that page whole or not at all, so its size is bounded where label sets are admitted: what does not fit is
-//! counted together with others. `server::span_metrics::page` writes it.
+//! Scrapers read that page whole or not at all, so its size is bounded where label sets are admitted: the excess goes
+//! to overflow sets. `server::span_metrics::page` writes it.
 
 use crate::histogram::HistogramForm;
 use crate::series::Labels;
@@ -9,7 +9,7 @@ use crate::series::Labels;
 /// Text of one tenant's operations on one node, whose names may hold ids. An eighth of it is left to overflow sets
 /// ([`crate::Memory`]).
 pub(crate) const OPERATIONS_BYTES_MAX: usize = 56 << 20;
-/// The same of edges, targets and hosts together.
+/// The page budget for edges, targets and hosts together.
 pub(crate) const OTHERS_BYTES_MAX: usize = 24 << 20;
 
 /// Braces, a space, a value and the end of the line.

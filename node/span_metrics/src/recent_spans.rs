@@ -1,7 +1,7 @@
 //! Spans of one shard that came lately, to find every parent and child that belong together.
 //!
-//! A span is only appended when it comes. Parents are looked for when somebody reads the metrics, and when there are many spans:
-//! all at once, in an index that lives no longer than that. Invariants:
+//! A span is only appended when it comes. Parents are looked for when the metrics are read, and when there are many
+//! spans: all at once, in an index that lives no longer than that. Invariants:
 //! - a parent and its child meet if they came within the wait of each other, in whichever order;
 //! - a child meets its parent once, and a span that came twice counts as one;
 //! - where client and server have the same id, as Zipkin's do, the client is the server's parent, and further children are the
@@ -26,7 +26,7 @@ const ROOM_MIN: usize = 1000;
 /// No parent.
 const NONE: [u8; 8] = [0; 8];
 
-/// A span with what its counterparts need of it.
+/// A span, reduced to the fields needed for pairing.
 #[derive(Debug)]
 pub(crate) struct RecentSpan<H> {
     pub(crate) trace: TraceId,
@@ -57,7 +57,7 @@ impl Millis {
     }
 }
 
-/// What is found out about spans.
+/// The result of pairing spans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome<'h, H> {
     /// A parent and its child.
@@ -65,7 +65,7 @@ pub(crate) enum Outcome<'h, H> {
     /// No child came.
     Alone {
         half: &'h H,
-        /// Its time is not over: one may still come.
+        /// The wait is not over, so a counterpart may still arrive.
         is_early: bool,
     },
 }
@@ -143,7 +143,7 @@ impl<H> RecentSpans<H> {
         self.give_room_back();
     }
 
-    /// The same for the last time: all go.
+    /// Pairs the spans one last time and removes them all.
     pub(crate) fn finish(
         &mut self,
         wait: Duration,
@@ -225,7 +225,7 @@ impl<H> RecentSpans<H> {
         }
     }
 
-    /// What is held is counted by the spans, so there must not be room for many times as many.
+    /// Memory is charged per span, so the capacity must not exceed the length many times over.
     fn give_room_back(&mut self) {
         let room = self.spans.len().max(ROOM_MIN) * 2;
         if self.spans.capacity() > room * 2 {
@@ -234,7 +234,7 @@ impl<H> RecentSpans<H> {
         self.memory.resize(self.spans.len() * Self::BYTES);
     }
 
-    /// Spans that went before it was clear who belongs to them.
+    /// Spans evicted before their pairing was settled.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -285,7 +285,7 @@ mod tests {
         }
     }
 
-    /// What is told of spans, which are settled after each of `settled`. Everybody is a pair.
+    /// The outcomes for spans, which are settled after each of `settled`. Every parent and child form a pair.
     fn run(coming: &[Coming], settled: &[bool]) -> Vec<String> {
         let memory = Memory::new(usize::MAX);
         let mut spans = RecentSpans::new(&memory);
@@ -319,7 +319,7 @@ mod tests {
             (&[(0, 1, 0), (1, 2, 1), (9, 3, 1)], &["0>1", "0>2", "1.", "2."]),
             // Each of them came twice.
             (&[(0, 1, 0), (1, 2, 1), (2, 1, 0), (3, 2, 1)], &["0>1", "1."]),
-            // It names itself.
+            // The span is its own parent.
             (&[(0, 1, 1)], &["0."]),
         ] {
             for settled in [&[][..], &[true; 4], &[false, true]] {

@@ -17,7 +17,7 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// Reads an owner blob of a span table. What cannot be read is left out: ingest refuses it.
+    /// Reads an owner blob of a span table. Malformed data is left out: ingest refuses it.
     pub(crate) fn read(blob: &[u8]) -> Self {
         Self::try_read(blob).unwrap_or_default()
     }

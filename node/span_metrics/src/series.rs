@@ -1,4 +1,4 @@
-//! Series with their values at one moment: what the counters show, and what scrapers and remote write read.
+//! Series with their values at one moment: the counters' output, read by scrapers and remote write.
 //!
 //! Invariants:
 //! - Labels are sorted by name, no name is there twice, and no value is empty.
@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use model::TraceId;
 
-/// The labels of a series without its name. Copies share one allocation, so that a reader can keep what it made of them.
+/// The labels of a series without its name. Copies share one allocation, so that a reader can cache values derived from
+/// them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Labels(Arc<[(Arc<str>, Arc<str>)]>);
 
@@ -30,7 +31,7 @@ impl Labels {
         self.pair(name).map(|(_, value)| &**value)
     }
 
-    /// The same, to be kept.
+    /// An owned copy of a label's value.
     pub(crate) fn value(&self, name: &str) -> Option<Arc<str>> {
         self.pair(name).map(|(_, value)| Arc::clone(value))
     }
@@ -50,7 +51,7 @@ impl Labels {
         self.iter().map(bytes).sum()
     }
 
-    /// What the labels take, names not counted: those are shared.
+    /// Heap size of the labels, excluding the names, which are shared.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.0.iter().map(|(_, value)| 48 + value.len()).sum()
     }

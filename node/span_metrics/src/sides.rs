@@ -1,4 +1,4 @@
-//! What a span says of the edges that it is one side of: towards its parent, and towards its children.
+//! A span as one endpoint of service graph edges: toward its parent, and toward its children.
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
@@ -18,15 +18,15 @@ const CLIENT: u8 = 3;
 const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 const ERROR: u8 = 2;
-/// Sides after which those are looked for that nobody needs any more.
+/// The minimum number of sides at which unused ones are evicted.
 const KNOWN_MIN: usize = 10_000;
 
-/// What a span's kind says of its edges.
+/// A span's role in edges, derived from its kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Role {
-    /// It calls or sends.
+    /// A client or producer.
     Calls,
-    /// It serves or receives.
+    /// A server or consumer.
     Serves,
     /// Nothing: its parent and children are of its own service, if they do not say otherwise.
     Neither,
@@ -45,9 +45,9 @@ pub(crate) struct Side {
     pub(crate) is_filtered: bool,
     /// The database that it called, as it is named if it sends no spans.
     pub(crate) database: Option<Arc<str>>,
-    /// Whether a span of what it called was ever seen.
+    /// Whether a span of the callee was ever seen.
     pub(crate) is_answered: AtomicBool,
-    /// What it says of the other side, where that may send no spans.
+    /// The peer's name according to this span, for peers that may send no spans.
     pub(crate) peer: Option<Arc<str>>,
     /// Values of the dimensions, in their order.
     pub(crate) dimensions: Box<[Option<Arc<str>>]>,
@@ -73,7 +73,7 @@ impl Side {
 pub(crate) struct Sides {
     known: HashTable<Arc<Side>>,
     hasher: DefaultHashBuilder,
-    /// With so many, those go that nobody else holds.
+    /// At this many sides, those without other references are evicted.
     known_max: usize,
 }
 
@@ -149,7 +149,7 @@ impl SideRules {
             Role::Serves => facts.source(self.root).is_some(),
             Role::Neither => false,
         };
-        // A resource says what it is itself, and not whom it talks to.
+        // Only span attributes count: a resource describes itself, not its peer.
         let peer = || self.peers.iter().find_map(|attribute| attribute.of_span(facts));
         Some(Side {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),

@@ -1,5 +1,5 @@
-//! What spans say beside resource, name, kind and status, as far as somebody asks: as numbers, which are quick to compare, and
-//! as texts, which are made only of what is new.
+//! Lazy access to span values beyond resource, name, kind and status: as ids for fast comparison, and as text only for
+//! new values.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl<'t> SourceValues<'t> {
         }
     }
 
-    /// What `row` says, if anything. No later call may ask for a row above.
+    /// The source's value at `row`, if any. No later call may ask for a row above.
     #[inline]
     pub(crate) fn get(&mut self, source: usize, row: u32) -> Option<SourceValue<'t>> {
         match self.columns.get_mut(source)? {
@@ -104,7 +104,7 @@ impl<'t> SourceValues<'t> {
                 for (column, at) in columns {
                     if reaches(column.rows(), at, row) {
                         let value = SourceValue::Attribute(column, *at);
-                        // Of values of several types the last one counts that has a text.
+                        // With values of several types, the last one that has a text form wins.
                         if found.is_none() || value.text().is_some() {
                             found = Some(value);
                         }

@@ -1,4 +1,4 @@
-//! From what is known of a span to its labels in the metrics `traces_spanmetrics_*` and `traces_target_info`.
+//! Derives a span's labels in the metrics `traces_spanmetrics_*` and `traces_target_info`.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ struct Mapping {
     join: Box<str>,
 }
 
-/// What `traces_target_info` needs.
+/// The inputs of `traces_target_info`.
 #[derive(Debug)]
 struct Target {
     job: Arc<str>,

@@ -16,7 +16,7 @@ use crate::slice::Slice;
 use crate::span_labels::{SERVICE, SpanLabels};
 use crate::weights::{Weights, spans};
 
-/// What is counted for one label set.
+/// The counters of one label set.
 #[derive(Debug)]
 struct Totals {
     /// Spans, weighted.
@@ -98,7 +98,7 @@ impl SpanSets {
         }
     }
 
-    /// Of a label set.
+    /// The size of one label set.
     fn size(&self) -> SetSize {
         let Names {
             calls, latency, size, ..
@@ -233,7 +233,7 @@ impl SpanSets {
         self.infos.expire(now, stale_after);
     }
 
-    /// Changes whenever what [`Self::combinations`] made is no longer good.
+    /// Changes whenever the results of [`Self::combinations`] become invalid.
     pub(crate) fn version(&self) -> u64 {
         self.sets.version() + self.infos.version()
     }

@@ -1,4 +1,4 @@
-//! All that one node counts for one tenant.
+//! Span metrics are counted here: one tenant's RED metrics, service graph and hosts on one node.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,17 +34,17 @@ pub struct ShardKey(pub u64);
 #[derive(Debug)]
 pub struct TenantCounters {
     options: Options,
-    /// Of spans and of edges.
+    /// The sampling weight rules for spans and for edges.
     weights: (WeightRule, WeightRule),
-    /// Of the label sets of operations.
+    /// Budgets for the label sets of operations.
     operations: Budgets,
-    /// Of all others, which names of operations must not crowd out.
+    /// Budgets for all other label sets, which operation names must not crowd out.
     others: Budgets,
     spans: Option<SpanSets>,
     edges: Option<EdgeSets>,
-    /// Those of which edges may still be found.
+    /// Recent spans that may still form edges, by shard.
     recent: HashMap<ShardKey, ShardSpans>,
-    /// Of shards that were let go.
+    /// Dropped spans of shards that this node no longer leads.
     dropped_spans: u64,
     hosts: Option<HostSets>,
     counted_spans: u64,
@@ -56,7 +56,7 @@ pub struct TenantCounters {
     version: u64,
 }
 
-/// What was found out about one span table, to be kept from slice to slice of it.
+/// Results cached for one span table, reused across its slices.
 #[derive(Debug, Default)]
 pub struct TableNotes {
     operations: Operations,
@@ -64,7 +64,7 @@ pub struct TableNotes {
     edges: Option<Combinations<Option<PlacedSide>>>,
     hosts: HostsByResource,
     weights: Weights,
-    /// Of the counters and of their label sets.
+    /// The versions of the counters and their label sets for which these notes are valid.
     versions: (u64, u64, u64),
 }
 
@@ -213,7 +213,7 @@ impl TenantCounters {
         }
     }
 
-    /// All series, as they are now. What came before `now` has been counted.
+    /// All series, as they are now. Spans that arrived before `now` have been counted.
     pub fn collect(&mut self, now: Now) -> Vec<Series> {
         self.expire(now);
         self.settle(now);
@@ -287,7 +287,7 @@ impl TenantCounters {
         self.edges.as_ref().map_or(0, EdgeSets::edges)
     }
 
-    /// Spans that went before it was clear who belongs to them, because there were too many.
+    /// Spans evicted before their pairing was settled, because there were too many.
     pub fn dropped_spans(&self) -> u64 {
         self.dropped_spans + self.recent.values().map(ShardSpans::dropped).sum::<u64>()
     }

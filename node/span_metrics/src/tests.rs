@@ -308,7 +308,7 @@ fn a11_spans_that_ended_long_ago_are_not_counted() {
     let root = span(1, 0, "shop", "a", SERVER, 0, 0);
     world.send(std::slice::from_ref(&root), at(45));
     world.send(std::slice::from_ref(&root), at(2 * 3600));
-    // Its sender's clock is ahead.
+    // This span's sender's clock is ahead.
     let ahead = span(1, 0, "shop", "a", SERVER, 4 * 3_600_000, 0);
     world.send(&[ahead], at(2 * 3600));
     world.counters.end();
@@ -503,9 +503,9 @@ fn targets_and_hosts_are_series_too() {
         ("k8s.pod.name", "shop-1"),
         ("secret", "x"),
         ("2nd", "x"),
-        // Their labels would be there twice.
+        // These attributes would duplicate existing labels.
         ("k8s_pod_name", "x"),
-        // Those of the target are its own.
+        // Attributes must not override the target's own labels.
         ("job", "nightly"),
         ("instance", "i-0abc"),
         ("service", "y"),

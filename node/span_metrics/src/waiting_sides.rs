@@ -74,7 +74,7 @@ impl WaitingSides {
         Place(self.places.len() as u32 - 1)
     }
 
-    /// Gives places back that nobody needs any more, after there were many sides.
+    /// Frees unused slots after a peak.
     pub(crate) fn shrink(&mut self, has_gone: impl Fn(u32) -> bool) {
         while self.places.pop_if(|place| has_gone(place.newest)).is_some() {}
         if self.places.capacity() > 4 * self.places.len().max(LOOKS) {
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(sides.hold(&mut first, 2, all_wait), of_first);
         let of_third = sides.hold(&mut third, 3, |number| number < 2);
         assert_eq!(of_third, of_second);
-        // It finds another one there now.
+        // The remembered slot now holds another side.
         let of_second = sides.hold(&mut second, 4, all_wait);
         let held = [of_first, of_second, of_third].map(|place| sides.get(place).unwrap().id);
         assert_eq!((held, sides.places.len()), ([1, 2, 3], 3));

@@ -133,7 +133,7 @@ fn a9_halves_meet_within_their_time_unless_the_leader_changes() {
     }
 }
 
-/// Whatever their kinds, and whichever comes first: gateways and proxies often have a single span.
+/// For any kinds and either order of arrival: gateways and proxies often have a single span.
 #[test]
 fn every_parent_and_child_of_different_services_are_an_edge() {
     for kinds in 0..36 {
