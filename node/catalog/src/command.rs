@@ -1,4 +1,4 @@
-//! What can be asked of the catalog, and how it answers.
+//! The catalog's commands, results and errors.
 
 use model::{BlockId, LogIndex, TenantId};
 
@@ -11,24 +11,23 @@ pub enum Command {
     ///
     /// No object and no blocks when the entries hold no span that is to be kept; the watermark still moves.
     AddBlock {
-        /// Whose log.
         group: GroupKey,
         /// Must be the watermark.
         from: LogIndex,
         /// The new watermark.
         to: LogIndex,
-        /// What was uploaded.
+        /// The uploaded object, if any.
         object: Option<ObjectRecord>,
         /// One per tenant.
         records: Vec<BlockRecord>,
     },
-    /// A compaction: the new blocks hold what the old ones held.
+    /// A compaction: the new blocks hold the spans of the old ones.
     Replace {
         /// All must be there, of one tenant.
         old: Vec<BlockId>,
-        /// What was uploaded.
+        /// The uploaded objects.
         objects: Vec<ObjectRecord>,
-        /// Of the same tenant.
+        /// The new blocks, of the same tenant as the old ones.
         records: Vec<BlockRecord>,
     },
     /// An import: a block whose spans were in no log. Needs feature level 1.
@@ -49,11 +48,10 @@ pub enum Command {
     },
     /// A new merged trace-id index, and old ones that it makes superfluous. Either may be left out.
     PutTraceIndex {
-        /// Whose.
         tenant: TenantId,
         /// All must be there, of this tenant.
         old: Vec<ObjectId>,
-        /// What was uploaded.
+        /// The uploaded index.
         new: Option<TraceIndexRecord>,
     },
     /// The object is about to be uploaded: from here on until it is named it is this cluster's to delete.
@@ -80,11 +78,11 @@ pub enum DeleteReason {
     Retention,
     /// The tenant is gone.
     TenantRemoved,
-    /// Somebody asked for it.
+    /// An operator requested the deletion.
     Operator,
 }
 
-/// What a command did.
+/// The effect of a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Change {
     /// Blocks that became visible.
@@ -101,7 +99,7 @@ pub enum CatalogError {
     /// Not open, or retired.
     #[error("generation {group} is not covered by the catalog")]
     UnknownGroup { group: GroupKey },
-    /// Somebody else flushed, or this is a second try of a flush that was taken: look at the watermark.
+    /// Another leader flushed, or this retries an accepted flush: check the watermark.
     #[error("generation {group} is covered up to {watermark}, the flush starts at {from}")]
     NotContiguous {
         group: GroupKey,
@@ -111,7 +109,7 @@ pub enum CatalogError {
     /// Covers nothing.
     #[error("empty range ({from}, {to}]")]
     EmptyRange { from: LogIndex, to: LogIndex },
-    /// It still has entries outside blocks.
+    /// The generation still has entries outside blocks.
     #[error("generation {group} is covered up to {watermark}, its last entry is {last}")]
     NotCovered {
         group: GroupKey,

@@ -1,9 +1,9 @@
 //! The bytes of commands and of the whole catalog: a format byte, then protobuf fields without a schema file.
 //!
-//! Fields are only ever added, with new numbers; a reader passes over those it does not know, so a newer leader may send
-//! an older follower more than it needs. What changes the meaning of a command gets a new command, and the ring's feature
-//! level keeps it from being proposed before every node knows it. Equal values have equal bytes: fields are written in
-//! order and maps are sorted.
+//! Fields are only ever added, with new numbers; a reader passes over those it does not know, so a newer leader may
+//! send an older follower more than it needs. A change of meaning gets a new command, and the ring's feature level
+//! keeps it from being proposed before every node knows it. Equal values have equal bytes: fields are written in order
+//! and maps are sorted.
 
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl Command {
             };
             Ok(())
         })?;
-        // Also what an unknown command looks like: a member that cannot apply it must not go on as if it had.
+        // An unknown command also ends here: a member that cannot apply it must not go on as if it had.
         command.ok_or(DecodeError::Missing("command"))
     }
 }

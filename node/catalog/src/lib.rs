@@ -1,12 +1,13 @@
-//! Which blocks exist and which parts of which logs they cover. Pure: commands in, state out, no IO, no clock.
+//! The block catalog: which blocks exist and which parts of which logs they cover. Pure: commands in, state out, no IO,
+//! no clock.
 //!
 //! The ring replicates it; every node has the same one. Readers hold a [`CatalogView`], which never changes.
 //!
 //! Invariants:
 //! - **Contiguity.** A flush covers (from, to] of one generation's log and is taken only if `from` is that generation's
-//!   watermark, which then becomes `to`. So no entry is in two blocks and none is skipped, whoever flushed: a deposed
-//!   leader, or one that lost the reply and tries again, is refused. This one rule gives fencing, crash safety and
-//!   exactly-once visibility.
+//!   watermark, which then becomes `to`. So no entry is in two blocks and none is skipped, whichever node flushed: a
+//!   deposed leader, or one that lost the reply and tries again, is refused. This one rule gives fencing against split
+//!   brain, crash safety and exactly-once visibility.
 //! - **All or nothing.** [`Command::Replace`] is taken only if every old block is still there and every new one is new;
 //!   otherwise nothing changes.
 //! - **Nothing is deleted while it may be read.** An object leaves the catalog when no block is in it any more, and is
@@ -15,12 +16,13 @@
 //!   replaced without a block being any more or less visible, and leave with the tenant's last block.
 //! - **Names do not wait.** A flush whose object was named more than [`NAME_AGE_MAX_NANOS`] ago is refused. The collector
 //!   of orphans deletes objects of twice that age that are not in the catalog, so it can never race a slow upload.
-//! - **Announced before uploaded.** Whoever uploads an object has announced it here first, after its content was complete.
-//!   So an object in the bucket that was never announced was not uploaded under this catalog, but perhaps under a newer copy
-//!   of it, and the collector leaves it alone (`shard::garbage_collector`).
+//! - **Announced before uploaded.** Every object is announced here first, after its content was complete. So an object
+//!   in the bucket that was never announced was not uploaded under this catalog, but perhaps under a newer copy of it,
+//!   and the collector leaves it alone (`shard::garbage_collector`).
 //!
-//! Out of scope: generations and their seals (the ring, which calls [`Catalog::open_group`] and [`Catalog::retire_group`]),
-//! what is in a block (`block`), which blocks to merge or to delete (compaction, retention).
+//! Out of scope: generations and their seals (the ring, which calls [`Catalog::open_group`] and
+//! [`Catalog::retire_group`]), a block's contents (`block`), which blocks to merge or to delete (compaction,
+//! retention).
 
 mod adopt;
 mod command;
@@ -45,7 +47,7 @@ use seeded_bugs::SeededBug;
 
 /// How long an object is kept after no block is in it any more: the longest query plus as much again.
 pub const DELETE_GRACE_NANOS: u64 = 3_600 * NANOS_PER_SECOND;
-/// How old the name of a flushed object may be. Half of what the collector of orphans waits.
+/// How old the name of a flushed object may be. Half of the garbage collector's grace period.
 pub const NAME_AGE_MAX_NANOS: u64 = 12 * 3_600 * NANOS_PER_SECOND;
 /// Most blocks a catalog holds: about 300 MB of state, far beyond where older records should have been folded away.
 pub const BLOCKS_MAX: usize = 1_000_000;
@@ -63,7 +65,6 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 pub struct GroupKey {
     /// The shard.
     pub shard: ShardId,
-    /// Its generation.
     pub generation: Generation,
 }
 
@@ -102,7 +103,7 @@ impl Catalog {
         Self::default()
     }
 
-    /// What readers see. Costs nothing; stays as it is while the catalog goes on.
+    /// An immutable snapshot for readers; free to take.
     pub fn view(&self) -> &Arc<CatalogView> {
         &self.view
     }
@@ -361,7 +362,7 @@ impl Catalog {
         }
     }
 
-    /// Takes in what another catalog, or a part of one, names; what is known already stays as it is. For a catalog that is
+    /// Adds the records of another catalog, or of a part of one; existing records are unchanged. For a catalog that is
     /// put together from the object store, before anybody uses it. Says how many blocks were new.
     ///
     /// Errors: [`CatalogError::Full`], and nothing changed.
@@ -412,19 +413,19 @@ impl Catalog {
         Ok(new)
     }
 
-    /// The state to change, under the next revision. Readers keep what they have.
+    /// The state to change, under the next revision. Readers keep their snapshots.
     fn edit(&mut self) -> &mut CatalogView {
         let view = Arc::make_mut(&mut self.view);
         view.revision += 1;
         view
     }
 
-    /// Names what `view` names and goes on from there.
+    /// A catalog that starts from `view`.
     pub fn of(view: CatalogView) -> Self {
         Self { view: Arc::new(view) }
     }
 
-    /// The ring's time was put back to `now`: what waits for its deletion waits no longer than if it had begun now.
+    /// The ring's time was put back to `now`: a pending deletion waits no longer than if it had begun now.
     pub fn wait_anew(&mut self, now: RingTime) {
         let latest = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
         if self
@@ -462,7 +463,7 @@ fn check_name_age(object: ObjectId, now: RingTime) -> Result<(), CatalogError> {
     Ok(())
 }
 
-/// Adds blocks that were checked; stamps what only the catalog knows.
+/// Refuses a change that would exceed the maximum number of blocks.
 fn check_room(staying: usize, coming: usize) -> Result<(), CatalogError> {
     let (blocks, blocks_max) = (staying + coming, BLOCKS_MAX);
     if blocks > blocks_max {

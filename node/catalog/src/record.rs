@@ -1,4 +1,4 @@
-//! What the catalog knows about a block: enough to plan a query and to read the block without opening its footer.
+//! A block's metadata in the catalog: enough to plan a query and to read the block without opening its footer.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,7 +34,6 @@ impl ByteRange {
 /// Entries of one generation's log: above `from`, up to and including `to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRange {
-    /// Whose log.
     pub group: GroupKey,
     /// Exclusive.
     pub from: LogIndex,
@@ -45,21 +44,21 @@ pub struct LogRange {
 /// One object in the bucket. A flush puts the blocks of all its tenants into one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectRecord {
-    /// Its name's unique part.
+    /// The unique part of the object's name.
     pub id: ObjectId,
-    /// Its key in the bucket, relative to the cluster's prefix.
+    /// The key in the bucket, relative to the cluster's prefix.
     pub path: Arc<str>,
-    /// Its length.
+    /// The object's size.
     pub bytes: u64,
     /// Where its Parquet footer is.
     pub footer: ByteRange,
     /// xxh3-64 of all its bytes, as its writer computed it.
     pub checksum: u64,
-    /// What the store called this version of it; `None` for stores that do not say.
+    /// The ETag of this version; `None` if the store gives none.
     pub etag: Option<Arc<str>>,
 }
 
-/// Traces of a block that may also be in other blocks, so that a query knows what it has to join.
+/// Traces of a block that may also be in other blocks, so that a query knows which to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SplitTraces {
     /// These, sorted. May name traces that are not split after all.
@@ -89,7 +88,7 @@ pub struct BlockExtent {
 }
 
 impl BlockExtent {
-    /// Of a block with the spans of all these. What it shares with others is for its maker to find out.
+    /// The extent of a merge of these blocks. The caller determines the traces shared with other blocks.
     pub fn merged<'a>(records: impl IntoIterator<Item = &'a BlockRecord>) -> Self {
         let (mut times, mut hashes) = (TimeCoverage::default(), Some((u64::MAX, 0)));
         let mut is_thinned = false;
@@ -113,17 +112,16 @@ impl BlockExtent {
 pub struct BlockRecord {
     /// Names the block for ever.
     pub id: BlockId,
-    /// Whose spans.
     pub tenant: TenantId,
     /// The object it is in.
     pub object: ObjectId,
-    /// Its row groups in the object; they hold no other tenant.
+    /// The block's row groups in the object; they hold no other tenant.
     pub row_groups: Range<u32>,
-    /// Its part of the bloom section.
+    /// The block's part of the bloom section.
     pub bloom: ByteRange,
-    /// Its part of the index section.
+    /// The block's part of the index section.
     pub index: ByteRange,
-    /// Bytes of its row groups; what compaction and quotas count.
+    /// Bytes of the row groups, as counted by compaction and quotas.
     pub bytes: u64,
     /// How many spans.
     pub spans: u64,
@@ -133,13 +131,11 @@ pub struct BlockRecord {
     pub min_unix_nanos: u64,
     /// End of its latest span.
     pub max_unix_nanos: u64,
-    /// Its smallest trace id.
     pub min_trace: TraceId,
-    /// Its largest trace id.
     pub max_trace: TraceId,
     /// 0 as flushed, one more for each merge.
     pub level: u8,
-    /// What must be joined with other blocks.
+    /// The traces that must be joined with other blocks.
     pub split_traces: SplitTraces,
     /// By which it is chosen without being opened.
     pub extent: BlockExtent,
@@ -153,7 +149,6 @@ pub struct BlockRecord {
 /// the catalog are ignored, and those that came later are asked one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceIndexRecord {
-    /// Whose.
     pub tenant: TenantId,
     /// The object it is. Its `footer` goes from the start of the index's directory to the end of the object.
     pub object: ObjectRecord,

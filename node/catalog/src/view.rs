@@ -9,7 +9,7 @@ use model::{BlockId, LogIndex, TenantId};
 
 use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord};
 
-/// What a block and its object take when encoded, without lists.
+/// Encoded size of a block's and its object's records, without lists.
 const RECORD_BYTES: usize = 400;
 
 /// The catalog at one revision.
