@@ -1,8 +1,8 @@
 //! The object store of a run: one bucket that all machines share, over a network of its own.
 //!
-//! What can go wrong: requests fail before they have an effect, or after it (the reply is lost); everything but reading is slow;
-//! nothing answers for a while. Each machine sees it through a [`Bucket`] of its own. Listings and reads are as S3 has them
-//! today: consistent.
+//! Injected faults: requests fail before they have an effect, or after it (the reply is lost); everything but reading
+//! is slow; nothing answers for a while. Each machine sees it through a [`Bucket`] of its own. Listings and reads are
+//! as S3 has them today: consistent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use parking_lot::Mutex;
 use crate::entropy::Dice;
 use crate::world::World;
 
-/// The thread that all runtimes run on. Others only compute: what they wait for cannot come while they do.
+/// The thread that all runtimes run on. Others only compute: they must not wait for a runtime, which is paused while
+/// they run.
 static STAGE: OnceLock<ThreadId> = OnceLock::new();
 
 /// This is the thread on which simulated time passes. Called once, first.
@@ -38,9 +39,9 @@ pub(crate) struct FaultRates {
     pub(crate) delay_millis: (u64, u64),
     /// How much longer the reply to a write takes, which has had its effect.
     pub(crate) late_millis: (u64, u64),
-    /// Of a thousand requests, how many fail and have no effect.
+    /// Requests per thousand that fail without effect.
     pub(crate) refused_per_mille: u64,
-    /// Of a thousand writes, how many take effect and fail.
+    /// Writes per thousand that take effect but report failure.
     pub(crate) lost_replies_per_mille: u64,
     /// Nothing gets through.
     pub(crate) is_away: bool,
@@ -83,7 +84,7 @@ impl Bucket {
         *self.0.weather.lock() = weather;
     }
 
-    /// What is really there, for the checker.
+    /// The true contents, without faults, for the checker.
     pub(crate) fn objects(&self) -> &InMemory {
         &self.0.objects
     }
@@ -179,7 +180,8 @@ impl ObjectStore for Bucket {
         self.0.objects.put_multipart_opts(location, options).await
     }
 
-    /// At once: a thread that reads what the stage is reading already waits for that read, and while it waits no time passes.
+    /// Never delayed: a thread that reads a range that the stage is reading already waits for that read, and while it
+    /// waits no time passes.
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         self.arrive("get", location)?;
         self.0.objects.get_opts(location, options).await

@@ -1,7 +1,7 @@
 //! Planted bugs: switched on for a run, and looked for.
 //!
-//! A simulation that finds nothing proves nothing by itself. Each plant is a mistake that somebody could have made, at the place
-//! where it would have been made; if no seed of a few hundred finds it, the scenario or the checker lacks something.
+//! A simulation that finds nothing proves nothing by itself. Each seeded bug is a plausible mistake, at the place where
+//! it would have been made; if no seed of a few hundred finds it, the scenario or the checker lacks something.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -50,7 +50,7 @@ pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::R
     Ok(all)
 }
 
-/// The first seed that finds it, and what it says.
+/// The first seed that finds the bug, and its failure message.
 fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, String)>> {
     let (next, found) = (AtomicU64::new(0), parking_lot::Mutex::new(None));
     let work = || -> std::io::Result<()> {

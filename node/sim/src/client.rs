@@ -1,10 +1,10 @@
-//! The clients of a run: they send batches, send them again, ask for what they sent, and hold every answer to the promise.
+//! The clients of a run: they send batches, send them again, query them, and check every answer against the guarantees.
 //!
-//! What is checked of every answer that says it is complete, while everything goes wrong around it:
+//! Checks on every answer that claims to be complete, even during faults:
 //! - every span of a batch that was acknowledged before the query began is there (I1), and so is every span that an earlier
 //!   complete answer had (I4);
 //! - none is there twice (I2), none is altered (I3), none was never sent, or is of another trace or tenant (I4, I5);
-//! - counts lie between what was acknowledged before and what was sent so far (I1, I2).
+//! - counts lie between the spans acknowledged before and those sent so far (I1, I2).
 //!
 //! An answer that says it lacks something is held to I3 to I5 alone. A request without an answer in ten seconds has an unknown
 //! outcome, and is sent again, mostly to another node, until it is acknowledged; some that were acknowledged are sent again too.
@@ -34,7 +34,7 @@ const QUESTIONS_MAX: usize = 6;
 /// All that is ever sent lies within.
 const WINDOW_UNIX_NANOS: (u64, u64) = (1_767_225_000_000_000_000, 1_767_236_000_000_000_000);
 
-/// What a client knows of a batch.
+/// A batch's outcome as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     /// Sent at least once.
@@ -54,7 +54,7 @@ struct Asking {
     trace: Trace,
     /// Batches that a complete answer must have whole.
     floor: BTreeSet<u64>,
-    /// Nothing may be missing, whoever asks: everything has been well for a while.
+    /// The answer must be complete on any node, because there has been no fault for a while.
     must_be_whole: bool,
     until: u64,
     answer: oneshot::Receiver<Result<TraceAnswer, ApiError>>,
@@ -69,7 +69,7 @@ struct Counting {
     answer: oneshot::Receiver<Result<MetricsAnswer, ApiError>>,
 }
 
-/// How many of what there were.
+/// Counts of requests and answers by outcome.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Tally {
     pub(crate) sent: u64,
@@ -107,7 +107,7 @@ pub(crate) struct Clients {
     pub(crate) rate_per_mille: u64,
     /// When the last batch was acknowledged and the last whole answer given.
     pub(crate) last_stored: u64,
-    /// Names of what went wrong last, for people.
+    /// The latest error, for reports.
     pub(crate) last_refusal: String,
 }
 

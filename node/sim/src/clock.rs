@@ -1,11 +1,11 @@
 //! Where the time comes from in a simulation: the world, for every library in the process.
 //!
-//! Our own code is handed its clocks, and tokio's stands still until it is moved. Others ask the C library: h2 forgets a stream
-//! a second after it was reset, and answers what still arrives for it differently from then on; hyper writes the date into each
-//! answer. `clock_gettime` is therefore replaced in this binary, as `getrandom` is ([`crate::entropy`]).
+//! Our own code is handed its clocks, and tokio's stands still until it is moved. Others ask the C library: h2 forgets
+//! a stream a second after it was reset, and answers late frames for it differently from then on; hyper writes the date
+//! into each answer. `clock_gettime` is therefore replaced in this binary, as `getrandom` is ([`crate::entropy`]).
 //!
-//! Simulated time is for the thread that all runtimes run on, and only while something runs there. Whoever waits, waits in real
-//! time: the kernel knows no other ([`crate::host`]).
+//! Simulated time is for the thread that all runtimes run on, and only while something runs there. Blocking waits are
+//! in real time: the kernel knows no other ([`crate::host`]).
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,12 +18,12 @@ thread_local! {
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// It is so late in the simulated world.
+/// Sets the simulated time.
 pub(crate) fn set(now_millis: u64) {
     NOW_MILLIS.store(now_millis, Ordering::Relaxed);
 }
 
-/// What this thread is told from now on: simulated time or the real one, which is what threads begin with.
+/// Switches this thread between simulated and real time. Threads start with real time.
 pub(crate) fn simulate(is_simulated: bool) {
     IS_SIMULATED.set(is_simulated);
 }

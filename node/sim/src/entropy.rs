@@ -1,9 +1,9 @@
 //! Where randomness comes from in a simulation: the seed, for everything in the process.
 //!
-//! Keys of hash maps, the choices of `select!`, openraft's election timeouts and our own ids all begin at the C library's
-//! `getrandom`. It is replaced in this binary by numbers that follow from the seed, so no code has to be told. What is drawn
-//! depends on how often was drawn before, and that is the same in every run because only one thread runs at a time
-//! ([`crate::host`]).
+//! Keys of hash maps, the choices of `select!`, openraft's election timeouts and our own ids all begin at the C
+//! library's `getrandom`. It is replaced in this binary by numbers that follow from the seed, so no code has to be
+//! told. Each value depends on the number of earlier draws, and that is the same in every run because only one thread
+//! runs at a time ([`crate::host`]).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,7 +16,7 @@ pub(crate) fn seed(seed: u64) {
     DRAWN.store(0, Ordering::SeqCst);
 }
 
-/// How often was drawn: part of what two runs must have in common.
+/// The number of draws, which two runs of one seed must share.
 pub(crate) fn drawn() -> u64 {
     DRAWN.load(Ordering::SeqCst)
 }
@@ -54,7 +54,7 @@ mod replaced {
     }
 }
 
-/// Numbers for the simulation itself: what happens when, and to whom.
+/// The simulation's own random numbers, which choose events, times and targets.
 #[derive(Debug, Clone)]
 pub(crate) struct Dice(u64);
 

@@ -1,12 +1,13 @@
 //! One machine of the simulation: a runtime of its own, with a clock that moves only when the simulation says so.
 //!
-//! A runtime per node makes a crash what it is: dropping it drops every task of the node at once, in the middle of whatever it
-//! was doing. All runtimes run in turn on one thread.
+//! A runtime per node makes a crash realistic: dropping it drops every task of the node at once, in the middle of
+//! whatever it was doing. All runtimes run in turn on one thread.
 //!
-//! A node also puts work on blocking threads. [`RunToken`] lets them and their runtime run in strict turn: a thread starts only
-//! once the runtime has nothing left to do, and the runtime goes on only when the thread has ended. So which of two things
-//! came first never depends on the machine. Threads end after their work, for otherwise there would be no end to wait for.
-//! What waits here waits in real time; while the runtime works, every clock shows the world's ([`crate::clock`]).
+//! A node also puts work on blocking threads. [`RunToken`] lets them and their runtime run in strict turn: a thread
+//! starts only once the runtime has nothing left to do, and the runtime goes on only when the thread has ended. So
+//! which of two things came first never depends on the machine. Threads end after their work, for otherwise there would
+//! be no end to wait for. Waits here are in real time; while the runtime works, every clock shows the world's
+//! ([`crate::clock`]).
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::clock;
 
-/// A thread that waits for what only the runtime can do would wait for ever; then both may run, and the run is said not to
-/// repeat. Of real time: no work takes so long.
+/// A thread that waits for work that only the runtime can do would wait for ever; then both may run, and the run is
+/// said not to repeat. Of real time: no work takes so long.
 const STUCK: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
@@ -101,7 +102,7 @@ impl Host {
 
     /// Starts a task of the machine.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // It ends with the machine.
+        // The task ends with the machine.
         drop(self.runtime.spawn(task));
     }
 

@@ -1,7 +1,7 @@
 //! One machine of a run: its disk, its clock, and a whole node on it, which starts, stops, crashes and comes back.
 //!
-//! The node is the real one, from [`Node::open_on`] on; what is simulated is what it stands on. Its log and snapshots are on a
-//! [`SimVfs`], which forgets what was not synced; its id, its spool and its caches are files in a folder of the real machine,
+//! The node is the real one, from [`Node::open_on`] on; only its platform is simulated. Its log and snapshots are on a
+//! [`SimVfs`], which loses unsynced writes; its id, its spool and its caches are files in a folder of the real machine,
 //! which lose nothing (the spool is emptied at every start, the id is synced before it is used).
 
 use std::net::SocketAddr;
@@ -37,10 +37,10 @@ use crate::world::{FOLDER, MachineClock, World};
 /// Requests on their way into a node; more than clients ever have.
 const DOOR: usize = 1024;
 
-/// Of a segment of the log.
+/// Size of a log segment's header.
 const HEADER_BYTES: usize = 4096;
 
-/// What a client or operator asks of a node.
+/// A client's or operator's request to a node.
 #[derive(Debug)]
 pub(crate) enum Request {
     Ingest {
@@ -62,7 +62,7 @@ pub(crate) enum Request {
     Stop,
 }
 
-/// What all machines of a run have in common.
+/// The environment shared by all machines of a run.
 #[derive(Clone)]
 pub(crate) struct Surroundings {
     pub(crate) world: Arc<World>,
@@ -77,7 +77,7 @@ pub(crate) struct Surroundings {
 struct Keeper {
     wal: Mutex<Option<Wal>>,
     has_failed: AtomicBool,
-    /// Because of what is on the disk, which stays there.
+    /// The failure was caused by corruption on the disk, which persists.
     is_damaged: AtomicBool,
 }
 
@@ -93,12 +93,12 @@ impl WalDriver for Keeper {
     }
 }
 
-/// What a running node shows.
+/// The observable state of a running node.
 #[derive(Default)]
 struct Shown {
     querier: Mutex<Option<std::sync::Weak<dyn Querier>>>,
     observer: Mutex<Option<Observer>>,
-    /// It could not be opened because of what is on its disk.
+    /// The node failed to open because its disk is corrupt.
     is_damaged: AtomicBool,
     is_over: AtomicBool,
 }
@@ -127,15 +127,15 @@ pub(crate) struct Machine {
     next_write: u64,
     /// How long a write and sync of the log takes.
     pub(crate) sync_millis: (u64, u64),
-    /// Whether its shards apply nothing of what is committed.
+    /// Whether the machine's shards have paused applying committed entries.
     pub(crate) applying_waits: watch::Sender<bool>,
     /// Shards that its node asks for; `None`: as the run began.
     pub(crate) shards: Option<u32>,
-    /// Whom an empty disk asks to be let in.
+    /// The addresses that a node with an empty disk joins through.
     pub(crate) join: Vec<SocketAddr>,
-    /// What is on the disk does not let a node start: only an empty one helps.
+    /// The disk is too corrupt for a node to start and must be wiped.
     pub(crate) is_damaged: bool,
-    /// What each process that ever ran here counted of spans.
+    /// The span metrics counters of every process that has run here.
     counters: Vec<Arc<SpanCounters>>,
     /// Whether one of them ended otherwise than in order.
     pub(crate) was_killed: bool,
@@ -177,7 +177,7 @@ impl Machine {
         self.life.is_some()
     }
 
-    /// What the node knows, once it is open.
+    /// The node's view of the cluster, once it is open.
     pub(crate) fn observer(&self) -> Option<Observer> {
         self.life.as_ref()?.shown.observer.lock().clone()
     }
@@ -282,7 +282,7 @@ impl Machine {
         self.note("has an empty disk");
         self.is_damaged = false;
         self.disk = SimVfs::new(self.dice.next());
-        // The same path: what is on it is new.
+        // Keep the path and remove its contents.
         for entry in std::fs::read_dir(self.folder.path())? {
             let path = entry?.path();
             if path.is_dir() {
@@ -307,7 +307,7 @@ impl Machine {
             let bytes = self.disk.contents(path).unwrap_or_default();
             bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)
         };
-        // Behind the header, without which nobody would read the file.
+        // Behind the header, without which recovery would not read the file.
         let logs: Vec<(PathBuf, usize)> = logs.map(|path| (path.clone(), used(&path))).collect();
         let logs: Vec<_> = logs.into_iter().filter(|(_, used)| *used > HEADER_BYTES).collect();
         let at = self.dice.below(logs.len().max(1) as u64);
@@ -455,7 +455,7 @@ async fn live(
             Request::GiveUp(node) => {
                 let observer = observer.clone();
                 tokio::spawn(async move {
-                    // Who wants it asks again until it is so.
+                    // The caller retries until it takes effect.
                     let _ = observer.give_up(node).await;
                 });
             }

@@ -8,20 +8,20 @@
 //! vivace-sim --plants          each seeded bug, and the seed that finds it; needs `--features plants`
 //! ```
 //!
-//! **What is real**: the node from `Node::open_on` on, with everything in it: writer, router, proposal batchers, Raft (openraft over our log
-//! store, state machines and snapshots), the log and its recovery, peers' HTTP/2 and hello, members, shard map, generations,
-//! flushes, catalog, merges, mirrors of tails, queries by trace and counts. **What is simulated** is what a node stands on:
-//! time ([`host`], [`world`], [`clock`]), randomness ([`entropy`]), the network ([`net`]), the disk under log and snapshots
+//! **Real**: the node from `Node::open_on` on, with everything in it: writer, router, proposal batchers, Raft (openraft
+//! over our log store, state machines and snapshots), the log and its recovery, peers' HTTP/2 and hello, members, shard
+//! map, generations, flushes, catalog, merges, mirrors of tails, queries by trace and counts. **Simulated**: time
+//! ([`host`], [`world`], [`clock`]), randomness ([`entropy`]), the network ([`net`]), the disk under log and snapshots
 //! (`wal::SimVfs`), the object store ([`bucket`]), and when which of them fails ([`scenario`]).
 //!
-//! **What is held to** (`I` numbers as in LIMITS.md), by [`client`] and at the end by [`run`]:
-//! - I1 acknowledged spans are in every answer that says it is complete; I2 once; I3 unaltered; I4 nothing that was never sent,
-//!   and what was seen stays; I5 no span of another trace or tenant;
+//! **Invariants checked** (`I` numbers as in LIMITS.md), by [`client`] and at the end by [`run`]:
+//! - I1 acknowledged spans are in every answer that says it is complete; I2 once; I3 unaltered; I4 nothing that was
+//!   never sent, and a span once seen stays; I5 no span of another trace or tenant;
 //! - I6 an answer that lacks something says so, and once all is well none does; I7 once all is well, everything is taken and
 //!   answered within a bound;
-//! - I8 the catalog names only objects that are there with their size; I2 also of what is stored: blocks hold every span once;
-//! - I9 what no block is in goes from the store once it is old, and nothing else does;
-//! - I10 a log lets go only of what blocks cover, and blocks cover only what was committed;
+//! - I8 the catalog names only objects that are there with their size; I2 also in storage: blocks hold every span once;
+//! - I9 an object that holds no block is deleted from the store once it is old, and nothing else is;
+//! - I10 a log purges only entries that blocks cover, and blocks cover only committed entries;
 //! - I11 members that applied the same entry of the ring have the same state, and members of a shard the same entries;
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
 //! - no panic, no refusal of a good batch, no span rejected.

@@ -1,7 +1,7 @@
 //! The network between machines: byte streams that are delayed, held up, and broken.
 //!
-//! As TCP does it: bytes arrive in order or not at all. What a lossy or cut link does to them is delay, until somebody gives
-//! up; a process that dies resets its streams, a machine that loses power says nothing.
+//! As TCP does it: bytes arrive in order or not at all. A lossy or cut link delays them until one side gives up; a
+//! process that dies resets its streams, a machine that loses power says nothing.
 //!
 //! Owned by the simulation, which calls [`Net::deliver`] once per tick; machines hold [`Nic`]s.
 
@@ -34,10 +34,10 @@ const RETRANSMIT_MILLIS: (u64, u64) = (150, 900);
 /// A machine, by its place in the list.
 pub(crate) type Place = usize;
 
-/// What one direction between two machines does.
+/// The behaviour of one direction between two machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Link {
-    /// Nothing arrives; what was sent arrives later.
+    /// Nothing arrives until the link is restored.
     pub(crate) is_cut: bool,
     pub(crate) delay_millis: (u64, u64),
     /// How many of a thousand writes are lost and sent again.
@@ -66,7 +66,7 @@ struct Pipe {
     ends_at: Option<u64>,
     is_at_end: bool,
     is_reset: bool,
-    /// Its writer lost power: nothing more comes, not even an end.
+    /// The writer lost power: nothing more comes, not even an end.
     is_silent: bool,
     reader_is_gone: bool,
     reader: Option<Waker>,
@@ -139,7 +139,8 @@ impl Net {
         self.state.lock().links.clear();
     }
 
-    /// The process of a machine is gone. With `has_power` the machine tells its peers so; without, nobody hears anything.
+    /// The process of a machine is gone. With `has_power` the machine tells its peers so; without, it just falls
+    /// silent.
     pub(crate) fn vanish(&self, place: Place, has_power: bool) {
         let mut state = self.state.lock();
         // A stream that goes takes the lock.
@@ -160,7 +161,7 @@ impl Net {
                     pipe.is_reset = true;
                     pipe.wake();
                 } else {
-                    // What was sent before may still arrive.
+                    // Bytes already sent may still arrive.
                     pipe.reader_is_gone |= pipe.to == place;
                     pipe.is_silent |= pipe.from == place;
                 }
@@ -170,7 +171,7 @@ impl Net {
         drop(gone);
     }
 
-    /// Streams of a machine's former process are reset once somebody is there again who does not know them.
+    /// Streams of a machine's former process are reset once a new process runs there.
     pub(crate) fn forget_former(&self, place: Place) {
         for pipe in self.state.lock().pipes.values_mut() {
             if pipe.from == place || pipe.to == place {
@@ -180,7 +181,7 @@ impl Net {
         }
     }
 
-    /// Delivers what is due.
+    /// Delivers the connections and bytes that are due.
     pub(crate) fn deliver(&self) {
         let now = self.world.now_millis();
         let mut connected = Vec::new();
@@ -230,7 +231,7 @@ impl Net {
         state.pipes.retain(|_, pipe| !is_over(pipe));
         drop(guard);
         for (done, outcome) in connected {
-            // Who gave up meanwhile drops the stream, which takes the lock.
+            // Outside the lock: if the dialler has given up, the stream is dropped here, which takes the lock.
             let _ = done.send(outcome);
         }
     }

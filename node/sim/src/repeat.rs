@@ -1,7 +1,7 @@
 //! Addresses as a source of chance: some hash maps take theirs from where the process lies in memory.
 //!
-//! So the process starts itself again where addresses are not randomised. Some sandboxes forbid that; then runs may differ in
-//! the order of things that happen at once, and it is said.
+//! So the process starts itself again where addresses are not randomised. Some sandboxes forbid that; then runs may
+//! differ in the order of things that happen at once, and a message says so.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;

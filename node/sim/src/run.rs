@@ -31,13 +31,12 @@ const FLUSH_MILLIS: u64 = 60_000;
 /// How often the logs of members are compared.
 const COMPARE_MILLIS: u64 = 1_009;
 
-/// What came of a run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
-    /// What must never happen and did.
+    /// The violated invariant, if any.
     pub(crate) broken: Option<String>,
-    /// What another run of the seed must have too.
+    /// Must be equal in every run of the seed.
     pub(crate) fingerprint: (u64, u64),
     pub(crate) simulated_millis: u64,
     pub(crate) tally: Tally,
@@ -79,7 +78,7 @@ struct Run {
     scenario: Scenario,
     /// Nodes whose disks are gone.
     lost: Vec<NodeId>,
-    /// Whose log was damaged.
+    /// The node whose log was corrupted.
     rotten: Option<NodeId>,
 }
 
@@ -289,7 +288,7 @@ impl Run {
             }
             Event::Start(place) => self.machines[place].start()?,
             Event::Wipe(place) => {
-                // Who is not even open may not have joined with its former disk yet.
+                // A node that is not open may not have joined with its former disk yet.
                 if let Some(observer) = self.machines[place].observer() {
                     self.lost.push(observer.node());
                     self.machines[place].wipe()?;
@@ -429,7 +428,7 @@ impl Run {
         self.until("queries are answered", SETTLE_MILLIS, |run| run.clients.is_quiet())
     }
 
-    /// The catalog names only what is there, and has heard of all that is there (I8).
+    /// The catalog names only existing objects, and knows of every object in the bucket (I8).
     fn check_objects(&self) -> anyhow::Result<()> {
         let Some(observer) = self.machines.iter().find_map(Machine::observer) else {
             return Ok(());
@@ -472,7 +471,7 @@ impl Run {
 
     /// Members of a shard have the same entries at the same places, as far as both applied them and still have them (I11).
     fn check_logs(&self) {
-        // Reading a damaged log would find out for the node what it has to find out itself.
+        // Reading a damaged log here would reveal damage that the node must detect itself.
         if self.rotten.is_some() {
             return;
         }
@@ -529,8 +528,8 @@ impl Run {
         }
     }
 
-    /// Metrics from spans count each committed span at one node, and miss only what a process had when it was killed or cut off
-    /// (I14).
+    /// Metrics from spans count each committed span at one node, and miss only the counts that a process held when it
+    /// was killed or cut off (I14).
     fn check_counted(&self, spans: u64) {
         let counted: u64 = self.machines.iter().map(Machine::counted_spans).sum();
         if counted > spans && self.knows_batches() {
@@ -544,7 +543,7 @@ impl Run {
         }
     }
 
-    /// Logs have let go only of what blocks cover, and blocks cover only what was committed (I10).
+    /// Logs have purged only entries that blocks cover, and blocks cover only committed entries (I10).
     fn check_coverage(&self) {
         let observers: Vec<_> = self.machines.iter().filter_map(Machine::observer).collect();
         let mut groups = BTreeMap::<_, Vec<_>>::new();

@@ -1,4 +1,4 @@
-//! What goes wrong in a run, and when: drawn from the seed before it begins.
+//! A run's fault schedule, drawn from the seed before it begins.
 
 use crate::bucket::FaultRates;
 use crate::entropy::Dice;
@@ -7,32 +7,33 @@ use crate::net::Place;
 /// Something that goes wrong, or is put right.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Event {
-    /// The process is killed; the machine keeps what it wrote.
+    /// The process is killed; the machine keeps its writes.
     Kill(Place),
-    /// The machine loses power: what was not synced is gone, or torn.
+    /// The machine loses power: unsynced writes are gone, or torn.
     LosePower(Place, IsTorn),
-    /// The same in the middle of a write.
+    /// The machine loses power in the middle of a write.
     LosePowerWriting(Place),
     /// All machines lose power at once.
     Blackout,
     /// Stopped in an orderly way, to come back.
     Stop(Place),
     Start(Place),
-    /// The disk is lost; an empty one takes its place. At most one in a run: more may take what the promise does not cover.
+    /// The disk is lost; an empty one takes its place. At most one in a run: more may lose data beyond the durability
+    /// guarantee.
     Wipe(Place),
-    /// A bit of what the log had on disk is another one when the machine comes back. Counts as a lost disk: with a second
-    /// one more may go than the promise covers.
+    /// One bit of the log is flipped when the machine comes back. Counts as a lost disk: with a second one more may go
+    /// than the promise covers.
     Rot(Place),
-    /// Whoever leads most stands still, as by SIGSTOP.
+    /// The machine is paused, as by SIGSTOP.
     StandStill(Place),
     GoOn(Place),
     /// One of the next syncs fails.
     FailSync(Place),
     /// Syncs take this long.
     SlowDisk(Place, (u64, u64)),
-    /// Whether its shards leave what is committed where it is for now: the machine is too busy to apply it.
+    /// Pauses or resumes applying committed entries, as on an overloaded machine.
     ApplyLater(Place, bool),
-    /// These cannot reach the others.
+    /// A network partition between these machines and the others.
     Part(Vec<Place>),
     /// One direction alone.
     CutOneWay(Place, Place),
@@ -53,7 +54,7 @@ impl Event {
     }
 }
 
-/// Whether parts of what was not synced survive.
+/// Whether parts of unsynced writes survive.
 pub(crate) type IsTorn = bool;
 
 /// A run as it was drawn.
@@ -95,7 +96,7 @@ impl Scenario {
             _ => 3,
         };
         let length_millis = dice.between(15_000, 35_000);
-        // Drawn apart, so that the rest of each scenario is what it was.
+        // Drawn from a separate stream, so that the rest of each scenario is unaffected.
         let mut later = Dice::of(seed, "copies and splits");
         let mut scenario = Self {
             machines,
@@ -132,8 +133,8 @@ impl Scenario {
         scenario
     }
 
-    /// A leader's upload takes so long that another one has flushed the same when it is done: what it asks of the catalog then is
-    /// out of date. Of the events that are drawn one by one, too few meet like this.
+    /// A leader's upload takes so long that another one has flushed the same when it is done: its catalog command is
+    /// then out of date. Of the events that are drawn one by one, too few meet like this.
     fn draw_late_flush(&mut self, dice: &mut Dice) {
         if self.machines < 3 || !dice.per_mille(400) {
             return;
@@ -178,7 +179,7 @@ impl Scenario {
         self.length_millis = self.length_millis.max(stops + 1_000);
     }
 
-    /// Uploads are there long before whoever sent them knows, and the store is looked through meanwhile.
+    /// Uploads take effect long before their sender learns of it, and the store is listed meanwhile.
     fn draw_slow_store(&mut self, dice: &mut Dice) {
         if self.merges && dice.per_mille(300) {
             let (delay_millis, late_millis) = match dice.per_mille(500) {
@@ -194,8 +195,9 @@ impl Scenario {
         }
     }
 
-    /// All nodes are restarted one by one, as when there are to be more shards; while those are split one after the other, nodes
-    /// stand still in turn. What they are handed meanwhile they send to a generation that is over, which the slow store keeps.
+    /// All nodes are restarted one by one, as when there are to be more shards; while those are split one after the
+    /// other, nodes stand still in turn. They send the batches received meanwhile to a sealed generation, which the
+    /// slow store keeps.
     fn draw_late_batches(&mut self, dice: &mut Dice) {
         if self.machines < 3 || !self.splits || !dice.per_mille(700) {
             return;
@@ -222,8 +224,8 @@ impl Scenario {
         self.length_millis = self.length_millis.max(at + 1_000);
     }
 
-    /// Now this machine is too busy to apply what is committed, now that: something is still to be applied when a generation is
-    /// over and its log goes.
+    /// Machines take turns being too busy to apply committed entries: something is still to be applied when a
+    /// generation is over and its log goes.
     fn draw_busy_machines(&mut self, dice: &mut Dice) {
         if self.machines < 3 || !dice.per_mille(400) {
             return;

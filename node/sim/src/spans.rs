@@ -1,4 +1,4 @@
-//! What is sent: every batch, span and trace is a function of the seed and its number, so the checker keeps no copies.
+//! The workload: every batch, span and trace is a function of the seed and its number, so the checker keeps no copies.
 //!
 //! Batches come in fives that share a tenant and one trace; beside it each batch has a trace of its own. So traces lie in
 //! several entries, blocks and leaders' tails, and a request has parts for several shards.
@@ -27,16 +27,16 @@ pub(crate) struct Spans {
     seed: u64,
 }
 
-/// One trace, by what it is made of.
+/// A trace, identified by the batches that contribute to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trace {
-    /// Of one batch.
+    /// A trace within one batch.
     Own(u64),
-    /// Of all batches of a group.
+    /// A trace spread over all batches of a group.
     Shared(u64),
 }
 
-/// A span with what it belongs to, in one string of bytes: equal if nothing was altered.
+/// A span with its resource and scope, in one string of bytes: equal if nothing was altered.
 pub(crate) type Whole = Vec<u8>;
 
 impl Spans {
@@ -157,7 +157,7 @@ impl Spans {
         }
     }
 
-    /// What a client sends.
+    /// The encoded export request for a batch.
     pub(crate) fn request(&self, batch: u64) -> Vec<u8> {
         let request = ExportTraceServiceRequest {
             resource_spans: vec![self.resource(batch)],
@@ -193,7 +193,7 @@ fn wholes(resources: &[ResourceSpans], trace: &[u8]) -> Vec<Whole> {
         for scope in &resource.scope_spans {
             for span in scope.spans.iter().filter(|span| span.trace_id == trace) {
                 let mut span = span.clone();
-                // They are a set: where one stands says nothing.
+                // Attribute order is insignificant.
                 span.attributes.sort_by(|a, b| a.key.cmp(&b.key));
                 // Answers have an empty status where none was sent.
                 span.status.get_or_insert_default();
@@ -211,7 +211,7 @@ fn wholes(resources: &[ResourceSpans], trace: &[u8]) -> Vec<Whole> {
     found
 }
 
-/// A span for people.
+/// Formats a span for failure reports.
 pub(crate) fn shown(whole: &[u8]) -> String {
     match ResourceSpans::decode(whole) {
         Ok(resource) => format!("{resource:?}"),

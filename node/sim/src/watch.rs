@@ -1,4 +1,4 @@
-//! What nodes log, as part of the record. A panic anywhere is the end of a run, and so is a line that says what must never be.
+//! Records the nodes' log lines. A panic anywhere ends a run, and so does a line that reports a violated invariant.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::world::World;
 
-/// How the line begins by which a group says that its log lacks what it has yet to apply.
+/// The start of the log line by which a group reports that an unapplied entry is missing.
 const MISSING: &str = "a committed entry is missing in the log";
 
 struct Log(Arc<World>);
@@ -35,7 +35,7 @@ impl<S: Subscriber> Layer<S> for Log {
         let level = text.0.clone();
         event.record(&mut text);
         match meta.target().starts_with("openraft") {
-            // It names times of the real clock: that it said something counts, not what.
+            // The line contains real clock times, so only its occurrence is fingerprinted, not its text.
             true => self.0.note_as(meta.target(), &text.0, &level),
             false => self.0.note(meta.target(), &text.0),
         }

@@ -1,7 +1,7 @@
-//! What all machines of a run share: the time, and the record of what happened.
+//! State shared by all machines of a run: the time and the event record.
 //!
-//! Owns [`World`]. Its [`World::fingerprint`] is what two runs of one seed must agree on: every message between machines,
-//! every write of a log, every object, every line that a node logs, every answer, in order and with its time.
+//! Owns [`World`]. Two runs of one seed must agree on [`World::fingerprint`]: every message between machines, every
+//! write of a log, every object, every line that a node logs, every answer, in order and with its time.
 
 use std::hash::Hasher as _;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl World {
         self.note_as(who, what, what);
     }
 
-    /// The same, when only `counted` of it is the same in every run.
+    /// Records an event of which only `counted` is deterministic.
     pub(crate) fn note_as(&self, who: &str, what: &str, counted: &str) {
         let mut record = self.record.lock();
         record.hash.write_u64(self.now_millis());
@@ -121,7 +121,7 @@ impl World {
         self.record.lock().broken.get_or_insert(what);
     }
 
-    /// What must never happen and did.
+    /// The violated invariant, if any.
     pub(crate) fn verdict(&self) -> Option<String> {
         self.record.lock().broken.clone()
     }
@@ -133,7 +133,7 @@ impl World {
     }
 }
 
-/// The clocks of one machine: monotonic as the world's, wall time as wrong as somebody set it.
+/// The clocks of one machine: monotonic as the world's, wall time with an adjustable skew.
 #[derive(Debug)]
 pub(crate) struct MachineClock {
     world: Arc<World>,

@@ -11,7 +11,7 @@ fn sim(args: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&said).into_owned())
 }
 
-/// One that was fully looked into. More: `vivace-sim --seeds 0..1000 --twice`.
+/// Runs one seed that was examined in full. More: `vivace-sim --seeds 0..1000 --twice`.
 #[test]
 fn a_seed_keeps_every_promise_and_is_the_same_every_time() {
     let (is_well, said) = sim(&["--seed", "2", "--twice"]);

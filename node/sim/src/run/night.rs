@@ -1,5 +1,5 @@
-//! A night after the scenario: the clocks of all machines go on by more than half a day. What no block is in is old then
-//! and must go from the store (I9); everything else must stay.
+//! A night after the scenario: the clocks of all machines go on by more than half a day. Objects that hold no block are
+//! old then and must go from the store (I9); everything else must stay.
 
 use catalog::{NAME_AGE_MAX_NANOS, ObjectId};
 use futures::{FutureExt as _, StreamExt as _};
@@ -12,9 +12,10 @@ use super::{RECOVER_MILLIS, Run, SETTLE_MILLIS};
 use crate::bucket::FaultRates;
 use crate::machine::Machine;
 
-/// What clocks go on by at once: not enough for the ring to call it a jump, after which it would trust no age for an hour.
+/// The size of each clock step: not enough for the ring to call it a jump, after which it would trust no age for an
+/// hour.
 const STEP_MILLIS: i64 = 55 * 60 * 1000;
-/// Until the ring has heard of it, which is when nodes tell each other what their clocks show.
+/// Time until the ring learns of a step through the voters' clock reports.
 const HEARD_MILLIS: u64 = 90_000;
 /// For the store to be looked through, twice.
 const COLLECT_MILLIS: u64 = 60_000;
@@ -26,7 +27,7 @@ impl Run {
         self.world.note("story", "a night passes");
         let orphan_age_millis = (NAME_AGE_MAX_NANOS + NAME_MARGIN_NANOS) / NANOS_PER_MILLI;
         let night_millis = i64::try_from(orphan_age_millis)?;
-        // One more: what was uploaded last is old too.
+        // One extra step, so that the last upload is old too.
         for step in 1..=night_millis / STEP_MILLIS + 2 {
             self.step_clocks(step)?;
         }
