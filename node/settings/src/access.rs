@@ -1,7 +1,7 @@
-//! Who may send and ask, and for which tenants: grants, each with the proof that it asks for.
+//! Access control settings: grants, each with the proof that it asks for.
 //!
-//! Owns [`AccessSettings`]; whose JWTs are taken is in [`issuer`]. Settings hold digests of tokens, never tokens. Like limits, this section is read again while the
-//! node runs. What a grant means for a request is decided by the server (`server::access`).
+//! Owns [`AccessSettings`]; JWT issuers are in [`issuer`]. Settings hold digests of tokens, never tokens. Like limits,
+//! this section is read again while the node runs. Grants are enforced by the server (`server::access`).
 
 mod issuer;
 
@@ -20,7 +20,7 @@ pub use issuer::{IssuerSettings, JwtProof};
 
 /// A ConfigMap has room for no more.
 const GRANTS_MAX: usize = 5_000;
-/// Of one grant: the token in use, the one before it, and some for clients that are changed one by one.
+/// Digests per grant: the token in use, the one before it, and some for clients that are changed one by one.
 const DIGESTS_MAX: usize = 16;
 const TENANTS_MAX: usize = 1_000;
 /// Names are labels of metrics.
@@ -28,29 +28,29 @@ const NAME_BYTES_MAX: usize = 150;
 const NAME_PROBLEM: &str = "must be 1 to 150 of A-Z a-z 0-9 - _ . : / @";
 /// Stands for every tenant.
 pub const ANY_TENANT: &str = "*";
-/// What [`Grant::tenants_from`] begins with.
+/// The required prefix of [`Grant::tenants_from`].
 pub const CLAIM_PREFIX: &str = "claim.";
-/// Digests of what a shell hashes when its variable is not set: nothing, and a line break.
+/// Digests that result from hashing an unset shell variable: the empty string, and a line break.
 const DIGESTS_OF_NOTHING: [&str; 2] = [
     "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
     "01ba4719c80b6fe911b091a7c05124b64eeece964e09c058ef8f9805daca546b",
 ];
 
-/// What happens to a request that no grant covers.
+/// The handling of a request that no grant covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// It is served, and nothing is judged.
+    /// The request is served without any check.
     Open,
-    /// It is served, counted and logged.
+    /// The request is served, counted and logged.
     Observe,
-    /// It is refused.
+    /// The request is refused.
     Required,
 }
 
 named! { AccessMode { Open = "open", Observe = "observe", Required = "required", } }
 
-/// What a grant opens.
+/// A permission that a grant gives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -71,14 +71,15 @@ named! { Role { Write = "write", Read = "read", Metrics = "metrics", Admin = "ad
 pub struct TokenDigest(pub [u8; 32]);
 
 section! {
-    /// Who may send and ask. This section is read again while the node runs.
+    /// Access control for writes and queries. This section is read again while the node runs.
     pub struct AccessSettings {
-        /// `required`, `observe` (everybody is served; who would be refused is counted and logged) or `open`.
+        /// `required`, `observe` (all requests are served; those that would be refused are counted and logged) or
+        /// `open`.
         mode: AccessMode = AccessMode::Required,
-        /// Whose JWTs are taken, by a name for grants.
+        /// The trusted JWT issuers, by the names that grants use.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         issuers: BTreeMap<String, IssuerSettings> = BTreeMap::new(),
-        /// Who may do what.
+        /// The credentials and their permissions.
         grants: Vec<Grant> = Vec::new(),
     }
 }
@@ -96,8 +97,8 @@ section! {
 }
 
 section! {
-    /// What somebody may do who shows a certain proof. Each grant names one proof: `token_sha256`, `jwt`, `certificate` or `anonymous`. Who
-    /// fits several grants may do what any of them allows.
+    /// The permissions of a client that presents a certain proof. Each grant names one proof: `token_sha256`, `jwt`,
+    /// `certificate` or `anonymous`. A client that fits several grants gets the union of their permissions.
     pub struct Grant {
         /// For people, logs and metrics: letters, digits and `-_.:/@`.
         name: String = String::new(),
@@ -105,10 +106,10 @@ section! {
         /// while one replaces another.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         token_sha256: Vec<TokenDigest> = Vec::new(),
-        /// For whoever shows a JWT that says this.
+        /// Matches a JWT with these claims.
         #[serde(skip_serializing_if = "Option::is_none")]
         jwt: Option<JwtProof> = None,
-        /// For whoever shows a certificate for this name, and no token.
+        /// Matches a client certificate for this name, if the request has no token.
         #[serde(skip_serializing_if = "Option::is_none")]
         certificate: Option<CertificateProof> = None,
         /// For requests without a credential. There may be one such grant.
@@ -177,8 +178,8 @@ impl<'de> Deserialize<'de> for TokenDigest {
 }
 
 impl AccessSettings {
-    /// By which somebody who wrote these settings knows whether a node has them in force. Of a file with keys only the name
-    /// counts: its folder is the node's own business.
+    /// A hash by which the author of these settings knows whether a node has them in force. Of a file with keys only
+    /// the name counts: its folder is the node's own business.
     pub fn hash(&self) -> String {
         let mut settings = self.clone();
         let issuers = settings.issuers.values_mut();

@@ -15,17 +15,18 @@ const NAME_BYTES_MAX: usize = 253;
 const JOIN_MAX: usize = 64;
 
 section! {
-    /// How this node is one of several. The same file may serve all nodes: what differs comes by flag or environment.
+    /// Clustering. The same file may serve all nodes: per-node values come by flag or environment.
     pub struct ClusterSettings {
         /// Peer addresses (`host:port`) of nodes that are in the cluster, asked in turn by a node whose disk is empty. None:
         /// an empty disk founds a cluster of its own. Its own address may be among them.
         join: Vec<String> = Vec::new(),
-        /// Of nodes that share the same addresses to join, the name of the one that founds the cluster, once: where the bucket
-        /// belongs to a cluster already it joins like the others. Absent: nobody, a node with addresses only joins.
+        /// Among nodes that share the same addresses to join, the name of the one that founds the cluster, once: where
+        /// the bucket belongs to a cluster already it joins like the others. Absent: no founder; a node with addresses
+        /// only joins.
         #[serde(skip_serializing_if = "Option::is_none")]
         founder: Option<String> = None,
-        /// All disks of the cluster that the bucket belongs to are lost: a founder with an empty one makes it again of what the
-        /// bucket holds, unless a node of it answers at an address to join. Matters to an empty disk alone.
+        /// All disks of the cluster that the bucket belongs to are lost: a founder with an empty one rebuilds it from
+        /// the bucket, unless a node of it answers at an address to join. Matters to an empty disk alone.
         rebuild: bool = false,
         /// With `rebuild`: do without the copy of the catalog in the bucket, where it is damaged or gone. Spans of blocks that
         /// were merged shortly before the end are counted twice.
@@ -34,7 +35,7 @@ section! {
         /// that they belong to goes on undisturbed. Matters to an empty disk alone.
         #[serde(skip_serializing_if = "Option::is_none")]
         restore_from: Option<String> = None,
-        /// What people call this node; its pod's name. Absent: its id.
+        /// The node's display name, such as its pod's name. Absent: its id.
         #[serde(skip_serializing_if = "Option::is_none")]
         name: Option<String> = None,
         /// Where it is. Copies of a shard and voters of the ring are spread over zones.
@@ -48,12 +49,13 @@ section! {
         /// own. Absent: 3, from 9 nodes on 5.
         #[serde(skip_serializing_if = "Option::is_none")]
         voters: Option<u32> = None,
-        /// How long peers may take to connect and to say who they are.
+        /// Timeout for a peer's connection and handshake.
         connect_timeout: Period = Period::secs(3),
         /// Certificates between nodes.
         #[serde(skip_serializing_if = "Option::is_none")]
         tls: Option<PeerTlsSettings> = None,
-        /// Speak to peers without TLS, so that whoever reaches the port may claim to be one. Only on loopback addresses.
+        /// Speak to peers without TLS, so that any client that reaches the port may claim to be one. Only on loopback
+        /// addresses.
         plaintext: bool = false,
     }
 }
@@ -61,7 +63,7 @@ section! {
 section! {
     /// Certificates between nodes: TLS 1.3, both sides show one. The files are read again when they change.
     pub struct PeerTlsSettings {
-        /// PEM: this node's certificate and what lies between it and the authority.
+        /// PEM: this node's certificate and any intermediate certificates.
         certificate_file: PathBuf = PathBuf::new(),
         /// PEM: its key.
         key_file: PathBuf = PathBuf::new(),

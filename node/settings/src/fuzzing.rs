@@ -1,6 +1,6 @@
 //! The entry for the fuzzer (`fuzz/`) and for the test that replays its corpus: any bytes as a settings file.
 
-/// Reads settings; what was read is printed and read as the same, and what was refused says why on lines of its own.
+/// Parsed settings must round-trip through printing; a refusal must list one problem per line.
 pub fn settings_yaml(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     match crate::parse(text) {

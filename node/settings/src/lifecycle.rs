@@ -1,7 +1,7 @@
 //! The life of a block: when a head is cut, how blocks are merged, when they go.
 //!
 //! Owns [`FlushSettings`], [`CompactionSettings`] and [`RetentionSettings`]. How long a tenant's spans are kept is a
-//! limit of the tenant ([`crate::limits::Limits`]); here are the brakes that hold for all.
+//! limit of the tenant ([`crate::limits::Limits`]); here are the safeguards that hold for all.
 
 use crate::problem::Problems;
 use crate::quantity::{ByteSize, Period};
@@ -32,8 +32,8 @@ section! {
         input_blocks_max: u32 = 100,
         /// Size of an object that is not merged further.
         block_bytes_max: ByteSize = ByteSize::gib(1),
-        /// Blocks are merged with neighbours in time: those that end in the same window. It is at least this long, and longer for
-        /// tenants who send little, up to a seventh of the time that they keep their spans.
+        /// Blocks are merged with neighbours in time: those that end in the same window. It is at least this long, and
+        /// longer for tenants that send little, up to a seventh of the time that they keep their spans.
         window: Period = Period::hours(1),
         /// How often merges are looked for.
         interval: Period = Period::secs(30),
@@ -41,7 +41,7 @@ section! {
 }
 
 section! {
-    /// Deleting, and what keeps it from deleting too much.
+    /// Deletion, and its safeguards.
     pub struct RetentionSettings {
         /// Time between leaving the catalog and being deleted from the object store; longer than the longest query.
         delete_grace: Period = Period::hours(1),
@@ -92,7 +92,7 @@ impl CompactionSettings {
 }
 
 impl CompactionSettings {
-    /// Bytes of one merge; where nobody has looked how much memory there is, what a merge can use.
+    /// Memory for one merge, with a default for when the machine's memory has not been determined.
     pub fn job_memory_bytes(&self) -> u64 {
         self.job_memory.unwrap_or(ByteSize::mib(512)).bytes()
     }

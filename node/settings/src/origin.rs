@@ -1,4 +1,4 @@
-//! Origins of web pages as settings name them: `scheme://host` or `scheme://host:port`, which is what browsers send.
+//! Origins of web pages as settings name them: `scheme://host` or `scheme://host:port`, as browsers send them.
 
 /// Origins that one setting may name, and the longest: a scheme, a DNS name and a port.
 pub(crate) const ORIGINS_MAX: usize = 64;

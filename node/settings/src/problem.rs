@@ -1,4 +1,4 @@
-//! What is wrong with a settings file: one line per problem, each naming the field.
+//! Validation errors of a settings file: one line per problem, each naming the field.
 //!
 //! Owns [`Problem`], [`Problems`] and the public [`SettingsError`].
 
@@ -12,7 +12,7 @@ use crate::quantity::{ByteSize, Period};
 pub struct Problem {
     /// Dotted path of the field, `limits.tenants.acme.retention`. Empty when the file as a whole is meant.
     pub field: String,
-    /// What is wrong and what would be right.
+    /// The problem and the valid alternative.
     pub message: String,
 }
 

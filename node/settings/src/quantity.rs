@@ -1,9 +1,9 @@
 //! Sizes and lengths of time as people write them: `64MiB`, `30MB`, `2m`, `14d`.
 //!
-//! Owns [`ByteSize`] and [`Period`], the only two quantities that settings use. Always holds: what is printed parses
-//! back to the same value, so a settings file that was read and written again means the same.
-//! Not here: bare numbers. A quantity without a unit is refused, because `timeout: 30` has been read as seconds,
-//! milliseconds and nanoseconds by three different programs.
+//! Owns [`ByteSize`] and [`Period`], the only two quantities that settings use. Always holds: a printed quantity parses
+//! back to the same value, so a settings file that was read and written again means the same. Not here: bare numbers. A
+//! quantity without a unit is refused, because `timeout: 30` has been read as seconds, milliseconds and nanoseconds by
+//! three different programs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -151,7 +151,7 @@ impl FromStr for Period {
     }
 }
 
-/// Splits `12MiB rest` into 12, `MiB` and the rest; `whole` is what error messages quote.
+/// Splits `12MiB rest` into 12, `MiB` and the rest; error messages quote `whole`.
 fn leading_quantity<'a>(
     text: &'a str,
     whole: &str,

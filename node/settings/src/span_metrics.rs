@@ -1,7 +1,8 @@
-//! Metrics from spans: which are made, for whom, and where they are sent.
+//! Metrics from spans: which are made, for which tenants, and where they are sent.
 //!
-//! Owns [`SpanMetricsSettings`], which is read again while the node runs. What is counted is in [`processors`], in the
-//! words of Tempo's metrics generator, whose blocks are taken as they are; the receivers are in [`remote_write`].
+//! Owns [`SpanMetricsSettings`], which is read again while the node runs. The metrics are configured in [`processors`],
+//! in the words of Tempo's metrics generator, whose blocks are taken as they are; the receivers are in
+//! [`remote_write`].
 //!
 //! **Always holds:** a file without this section counts and sends nothing. A tenant's block changes only the fields that it
 //! names. Label names are valid for Prometheus.
@@ -42,7 +43,7 @@ pub enum HistogramKind {
 
 named! { HistogramKind { Classic = "classic", Native = "native", Both = "both", } }
 
-/// What becomes the label `span_name`.
+/// How the label `span_name` is derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SpanNames {
@@ -64,9 +65,9 @@ section! {
         tenant_label: String = String::new(),
         /// Receivers of the metrics of all tenants. Empty: nothing is sent.
         remote_write: Vec<RemoteWriteSettings> = Vec::new(),
-        /// What holds for a tenant that has no exception.
+        /// The settings of tenants without overrides.
         defaults: GeneratorSettings = GeneratorSettings::default(),
-        /// Exceptions by tenant id; each names only what differs.
+        /// Overrides by tenant id; each names only the fields that differ.
         tenants: BTreeMap<String, TenantGeneratorSettings> = BTreeMap::new(),
     }
 }
@@ -101,7 +102,7 @@ section! {
 }
 
 patch! {
-    /// What one tenant has otherwise; absent fields follow the defaults.
+    /// One tenant's overrides; absent fields follow the defaults.
     pub struct TenantGeneratorSettings {
         processors: Vec<Processor>,
         dry_run: bool,
@@ -120,7 +121,7 @@ patch! {
 }
 
 impl SpanMetricsSettings {
-    /// What holds for this tenant; `processors` is always there.
+    /// The tenant's effective settings; `processors` is always there.
     pub fn of(&self, tenant: &str) -> GeneratorSettings {
         let mut generator = match self.tenants.get(tenant) {
             Some(patch) => self.defaults.patched(patch),
@@ -161,7 +162,7 @@ impl SpanMetricsSettings {
     pub fn without_effect(&self) -> Vec<String> {
         let mut found = self.defaults.without_effect("span_metrics.defaults");
         for (tenant, patch) in &self.tenants {
-            // Only what the tenant's own block says: what comes from the defaults is named there.
+            // Only the tenant's own overrides: fields from the defaults are reported there.
             let own = GeneratorSettings::default().patched(patch);
             found.extend(own.without_effect(&format!("span_metrics.tenants.{tenant}")));
         }

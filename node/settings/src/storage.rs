@@ -40,7 +40,7 @@ section! {
         retry_budget: Period = Period::minutes(1),
         /// Write, read and delete one small object before the node says it is ready.
         probe: bool = true,
-        /// What the node keeps of blocks on its own disk, in `cache` of the data directory; `0B` for nothing. Absent: 2 GiB,
+        /// Size of the node's disk cache of blocks, in `cache` of the data directory; `0B` for nothing. Absent: 2 GiB,
         /// or nothing where the store is a folder of this machine.
         #[serde(skip_serializing_if = "Option::is_none")]
         read_cache: Option<ByteSize> = None,
@@ -125,7 +125,7 @@ section! {
 pub const UPLOAD_PART: ByteSize = ByteSize::mib(8);
 
 impl StorageSettings {
-    /// Bytes of disk for what is read from the store; 0 for no cache.
+    /// Size of the disk cache in bytes; 0 disables it.
     pub fn read_cache_bytes(&self) -> u64 {
         match (self.read_cache, self.r#type) {
             (Some(asked), _) => asked.bytes(),
@@ -237,7 +237,7 @@ fn is_path_part(part: &str) -> bool {
     !part.is_empty() && part != "." && part != ".." && part.bytes().all(allowed)
 }
 
-/// Looser than any cloud, since stores of others are looser too; it keeps out what would make another URL.
+/// Looser than any cloud, since stores of others are looser too; it keeps out characters that would change the URL.
 fn check_bucket(problems: &mut Problems, field: &str, name: &str) {
     if name.is_empty() {
         problems.add(field, "is missing");

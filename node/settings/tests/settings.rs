@@ -36,7 +36,7 @@ fn an_empty_file_is_the_defaults() {
     }
 }
 
-/// People comment out what is in a section and leave its name; so does the example for the sections that are optional.
+/// People comment out a section's contents and leave its name; so does the example for the sections that are optional.
 #[test]
 fn what_has_no_value_is_the_default() {
     for text in [

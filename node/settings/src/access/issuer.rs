@@ -1,4 +1,4 @@
-//! Who signs the JWTs that are taken, and what a grant asks of such a token.
+//! Trusted JWT issuers, and the claims that a grant requires.
 //!
 //! Owns [`IssuerSettings`] and [`JwtProof`]. How keys are fetched and tokens are checked is in `server::access`.
 
@@ -18,7 +18,7 @@ const TEXT_BYTES_MAX: usize = 1_024;
 const TAKEN_HEADERS: [&str; 3] = ["authorization", "x-scope-orgid", "content-type"];
 
 section! {
-    /// Somebody who signs JWTs. The keys come from `jwks_file` or `jwks_url`; without either, from where the issuer's
+    /// A JWT issuer. The keys come from `jwks_file` or `jwks_url`; without either, from where the issuer's
     /// `/.well-known/openid-configuration` says.
     pub struct IssuerSettings {
         /// The claim `iss`, exactly as it stands in tokens.
@@ -42,7 +42,7 @@ section! {
 }
 
 section! {
-    /// What a JWT must say.
+    /// The claims that a JWT must have.
     pub struct JwtProof {
         /// Which of `access.issuers` has signed it.
         issuer: String = String::new(),
@@ -129,7 +129,7 @@ fn is_text(text: &str) -> bool {
     (1..=TEXT_BYTES_MAX).contains(&text.len())
 }
 
-/// Keys decide who is let in, so nobody on the way may change them.
+/// The keys decide access, so they must be protected in transit.
 fn check_url(field: &str, url: &str, problems: &mut Problems) {
     let host = |scheme: &str| {
         let rest = url.strip_prefix(scheme)?;

@@ -94,7 +94,7 @@ section! {
         name: String = String::new(),
         /// Attributes, in the order in which they are joined.
         source_labels: Vec<String> = Vec::new(),
-        /// What stands between them.
+        /// The separator between the values.
         join: String = String::new(),
     }
 }
@@ -120,7 +120,7 @@ pub enum PolicyValue {
 }
 
 section! {
-    /// One attribute and what it must be.
+    /// One attribute and its required value.
     pub struct PolicyAttribute {
         /// `resource.x`, `span.x`, `name`, `kind` or `status`.
         key: String = String::new(),
@@ -183,7 +183,7 @@ limits! {
     pub struct ServiceGraphsProcessor, ServiceGraphsPatch {
         /// How long one half of an edge waits for the other.
         wait: Period = Period::secs(10),
-        /// Without effect: `memory.span_metrics` bounds what waits.
+        /// Without effect: `memory.span_metrics` bounds the waiting spans.
         max_items: Option<u64> = None,
         /// Without effect: the node's threads are shared.
         workers: Option<u64> = None,
@@ -229,7 +229,7 @@ fn names<const N: usize>(names: [&str; N]) -> Vec<String> {
     names.map(str::to_owned).to_vec()
 }
 
-/// An attribute's name as a label's: what is no letter, digit or `_` becomes `_`.
+/// An attribute's name as a label's: any character other than a letter, digit or `_` becomes `_`.
 pub fn label_of(attribute: &str) -> String {
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     attribute

@@ -111,7 +111,7 @@ section! {
 }
 
 impl RemoteWriteSettings {
-    /// What it is called in metrics and messages.
+    /// The receiver's name in metrics and messages.
     pub fn label(&self) -> &str {
         match self.name.as_str() {
             "" => authority(&self.url).unwrap_or(&self.url),

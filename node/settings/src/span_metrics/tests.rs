@@ -20,7 +20,7 @@ fn the_example_names_every_field_of_this_section() {
     let example = include_str!("../../example.yaml");
     let settings = SpanMetricsSettings::default();
     let text = serde_saphyr::to_string(&settings).unwrap();
-    // What has no value is taken for the sake of Tempo's files.
+    // Fields without a value exist only for compatibility with Tempo's files.
     for line in text.lines().filter(|line| !line.ends_with("null")) {
         let key = line.trim().trim_start_matches("- ").split(':').next().unwrap();
         assert!(
