@@ -1,4 +1,4 @@
-//! Replays a fuzzer's corpus in a plain test and mutates it a little, so that what was once found stays found and a parser
+//! Replays a fuzzer's corpus in a plain test and mutates it a little, so that past findings stay covered and a parser
 //! that breaks is noticed without a fuzzer. Each crate's corpus test includes this file.
 //!
 //! The corpus of a target lies in `fuzz/corpus/<target>` of the crate. Mutations are the same in every run.
