@@ -1,9 +1,9 @@
 //! How an API server admits an object, for tests without one: unknown fields, defaults, types and bounds, then the CEL
 //! rules.
 //!
-//! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that every rule is tried with a plain `cargo test`; that the
-//! real API server agrees is shown where there is one (the end-to-end suite). Not here: the cost of rules, ratcheting, and
-//! what a server does to metadata.
+//! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that every rule is tried with a plain `cargo test`;
+//! that the real API server agrees is shown where there is one (the end-to-end suite). Not here: the cost of rules,
+//! ratcheting, and a server's handling of metadata.
 
 use std::fmt;
 

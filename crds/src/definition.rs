@@ -1,9 +1,9 @@
 //! From types to the definitions that a cluster is given.
 //!
-//! Owns [`definitions`] and [`crd_yaml`]. What the derives make is put right here, in one walk over the schema:
-//! a null means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest stays one
-//! in the store), what has a default says so in its description (so that nobody copies it by hand), and everything has a
-//! bound (so that the API server can price the rules).
+//! Owns [`definitions`] and [`crd_yaml`]. The derived schema is corrected here, in one walk over the schema: a null
+//! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest stays one in
+//! the store), a field with a default says so in its description (so that nobody copies it by hand), and everything has
+//! a bound (so that the API server can price the rules).
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::core::{CustomResourceExt as _, Rule};
@@ -74,7 +74,7 @@ fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> Custo
             schema.remove("title");
         }
         schema["x-kubernetes-validations"] = rules([about_name.clone()]);
-        // The API server knows metadata; what of it a rule reads has to be typed.
+        // The API server knows metadata; the parts that a rule reads have to be typed.
         schema["properties"]["metadata"] = json!({"type": "object"});
     }
     serde_json::from_value(value).expect("only keywords that a schema knows were changed")

@@ -5,10 +5,10 @@
 //! test compares the two. Nothing here talks to a cluster, and nothing in the node depends on this crate.
 //!
 //! **Always holds:** a field that is accepted is acted upon; one that no node understands yet is not in the schema, and
-//! adding one is compatible. Every field says what it is, where its default comes from and what a change does (`Change:`
-//! live, rolling restart, immutable). Everything that needs no look-up is a CEL rule in the schema, so that a wrong object
-//! is refused when it is applied, in a dry run too, without a webhook; what needs a look-up is a condition in the status.
-//! **Not here:** what the fields lead to (the operator).
+//! adding one is compatible. Every field documents its meaning, the source of its default and the effect of a change
+//! (`Change:` live, rolling restart, immutable). Everything that needs no look-up is a CEL rule in the schema, so that
+//! a wrong object is refused when it is applied, in a dry run too, without a webhook; a check that needs one is a
+//! condition in the status. **Not here:** acting on the fields (the operator).
 
 #[cfg(feature = "admission")]
 pub mod admission;

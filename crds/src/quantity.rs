@@ -1,8 +1,8 @@
 //! Lengths of time and numbers of bytes as a resource spells them: `14d`, `50Gi`.
 //!
 //! Owns [`Period`] and [`Size`]: text that the schema has already checked, with the arithmetic beside it. Text stays as
-//! it was written, so that what is read and written back is the same. One unit only ("90m", not "1h30m"): the schema's
-//! rules compare lengths of time in CEL, which has no days.
+//! it was written, so that it round-trips. One unit only ("90m", not "1h30m"): the schema's rules compare lengths of
+//! time in CEL, which has no days.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,8 +1,8 @@
-//! CEL rules: what a resource's schema says beyond types.
+//! CEL validation rules of the resources' schemas.
 //!
-//! Owns [`rule`] and [`rules`], and the CEL text of the few things that CEL cannot do by itself. Always holds: every rule
-//! has a message that says what to write instead, a reason, and the path of the field it is about; the tests of this crate
-//! hold one accepted and one refused object against each.
+//! Owns [`rule`] and [`rules`], and the CEL text of the few things that CEL cannot do by itself. Always holds: every
+//! rule has a message that says how to correct the field, a reason, and the path of the field it is about; the tests of
+//! this crate hold one accepted and one refused object against each.
 
 use kube::core::{Reason, Rule};
 use serde_json::Value;

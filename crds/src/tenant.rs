@@ -1,4 +1,4 @@
-//! `TracingTenant`: what one tenant may do and how long its spans are kept.
+//! `TracingTenant`: one tenant's limits, access and retention.
 //!
 //! An application team's object, in its own namespace where the cluster allows that, so that teams need no right to write
 //! the cluster's. Two objects for one tenant: the older one holds, the other says so in its conditions.

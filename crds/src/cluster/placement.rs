@@ -1,4 +1,4 @@
-//! Where nodes run and what they are given: image, size, zones, voters, volumes, CPU and memory, the pod overlay.
+//! Placement and resources of nodes: image, size, zones, voters, volumes, CPU and memory, the pod overlay.
 
 use std::collections::BTreeMap;
 

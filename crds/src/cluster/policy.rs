@@ -1,4 +1,4 @@
-//! What is kept and what is let in: retention and limits of a tenant.
+//! A tenant's retention and limits.
 //!
 //! All of it is pushed to running nodes; nothing here restarts a pod.
 

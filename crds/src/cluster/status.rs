@@ -1,9 +1,9 @@
-//! What the operator says about a cluster.
+//! The status of a TracingCluster.
 //!
-//! Owns [`TracingClusterStatus`]. Tools read `conditions`; people read `phase`. [`Operation`] is the lock under which every
-//! disruption happens: it is written before anything is done, and whoever leads next goes on from it. [`GroupStatus`] is
-//! the other thing that is remembered: how many pods each zone shall have, so that pods nobody saw are never taken for
-//! pods nobody wants.
+//! Owns [`TracingClusterStatus`]. Tools read `conditions`; people read `phase`. [`Operation`] is the lock under which
+//! every disruption happens: it is written before anything is done, and the next operator instance resumes from it.
+//! [`GroupStatus`] is the other thing that is remembered: how many pods each zone shall have, so that unobserved pods
+//! are never mistaken for unwanted ones.
 
 use std::collections::BTreeMap;
 

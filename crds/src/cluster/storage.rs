@@ -1,7 +1,8 @@
 //! The bucket and the credentials for it.
 //!
-//! One flat enum says which store it is, and one optional block per store holds its options: an enum with data would not
-//! make a structural schema. What names the data (type, bucket, prefix) is fixed at creation; how it is reached is not.
+//! One flat enum says which store it is, and one optional block per store holds its options: an enum with data would
+//! not make a structural schema. The data's location (type, bucket, prefix) is fixed at creation; how it is reached is
+//! not.
 
 use kube::core::Rule;
 use schemars::JsonSchema;

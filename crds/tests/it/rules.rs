@@ -16,7 +16,7 @@ struct Case {
     rule: &'static str,
     good: &'static str,
     bad: &'static str,
-    /// What is stored, for a rule about changes; both specs above are updates of it.
+    /// The stored spec, for a rule about changes; both specs above are updates of it.
     old: Option<&'static str>,
 }
 
@@ -38,7 +38,7 @@ const fn changed(rule: &'static str, old: &'static str, good: &'static str, bad:
     }
 }
 
-/// What is written here stands beside [`S3`] unless it has a storage of its own.
+/// Each spec here is combined with [`S3`] unless it has a storage of its own.
 const CLUSTER: &[Case] = &[
     created(
         "spec.replicas: leave replicas out",

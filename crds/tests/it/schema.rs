@@ -1,5 +1,5 @@
-//! The schema as a whole: the YAML that is checked in, what every field says about itself, that everything has a bound, and
-//! that a change stays compatible.
+//! The schema as a whole: the YAML that is checked in, the fields' descriptions, that everything has a bound, and that
+//! a change stays compatible.
 
 use std::path::Path;
 
@@ -51,7 +51,7 @@ fn a_minimal_manifest_has_at_most_twelve_lines() {
     assert!(lines <= 12, "{lines}");
     let object: Value = serde_saphyr::from_str(MINIMAL).unwrap();
     let stored = Admission::of(&definitions()[0]).admit(object, None).unwrap();
-    // What is stored is what was written plus plain defaults, not the whole schema.
+    // The stored object is the written one plus plain defaults, not the whole schema.
     let yaml = serde_saphyr::to_string(&stored).unwrap();
     assert!(yaml.lines().count() < 30, "{yaml}");
     let cluster: TracingCluster = serde_json::from_value(stored).unwrap();
@@ -98,7 +98,7 @@ fn everything_has_a_bound_and_nothing_is_nullable() {
             Some("object") if schema["additionalProperties"].is_object() => !schema["maxProperties"].is_null(),
             _ => true,
         };
-        // The one of a status is for those who wait (see below).
+        // The status has a default for tools that wait on it (see below).
         let nested = (schema["default"].is_object() && !path.ends_with(".status"))
             || schema["default"].is_null() && schema.get("default").is_some();
         if !bounded || schema["nullable"] == true || nested {
