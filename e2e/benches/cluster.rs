@@ -1,12 +1,13 @@
-//! What three nodes on one machine take, and what a second and a third copy cost: `cargo bench -p vivace-e2e --bench cluster`.
+//! The throughput of three nodes on one machine, and the cost of replication:
+//! `cargo bench -p vivace-e2e --bench cluster`.
 //!
-//! First the same nodes keep one copy of everything, then three, in one run: what changes between the two is replication
-//! alone. Senders, nodes and bucket share the machine; a node's CPU is its own, from the kernel's accounts, from the socket
-//! to the finished block. Nodes speak TLS to each other.
+//! First the same nodes keep one copy of everything, then three, in one run: the two differ in replication alone.
+//! Senders, nodes and bucket share the machine; a node's CPU is its own, from the kernel's accounts, from the socket to
+//! the finished block. Nodes speak TLS to each other.
 //!
-//! Then, with three copies, what somebody who writes notices: spans arrive at a steady rate at one node while the node that
-//! leads the ring is killed, and while all that another one has moves to the others. The longest time from when a request
-//! was due to its acknowledgement is the gap.
+//! Then, with three copies, the pauses that a writer sees: spans arrive at a steady rate at one node while the node
+//! that leads the ring is killed, and while all that another one has moves to the others. The longest time from when a
+//! request was due to its acknowledgement is the gap.
 //!
 //! `VIVACE_BENCH_SPANS` sends more or fewer, `VIVACE_BIN` names the binary (else the youngest build, which should be a
 //! release one). Nothing fails here: it is a measurement.
@@ -33,7 +34,7 @@ const NODES: usize = 3;
 const SHARDS: u64 = 8;
 /// For shards to be where they belong, and for the last block.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
-/// Spans per second while somebody looks for gaps: a small part of what the machine takes.
+/// Spans per second while gaps are measured: a fraction of the machine's capacity.
 const STEADY_RATE: &str = "10000";
 const STEADY_FOR: Duration = Duration::from_secs(20);
 
@@ -77,7 +78,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     cluster.stop().await
 }
 
-/// What is done to the cluster while spans arrive.
+/// The disruption applied while spans arrive.
 #[derive(Clone, Copy)]
 enum Upset {
     Kill(usize),
@@ -89,7 +90,7 @@ struct Measured {
     spans: f64,
     spans_per_second: f64,
     ack_ms: [f64; 3],
-    /// Of each node, user and system.
+    /// Per node, user plus system time.
     cpu_seconds: Vec<f64>,
 }
 
@@ -199,7 +200,7 @@ impl Cluster {
         (self.authority.client(at), url)
     }
 
-    /// Who leads the ring, and what it says.
+    /// The ring's leader and its status.
     async fn leader(&self) -> anyhow::Result<(usize, Value)> {
         for number in (0..self.nodes.len()).filter(|number| self.nodes[*number].is_some()) {
             let (client, url) = self.client(number);
@@ -293,7 +294,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The longest time to an acknowledgement of one who writes to node `at` while something happens, in milliseconds.
+    /// The longest time to an acknowledgement for writes to node `at` during `upset`, in milliseconds.
     async fn longest_gap(&mut self, at: usize, upset: Upset) -> anyhow::Result<f64> {
         let duration = format!("{}s", STEADY_FOR.as_secs());
         // Requests of few spans, so that there are enough of them to see a short gap.

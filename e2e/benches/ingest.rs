@@ -1,12 +1,13 @@
-//! What one node costs from socket to bucket: `cargo bench -p vivace-e2e --bench ingest`.
+//! One node's ingest cost from socket to bucket: `cargo bench -p vivace-e2e --bench ingest`.
 //!
-//! A node with its defaults, except that what is live becomes a block soon after the load ends, so that the whole way is
+//! A node with its defaults, except that live spans become a block soon after the load ends, so that the whole way is
 //! paid for; `vivace load` sends 2 million spans over gRPC as fast as they are acknowledged, each after its fdatasync.
-//! `VIVACE_BENCH_SPANS` sends fewer, `VIVACE_BENCH_ROUNDS` repeats on a fresh node, `VIVACE_BIN` names the binary (else the
-//! youngest build, which should be a release one). `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with metrics from spans
-//! and says what they cost; `VIVACE_BENCH_ACCESS=1` does the same with a token that each request has to show, and once more while
-//! others show 100 wrong ones a second. Sender and node share the machine. CPU is the node's own, user and system, from the kernel's
-//! accounts; every goal is of a machine of two cores. Nothing fails here: it is a measurement.
+//! `VIVACE_BENCH_SPANS` sends fewer, `VIVACE_BENCH_ROUNDS` repeats on a fresh node, `VIVACE_BIN` names the binary (else
+//! the youngest build, which should be a release one). `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with metrics
+//! from spans and reports their cost; `VIVACE_BENCH_ACCESS=1` does the same with a token that each request has to show,
+//! and once more while others show 100 wrong ones a second. Sender and node share the machine. CPU is the node's own,
+//! user and system, from the kernel's accounts; every goal is of a machine of two cores. Nothing fails here: it is a
+//! measurement.
 //!
 //! Machines differ, and one machine from minute to minute: decoding the same requests with prost, right after each round, is
 //! the measure that does not. The goal of 5 CPU-seconds was set where that took 1.1.
@@ -27,7 +28,7 @@ use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 /// Longest wait for the last block.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 
-/// What the sender shows where it has to, and its digest.
+/// The sender's token, and its digest.
 const TOKEN: &str = "vvt_benchmark0benchmark0benchmark0benchmark0abc";
 const TOKEN_SHA256: &str = "c5fd96025b2dd20f5f6bf47917523bc4da6dfde317bce9f0843eec8a0c2656e4";
 
@@ -96,7 +97,7 @@ impl Measured {
         self.cpu_seconds.iter().sum::<f64>() / (self.spans / 1e6)
     }
 
-    /// What `with` costs more.
+    /// Prints the extra cost of `with`.
     fn compare(&self, what: &str, with: &Self, goal: &str) {
         let (with, without) = (with.cpu_per_million(), self.cpu_per_million());
         println!(
@@ -189,7 +190,7 @@ async fn measure(
         ));
     }
     let load = load.output().await?;
-    // They go on until they are stopped, unless something is wrong.
+    // These tasks end early only on an error.
     if let Some(ended) = refused.try_join_next() {
         ended??;
     }

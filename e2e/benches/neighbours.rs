@@ -1,11 +1,11 @@
-//! How much longer one tenant waits while others want ten times what they may:
+//! How much longer one tenant waits while others run at ten times their limits:
 //! `cargo bench -p vivace-e2e --bench neighbours`.
 //!
-//! A node holds 60,000 spans each of two tenants in blocks. One of them asks and a third sends, one request at a time, and
-//! how long each takes is compared with and without a [`Storm`] beside it: [`ROUNDS`] rounds of [`TURNS`] each way, by
-//! turns, so that whatever else the machine does meets both sides. The goal is a factor of 2. On two cores the node, the
-//! storm's own sender and this program share them. `VIVACE_BIN` names the binary, else the youngest build. Nothing fails
-//! here but a request of the one who is calm: it is a measurement.
+//! A node holds 60,000 spans each of two tenants in blocks. One of them asks and a third sends, one request at a time,
+//! and how long each takes is compared with and without a [`Storm`] beside it: [`ROUNDS`] rounds of [`TURNS`] each way,
+//! by turns, so that background load affects both sides. The goal is a factor of 2. On two cores the node, the storm's
+//! own sender and this program share them. `VIVACE_BIN` names the binary, else the youngest build. Nothing fails here
+//! but a request of the calm tenant: it is a measurement.
 
 use std::time::Duration;
 

@@ -23,7 +23,7 @@ const LONG: [u8; 16] = [7; 16];
 /// Spans of one request.
 const BATCH: u32 = 5_000;
 
-/// A screen, what is there when all is drawn, and its budget in milliseconds.
+/// A screen, the condition that shows it fully drawn, and its budget in milliseconds.
 const SCREENS: &[(&str, &str, &str, u32)] = &[
     (
         "home",
@@ -166,7 +166,7 @@ async fn scroll(scratch: &Scratch, url: &str) -> anyhow::Result<()> {
     browser
         .until("document.querySelectorAll('[role=treegrid] [role=row]').length > 10")
         .await?;
-    // What the page does once a trace is drawn is over.
+    // Wait until the page has finished its work after drawing the trace.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let script = "const list = document.querySelector('[role=treegrid]'); const times = []; let last = performance.now(); \
                   const frame = (now) => { times.push(now - last); last = now; list.scrollTop += 240; \

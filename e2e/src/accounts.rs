@@ -1,4 +1,4 @@
-//! What the kernel says a process has used.
+//! A process's resource usage, as the kernel accounts it.
 
 use anyhow::Context as _;
 

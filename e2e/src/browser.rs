@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use crate::process::{Process, START_WITHIN, free_addr};
 use crate::skip::Unavailable;
 
-/// How long a page may take to come to what is awaited, on a busy machine.
+/// How long a page may take to reach an awaited state, on a busy machine.
 const WITHIN: Duration = Duration::from_secs(180);
 const LOOK_EVERY: Duration = Duration::from_millis(30);
 const MODULES_WITHIN: Duration = Duration::from_secs(15);
-/// Whether this is a page of ours whose zone still says what the document came with.
+/// Whether this is a page of ours whose zone still has its initial text.
 const UNSTARTED: &str = "return document.getElementById('zone')?.textContent === 'Local'";
 
 /// Keys that are no text, as WebDriver writes them.
@@ -230,7 +230,7 @@ impl Browser {
         self.post("/actions", &json!({"actions": [pointer]})).await.map(drop)
     }
 
-    /// What the browser has complained about since it was asked last.
+    /// The browser's console complaints since the last call.
     pub async fn complaints(&self) -> anyhow::Result<Vec<String>> {
         let lines = self.post("/se/log", &json!({"type": "browser"})).await?;
         let bad = lines.as_array().into_iter().flatten();

@@ -1,7 +1,7 @@
 //! Small clients for the sockets of a node: [`Otlp`] sends, [`Tempo`] asks.
 //!
-//! They speak the published protocols and know nothing of our crates. What an answer means for the ledger is decided
-//! here, once, in [`Reply::outcome`].
+//! The clients speak the published protocols and know nothing of our crates. An answer's meaning for the ledger is
+//! decided here, once, in [`Reply::outcome`].
 
 use std::time::Duration;
 
@@ -47,10 +47,10 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// What the ledger may conclude about the request's spans.
+    /// The ledger's outcome for the request's spans.
     ///
-    /// Busy counts as unknown although nothing should have been stored: a store that keeps part of what it asks to be
-    /// sent again is saved by deduplication, and the ledger must not be stricter than the promise.
+    /// Busy counts as unknown although nothing should have been stored: a store that keeps part of a request that it
+    /// asks to be retried is saved by deduplication, and the ledger must not be stricter than the promise.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Accepted => Outcome::Ok,
@@ -329,7 +329,7 @@ impl Tempo {
         self.json(&format!("/api/v2/search/tag/{tag}/values"), &[]).await
     }
 
-    /// Whether everything that was sent is in blocks in the store. In this order: what is not live any more waits for its upload.
+    /// Whether everything that was sent is in blocks in the store. In this order: spans move from live to spooled.
     pub async fn has_stored_all(&self) -> anyhow::Result<bool> {
         Ok(self.metric("vivace_live_spans").await? == Some(0.0)
             && self.metric("vivace_spooled_blocks").await? == Some(0.0))
@@ -390,8 +390,8 @@ pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<Str
         .map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path())))
 }
 
-/// A client that never goes through a proxy: all traffic is loopback. It believes no certificate: reading those of the system takes
-/// longer than a request, and many clients are made for one each.
+/// A client that never goes through a proxy: all traffic is loopback. It trusts no certificate: reading those of the
+/// system takes longer than a request, and many clients are made for one each.
 pub fn http_client() -> reqwest::Result<reqwest::Client> {
     let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]);
     builder.timeout(TIMEOUT).build()

@@ -1,9 +1,10 @@
 //! An interpreter before fake-gcs-server: Google's XML API in front, Google's JSON API behind.
 //!
 //! object_store writes and lists in XML. fake-gcs-server reads, ranges and deletes objects in XML, but of writing it
-//! knows only JSON, and its XML listing knows neither pages nor where to begin (seen with 1.56.1). What it knows goes to
-//! it as it came; writes, copies and listings are said anew in JSON. So generations, conditions, order and pages are its
-//! own, with two exceptions: parts of an upload are held here until it is completed, and copies are not conditional.
+//! knows only JSON, and its XML listing knows neither pages nor where to begin (seen with 1.56.1). Supported requests
+//! pass through; writes, copies and listings are translated to JSON. So generations, conditions, order and pages are
+//! its own, with two exceptions: parts of an upload are held here until it is completed, and copies are not
+//! conditional.
 //!
 //! Other servers that can be had by name: gcp-storage-emulator (2026.7.19) speaks JSON alone; Google's own testbench,
 //! which takes XML PUTs, and the fork of fake-gcs-server that learnt XML are in no registry.
@@ -32,7 +33,7 @@ use crate::client::http_client;
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// Small, so that a dozen objects need several pages.
 const PAGE_OBJECTS: usize = 5;
-/// What goes through as it came.
+/// Headers that are forwarded unchanged.
 const PASSED_ON: [header::HeaderName; 5] = [
     header::RANGE,
     header::IF_MATCH,

@@ -1,8 +1,8 @@
 //! Images without a registry or a builder: a program, the libraries it is linked with and the authorities it trusts, as an
 //! OCI layout in a tar, which `ctr image import`, `docker load`, `podman load` and `skopeo` take.
 //!
-//! **Always holds:** an image holds nothing but what the program needs, and its files belong to root; equal files give an
-//! equal image.
+//! **Always holds:** an image holds only the files that the program needs, and its files belong to root; equal files
+//! give an equal image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -27,7 +27,7 @@ use crate::skip::Unavailable;
 pub const OPERATOR_BIN: &str = "VIVACE_OPERATOR_BIN";
 /// How long one watch lasts.
 const WATCH_FOR: Duration = Duration::from_secs(3_600);
-/// The field manager of the tests, who are a person with kubectl.
+/// The field manager of the tests, which act as a user with kubectl.
 const PERSON: &str = "person";
 
 /// The operator that [`OPERATOR_BIN`] names, or the youngest build.
@@ -67,7 +67,7 @@ impl Kube {
         })
     }
 
-    /// Writes a kubeconfig for somebody with a token.
+    /// Writes a kubeconfig for a user with a token.
     pub fn kubeconfig(&self, dir: &Path, name: &str, token: &str, ca: &Path) -> anyhow::Result<PathBuf> {
         let config = json!({
             "apiVersion": "v1",
@@ -171,7 +171,7 @@ impl Kube {
         self.token_for(namespace, account, &[]).await
     }
 
-    /// The same as a pod would mount it that names an audience; without any it is for the API server.
+    /// A projected ServiceAccount token for these audiences; with none, it is for the API server.
     pub async fn token_for(&self, namespace: &str, account: &str, audiences: &[&str]) -> anyhow::Result<String> {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
         let spec = json!({"audiences": audiences, "expirationSeconds": 7200});
@@ -217,7 +217,7 @@ impl Kube {
     }
 }
 
-/// What a watch tells.
+/// The event stream of a watch.
 #[derive(Debug)]
 pub struct Changes {
     answer: reqwest::Response,
@@ -263,7 +263,7 @@ pub fn condition(object: &Value, kind: &str) -> (String, String, String) {
     (text("status"), text("reason"), text("message"))
 }
 
-/// What a Secret holds by a key; `None` where it has none.
+/// A Secret's value for a key; `None` if absent.
 pub fn secret_text(secret: &Value, key: &str) -> Option<String> {
     let encoded = secret["data"][key].as_str()?;
     String::from_utf8(base64::decode(encoded).ok()?).ok()

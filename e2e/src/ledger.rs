@@ -1,8 +1,8 @@
-//! What was sent, what was answered, and the verdict over what was read back.
+//! The ledger of requests and their acknowledgements, against which reads are checked.
 //!
-//! Each request is entered before it is sent ([`Ledger::send`]) and settled when its answer is known. A reader notes the
-//! [`Floor`] before it starts: what had been acknowledged by then must be in its answer, once and unaltered; what was
-//! sent and never answered may be there or not, but once seen must stay.
+//! Each request is entered before it is sent ([`Ledger::send`]) and settled when its answer is known. A reader notes
+//! the [`Floor`] before it starts: spans acknowledged by then must be in its answer, once and unaltered; spans sent and
+//! never answered may be there or not, but once seen must stay.
 //!
 //! The ledger holds ranges of sequence numbers, not spans: content comes from [`Workload`].
 //!
@@ -47,11 +47,11 @@ pub struct Floor(u64);
 pub struct Reading<'a> {
     /// Taken before the read began.
     pub floor: Floor,
-    /// Whose data was asked for.
+    /// The tenant that was queried.
     pub tenant: &'a str,
     /// The traces that were asked for; `None` when all were.
     pub traces: Option<HashSet<[u8; 16]>>,
-    /// What came back.
+    /// The spans that the query returned.
     pub spans: Vec<FullSpan>,
 }
 
@@ -82,7 +82,7 @@ struct Request {
     settled_at: Option<u64>,
 }
 
-/// What is wrong, if anything.
+/// The violations found, if any.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Verdict {
     /// Acknowledged spans that were looked for.
@@ -95,7 +95,7 @@ pub struct Verdict {
     pub doubled: Vec<SpanKey>,
     /// There, but not as sent.
     pub altered: Vec<(SpanKey, &'static str)>,
-    /// There, though nobody sent it, or in the wrong trace.
+    /// Found although never sent, or found in the wrong trace.
     pub never_sent: Vec<SpanKey>,
     /// There, though it was refused for good.
     pub refused: Vec<SpanKey>,
@@ -154,7 +154,7 @@ impl Ledger {
         }
     }
 
-    /// What had been answered by now.
+    /// Marks the requests settled so far.
     pub fn floor(&self) -> Floor {
         Floor(self.book().settled)
     }
@@ -396,7 +396,7 @@ mod tests {
         let found = verdict(&ledger, stored(&ledger, 20));
         assert!(found.is_clean(), "{found}");
         assert_eq!((found.required, found.found), (20, 20));
-        // What was never answered may be there.
+        // Spans of unanswered requests may be present.
         assert_eq!(ledger.open(), 10);
         assert!(verdict(&ledger, stored(&ledger, 30)).is_clean());
     }

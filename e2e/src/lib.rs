@@ -7,13 +7,13 @@
 //! | [`stores`] | object stores started from those tools, with the settings to reach them |
 //! | [`s3`] | an S3 server in this process that fails on demand |
 //! | [`spans`] | spans that are pure functions of (seed, client, sequence number) |
-//! | [`ledger`] | what was acknowledged, and the verdict over what was read back |
+//! | [`ledger`] | acknowledged spans, against which reads are checked |
 //! | [`client`] | OTLP and Tempo clients |
 //! | [`strict`] | answers of the query API, read as the strictest clients read them |
-//! | [`storm`] | tenants who want ten times what they may, and a neighbour |
+//! | [`storm`] | tenants at ten times their limits, and a neighbour |
 //! | [`image`] | images of our programs, without a registry |
 //! | [`kube`] | a real Kubernetes whose pods are our binaries as processes, or containers on a real node |
-//! | [`accounts`] | what the kernel says a process has used |
+//! | [`accounts`] | a process's resource usage |
 //! | [`scratch`] | folders of tests, emptied at their start |
 //! | [`skip`] | saying loudly that a test did not run |
 //!

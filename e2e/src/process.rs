@@ -29,7 +29,7 @@ pub const VIVACE_BIN: &str = "VIVACE_BIN";
 pub const START_WITHIN: Duration = Duration::from_secs(240);
 /// How long a child may take to leave after SIGTERM.
 pub const STOP_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks at a condition that cannot be waited on.
+/// Polling interval for a condition that cannot be waited on.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// How much of a log an error shows.
 const TAIL_LINES: usize = 30;
@@ -106,7 +106,7 @@ impl Process {
                 _ = count.changed() => {}
                 status = self.child.wait() => {
                     let status = status?;
-                    // Its last lines may still be on their way through the pipe.
+                    // The process's last lines may still be on their way through the pipe.
                     tokio::time::sleep(LOOK_EVERY).await;
                     let last = self.output.lines().iter().skip(looked_at).find_map(|line| pick(line));
                     return last.with_context(|| format!("{} ended with {status} first\n{}", self.name, self.tail()));
@@ -348,9 +348,9 @@ impl Node {
     }
 }
 
-/// For programs that cannot bind port 0 and say what they got.
+/// For programs that cannot bind port 0 and report the result.
 ///
-/// Below the ports that the kernel hands out to whoever binds port 0 or connects, so that none of those takes it before
+/// Below the ports that the kernel hands out for port 0 and outgoing connections, so that none of those takes it before
 /// the program does; never twice in one process, and processes begin at different places.
 pub fn free_addr() -> anyhow::Result<SocketAddr> {
     const PORTS: Range<u32> = 10_000..32_768;
@@ -377,7 +377,8 @@ pub fn listening(line: &str, name: &str) -> Option<SocketAddr> {
 /// Finds the binary to test: the one that [`VIVACE_BIN`] names, else the youngest of the workspace's own builds.
 ///
 /// # Panics
-/// When `VIVACE_BIN` names a file that is not there: who asks for a certain binary must not get a green run without it.
+/// When `VIVACE_BIN` names a file that is not there: a user who asks for a certain binary must not get a green run
+/// without it.
 pub fn vivace_bin() -> Result<PathBuf, Unavailable> {
     if let Some(named) = std::env::var_os(VIVACE_BIN) {
         if named == "none" {

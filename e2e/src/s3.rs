@@ -1,4 +1,4 @@
-//! An S3-compatible object store in this process, and every way for it to misbehave.
+//! An S3-compatible object store in this process, with fault injection.
 //!
 //! [`S3Server::start`] binds a loopback port and serves [`Memory`] through s3s (SigV4, XML, chunked uploads are its
 //! work). [`Toxics`] stands in front and breaks requests by rule; [`Traffic`] counts them. The same server is a binary,
@@ -46,7 +46,7 @@ pub const REGION: &str = "us-east-1";
 /// Bodies under a bandwidth toxic leave in pieces of this size, so that a slow body is slow from its first byte on.
 const SLOW_PIECE_BYTES: usize = 16 << 10;
 
-/// Long enough for a socket on loopback to take what was written.
+/// Long enough for a socket on loopback to take the written bytes.
 const BREAK_OFF_AFTER: Duration = Duration::from_millis(20);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -57,12 +57,11 @@ type Body = UnsyncBoxBody<Bytes, BoxError>;
 pub enum Dialect {
     /// Amazon's, signed.
     S3,
-    /// Google's XML API, which is Amazon's with other headers and generations instead of ETags; nobody is turned away.
-    /// Unlike fake-gcs-server, which does not take plain XML PUTs, it needs nobody to interpret for it.
+    /// Google's XML API, which is Amazon's with other headers and generations instead of ETags; no authentication.
+    /// Unlike fake-gcs-server, which does not take plain XML PUTs, it needs no translator.
     Gcs,
 }
 
-/// What to serve and where.
 #[derive(Debug, Clone)]
 pub struct S3Options {
     /// Where to listen; port 0 picks a free one.
@@ -71,13 +70,11 @@ pub struct S3Options {
     pub buckets: Vec<String>,
     /// The key pair that is let in, until [`S3Server::change_keys`].
     pub access_key: String,
-    /// Its secret.
     pub secret_key: String,
     /// S3's limits.
     pub rules: Rules,
     /// For the toxics' draws.
     pub seed: u64,
-    /// Whose words.
     pub dialect: Dialect,
 }
 
@@ -153,7 +150,6 @@ impl S3Server {
         self.options.buckets.first().map_or("", String::as_str)
     }
 
-    /// Whose words it understands.
     pub fn dialect(&self) -> Dialect {
         self.options.dialect
     }
@@ -173,7 +169,7 @@ impl S3Server {
         self.keys.replace(access_key, secret_key);
     }
 
-    /// What it was asked.
+    /// The requests that the server has received.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
@@ -352,7 +348,7 @@ async fn serve(front: Front, mut request: Request<Incoming>) -> Result<Response<
     Ok(Response::from_parts(head, body.map_err(BoxError::from).boxed_unsync()))
 }
 
-/// Says in Amazon's headers what a request says in Google's.
+/// Translates a request's Google headers to Amazon's.
 fn from_google<B>(request: &mut Request<B>) {
     let headers = request.headers_mut();
     headers.remove(http::header::AUTHORIZATION);
@@ -384,7 +380,7 @@ fn paced(data: Bytes, bytes_per_s: Option<u64>, break_off: bool) -> Body {
         Ok::<_, BoxError>(Frame::data(piece))
     });
     let end = futures::stream::iter(break_off.then_some(())).then(async |()| {
-        // Without a pause the connection would be closed before what is already due has left.
+        // Without a pause the connection would be closed before the bytes already written are sent.
         tokio::time::sleep(BREAK_OFF_AFTER).await;
         Err(BoxError::from("cut by a toxic"))
     });

@@ -1,5 +1,5 @@
-//! A small shop whose faults are known, for tests of what people see: `frontend` calls `checkout`, which asks `pricing`,
-//! `inventory`, `orders` and `payment`; `mailer` links to the order.
+//! A small shop whose faults are known, for tests of the user interface: `frontend` calls `checkout`, which asks
+//! `pricing`, `inventory`, `orders` and `payment`; `mailer` links to the order.
 //!
 //! Every 20th order waits for a slow INSERT, every 25th card is declined. All else takes its usual time.
 

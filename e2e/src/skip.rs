@@ -15,7 +15,7 @@ pub const SKIPPED_LIST: &str = "VIVACE_SKIPPED_LIST";
 pub struct Unavailable(pub String);
 
 impl Unavailable {
-    /// Wraps what went wrong in the words of what was wanted.
+    /// Prefixes `error` with the name of the unavailable thing.
     pub fn because(what: &str, error: impl std::fmt::Display) -> Self {
         Self(format!("{what}: {error:#}"))
     }

@@ -1,7 +1,7 @@
 //! Spans that need no storage to be checked: each is a pure function of (seed, client, sequence number).
 //!
-//! A span id *is* its (client, sequence number), scrambled by an invertible function of the seed. So whatever comes back
-//! from the store says which span it claims to be, and [`Workload::span`] says what that span must look like; the checker
+//! A span id *is* its (client, sequence number), scrambled by an invertible function of the seed. So a span read back
+//! from the store says which span it claims to be, and [`Workload::span`] gives its expected contents; the checker
 //! keeps one bit per span instead of its content (see [`crate::ledger`]).
 //!
 //! Every 16th group of spans belongs to a trace that all clients share, so that traces merge across requests and, where
@@ -23,7 +23,7 @@ use prost::Message as _;
 
 /// Spans per trace. Small enough that a batch holds several traces, large enough for parents and children.
 pub const TRACE_SPANS: u64 = 8;
-/// Of so many consecutive traces of a client, the last is shared by all clients.
+/// In each run of this many consecutive traces of a client, the last is shared by all clients.
 const SHARED_EVERY: u64 = 16;
 /// Resources (service and pod) that a client takes turns with.
 const RESOURCES: u64 = 3;
@@ -44,7 +44,7 @@ pub struct Workload {
     start_ns: u64,
 }
 
-/// One span with what surrounds it, as sent or as read back.
+/// One span with its resource and scope, as sent or as read back.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FullSpan {
     /// The resource's attributes and dropped count.
@@ -59,7 +59,7 @@ pub struct FullSpan {
     pub span: Span,
 }
 
-/// What came back under a span id.
+/// The result of comparing a returned span with the expected one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Comparison {
     /// As it was sent.
@@ -248,7 +248,7 @@ impl Workload {
             .collect()
     }
 
-    /// Says whether what came back is what its span id promises.
+    /// Compares a returned span with the one that its id implies.
     pub fn compare(&self, found: &FullSpan) -> Comparison {
         let Ok(id) = <[u8; 8]>::try_from(found.span.span_id.as_slice()) else {
             return Comparison::Altered(
@@ -396,7 +396,7 @@ fn scope(group: u64) -> InstrumentationScope {
 /// Every value type of OTLP, common keys and rare ones, short values and long.
 fn span_attributes(key: SpanKey, draw: Draw) -> Vec<KeyValue> {
     let mut attributes = vec![
-        // A needle: what a search by attribute must find exactly once.
+        // A unique value, which a search by attribute must find exactly once.
         text("e2e.key", &format!("{}-{}", key.client, key.seq)),
         keyed("e2e.client", Value::IntValue(i64::from(key.client))),
         keyed(

@@ -1,4 +1,4 @@
-//! Object stores that somebody else wrote, started on loopback, with the settings to reach them.
+//! Third-party object stores, started on loopback, with the settings to reach them.
 //!
 //! Each start gives a [`Store`]: a process with one empty bucket. Its [`Settings`] point either a client of our own
 //! ([`Settings::client`]) or a node ([`Settings::for_node`]) at it.
@@ -50,7 +50,7 @@ pub enum Settings {
         /// Secret access key.
         secret_key: String,
     },
-    /// Azure Blob Storage or what speaks like it.
+    /// Azure Blob Storage or a compatible store.
     Azure {
         /// Base with the account in its path.
         endpoint: String,
@@ -61,7 +61,7 @@ pub enum Settings {
         /// Exists already.
         container: String,
     },
-    /// Google Cloud Storage or what speaks like it, without authentication.
+    /// Google Cloud Storage or a compatible store, without authentication.
     Gcs {
         /// `http://HOST:PORT`.
         endpoint: String,
@@ -73,7 +73,7 @@ pub enum Settings {
 /// A running store; dropping it ends the process.
 #[derive(Debug)]
 pub struct Store {
-    /// What people call it.
+    /// The display name.
     pub name: &'static str,
     /// How to reach its bucket.
     pub settings: Settings,
@@ -90,7 +90,7 @@ pub enum Kind {
     Moto,
     /// Azure in memory.
     Azurite,
-    /// Google in memory, behind an interpreter for what it does not speak of the XML API.
+    /// fake-gcs-server, behind a translator for the parts of the XML API that it lacks.
     FakeGcs,
 }
 
@@ -142,7 +142,7 @@ async fn minio(program: &Path, scratch: &Path) -> anyhow::Result<Store> {
         .env("MINIO_ROOT_USER", ACCESS_KEY)
         .env("MINIO_ROOT_PASSWORD", SECRET_KEY)
         .env("MINIO_BROWSER", "off")
-        // It would otherwise ask its makers for news.
+        // Disables MinIO's update checks and call-home.
         .env("MINIO_UPDATE", "off")
         .env("MINIO_CALLHOME_ENABLE", "off");
     let mut process = Process::start("minio", command, scratch).await?;
@@ -288,7 +288,7 @@ async fn create_container(endpoint: &str) -> anyhow::Result<()> {
 }
 
 impl Settings {
-    /// Those of the server in this process.
+    /// The settings for the server in this process.
     pub fn of(server: &S3Server) -> Self {
         if server.dialect() == Dialect::Gcs {
             return Self::Gcs {

@@ -1,4 +1,4 @@
-//! A storm of one tenant's requests, and a neighbour who has to live beside it.
+//! A noisy-neighbour test: one tenant's flood of requests, and its effect on another tenant.
 //!
 //! [`Storm`] asks ten times as many queries at once as it may, each of them allowed and dear, and sends ten times the
 //! bytes it may; [`Neighbour`] asks and sends a little, one request at a time. That the neighbour is served is a test; how
@@ -25,7 +25,7 @@ pub const GREEDY: &str = "greedy";
 pub const CALM: &str = "calm";
 /// Sends ten times as much as it may.
 const FLOOD: &str = "flood";
-/// Sends a little. Somebody else than who asks, so that what is asked does not grow by what is sent.
+/// A tenant that sends a little. Separate from the querying tenant, so that the queried data does not grow.
 const WRITER: &str = "writer";
 
 const GREEDY_CONCURRENT_MAX: usize = 2;
@@ -33,7 +33,7 @@ const ASKS_AT_ONCE: usize = 10 * GREEDY_CONCURRENT_MAX;
 const FLOOD_RATE: u64 = 1_000_000;
 const FLOOD_EVERY: Duration = Duration::from_millis(50);
 
-/// What the tenants may, as a node's settings.
+/// The tenants' limits, as a node's settings.
 pub fn settings() -> Value {
     json!({
         "tenancy": {"multitenancy_enabled": true},
@@ -47,7 +47,7 @@ pub fn settings() -> Value {
     })
 }
 
-/// Sends the same spans for those who ask.
+/// Sends the same spans for both querying tenants.
 pub async fn load(node: &Node, spans: u32) -> anyhow::Result<()> {
     for tenant in [GREEDY, CALM] {
         let status = tokio::process::Command::new(vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?)
@@ -85,8 +85,8 @@ impl Asker {
         Ok((answer.status(), answer.text().await?))
     }
 
-    /// Has the answer sent and compressed, and forgets it: what it takes to look at it is not the node's doing. `Some`: why
-    /// there is none.
+    /// Has the answer sent and compressed, and forgets it: parsing it is no cost of the node. `Some`: why there is
+    /// none.
     async fn burden(&self, path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<Option<(StatusCode, String)>> {
         let request = self.get(path, parameters)?.header("accept-encoding", "gzip");
         let mut answer = request.send().await?;
@@ -133,7 +133,7 @@ pub fn greedy_questions() -> Vec<Query> {
     ]
 }
 
-/// How long one who asks and sends waited.
+/// The neighbour's query and ingest latencies.
 #[derive(Debug, Clone, Copy)]
 pub struct Waits {
     /// For an answer.
@@ -142,7 +142,7 @@ pub struct Waits {
     pub ingest: Duration,
 }
 
-/// Who asks and sends by turns, one request at a time.
+/// A client that queries and sends by turns, one request at a time.
 #[derive(Debug)]
 pub struct Neighbour {
     asker: Asker,
@@ -154,7 +154,7 @@ pub struct Neighbour {
 impl Neighbour {
     const SPANS: u64 = 20;
 
-    /// One who has asked and sent nothing yet.
+    /// A neighbour that has made no requests yet.
     pub fn of(node: &Node) -> anyhow::Result<Self> {
         Ok(Self {
             asker: Asker::of(node, CALM)?,
@@ -190,7 +190,7 @@ pub struct Storm {
     blowing: JoinSet<anyhow::Error>,
 }
 
-/// What it got, so that a storm that does not blow is seen.
+/// Counts of the storm's responses, to detect a storm that has no effect.
 #[derive(Debug, Default)]
 struct Got {
     answered: AtomicUsize,
@@ -221,7 +221,7 @@ impl Storm {
         self.got.throttled.load(Ordering::Relaxed)
     }
 
-    /// An error if an answer was not what it should be.
+    /// Fails if the storm got an unexpected response.
     pub fn check(&mut self) -> anyhow::Result<()> {
         match self.blowing.try_join_next() {
             Some(ended) => Err(ended?),

@@ -1,4 +1,5 @@
-//! Reads answers of the query API as strictly as the strictest known clients, and panics at what would stop them.
+//! Reads answers of the query API as strictly as the strictest known clients, and panics at anything that would stop
+//! them.
 //!
 //! Grafana's Tempo data source refuses a JSON answer for one field that it does not know, and takes a trace's resources, scopes
 //! and statuses without asking whether they are there. Tests ask a node through [`send`], so that no answer goes around it.
@@ -11,7 +12,7 @@ use prost::Message as _;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use serde_json::Value;
 
-/// What a client expects at one place of a JSON body.
+/// The type that a client expects at one place of a JSON body.
 enum Shape {
     Text,
     /// An integer as a number or, with 64 bits, as text.
@@ -194,7 +195,7 @@ const TRACE_V2: Shape = Fields(&[
     ("message", Text),
 ]);
 
-/// What the answer at a path looks like; `None` for pages that are not Tempo's messages.
+/// The expected shape of the answer at a path; `None` for pages that are not Tempo's messages.
 fn shape_of(path: &str) -> Option<&'static Shape> {
     let path = path.get(path.find("/api/")?..)?;
     let is_values = path.ends_with("/values");
@@ -250,7 +251,7 @@ pub async fn get(url: impl reqwest::IntoUrl) -> reqwest::Result<reqwest::Respons
     send(client.get(url)).await
 }
 
-/// What such a client would stumble over, a line each.
+/// The defects that would break a strict client, one per line.
 pub fn faults(path: &str, content_type: &str, body: &[u8]) -> String {
     let mut found = String::new();
     let Some(shape) = shape_of(path) else { return found };

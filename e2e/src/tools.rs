@@ -1,9 +1,9 @@
 //! Real programs to test against, at pinned versions, installed once into a cache outside the repository.
 //!
-//! The cache is `$XDG_CACHE_HOME/vivace` (or `~/.cache/vivace`), one folder per tool and version, complete when it holds
-//! [`COMPLETE`]. Installing takes minutes of both cores, so a test never starts it by itself: it takes what is there and
-//! is skipped otherwise. `cargo run --bin tools` installs everything, as `.ci/run` does; with
-//! [`INSTALL`]`=1` in the environment a test installs what it lacks.
+//! The cache is `$XDG_CACHE_HOME/vivace` (or `~/.cache/vivace`), one folder per tool and version, complete when it
+//! holds [`COMPLETE`]. Installing takes minutes of both cores, so a test never starts it by itself: it uses an
+//! installed tool and is skipped otherwise. `cargo run --bin tools` installs everything, as `.ci/run` does; with
+//! [`INSTALL`]`=1` in the environment a test installs missing tools.
 //!
 //! Only package registries are used, through their ordinary clients. A tool that one of them does not have is
 //! [`Unavailable`], not an error. Programs written in Go are built by the module `go`.
@@ -106,7 +106,7 @@ impl Tool {
         Self::Prometheus,
     ];
 
-    /// What people call it.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Collector => "otelcol",
@@ -135,12 +135,12 @@ impl Tool {
     /// one is a change to be tried, not a string to be bumped.
     pub fn version(self) -> &'static str {
         match self {
-            // Behind the plus: how often what it consists of has changed.
+            // The number after the plus counts changes to the list of components.
             Self::Collector => "0.161.0+4",
             Self::Azurite => "3.37.0",
             Self::Moto => "5.2.5",
             Self::Readers => "pyarrow-26.0.1-duckdb-2.0.0",
-            // Whatever the machine's release has: runc and CNI are asked for nothing new.
+            // The distribution's versions suffice: no recent features of runc or CNI are used.
             Self::NodePrograms | Self::PackagedPrometheus => "packaged",
             _ => go::version(self),
         }
@@ -169,7 +169,7 @@ impl Tool {
 
     /// Builds those of `tools` that are missing.
     ///
-    /// Errors: what went wrong first; [`Tool::install`] tries by itself what is still missing.
+    /// Errors: the first failure; [`Tool::install`] retries each missing tool on its own.
     pub fn build_together(tools: &[Self]) -> anyhow::Result<()> {
         let mut missing = Vec::new();
         for tool in tools.iter().filter(|tool| tool.is_built_here()) {
@@ -233,8 +233,8 @@ impl Tool {
             Self::PackagedPrometheus => install_debian(dir, &["prometheus"])?,
             Self::Azurite => {
                 let package = format!("azurite@{}", self.version());
-                // It asks for a newer node than Debian's, and runs on it all the same; its optional native parts do not
-                // concern the blob service.
+                // Azurite asks for a newer node than Debian's, and runs on it all the same; its optional native parts
+                // do not concern the blob service.
                 run(
                     dir,
                     "npm",

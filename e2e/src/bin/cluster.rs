@@ -1,8 +1,8 @@
-//! A Kubernetes on this machine with the operator and one TracingCluster in it, for a person to look at; Ctrl-C ends it.
-//! `e2e/cluster up` builds what it needs and starts it.
+//! A Kubernetes on this machine with the operator and one TracingCluster in it, for a person to look at; Ctrl-C ends
+//! it. `e2e/cluster up` builds its prerequisites and starts it.
 //!
-//! With root it is a whole one: kubelet, containerd, images of our own builds. Without, the API server and its controllers are
-//! real and pods are processes; what stands in the way of the whole one is said.
+//! With root it is a whole one: kubelet, containerd, images of our own builds. Without, the API server and its
+//! controllers are real and pods are processes; the reason for the fallback is printed.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

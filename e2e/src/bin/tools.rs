@@ -1,4 +1,4 @@
-//! Installs every tool of the end-to-end suite into the cache, or only those named, and says what came of it.
+//! Installs every tool of the end-to-end suite into the cache, or only those named, and reports the results.
 //!
 //! A tool that cannot be had is reported and does not fail the run: its tests are skipped, loudly.
 

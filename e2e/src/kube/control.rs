@@ -27,16 +27,16 @@ pub struct ControlPlane {
     processes: Vec<Process>,
 }
 
-/// Whom it is for.
+/// The kind of workload that the control plane serves.
 #[derive(Debug, Clone, Copy)]
 enum For {
-    /// Processes on this loopback; pods are bound by whoever runs them.
+    /// Processes on this loopback; pods are bound by their runner.
     Here,
     /// Pods with addresses of their own, which meet it under this one; it has a scheduler.
     Pods(Ipv4Addr),
 }
 
-/// Who a token is for.
+/// Static tokens, each with its user and group.
 pub(super) const TOKENS: [(&str, &str, &str); 4] = [
     (ADMINISTRATOR, "admin", "system:masters"),
     ("scheduler-of-the-tests", "system:kube-scheduler", ""),
@@ -143,12 +143,12 @@ impl ControlPlane {
             ))
             .arg(format!("--root-ca-file={}", ca.display()))
             .arg("--leader-elect=false")
-            // Its usual twenty requests a second are for large clusters.
+            // The default twenty requests a second are for large clusters.
             .args(["--kube-api-qps=200", "--kube-api-burst=400"])
             .arg("--horizontal-pod-autoscaler-sync-period=2s")
             .arg("--secure-port=0");
         match whom {
-            // Nobody tells how the one node fares, and it must not be emptied because of that.
+            // No kubelet reports the node's health, which must not cause evictions.
             For::Here => {
                 command.arg("--controllers=*,-node-lifecycle-controller,-cloud-node-lifecycle-controller");
             }
@@ -193,7 +193,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// The same without pods: where there are no images the operator runs as a process.
+    /// Installs without pods: where there are no images the operator runs as a process.
     pub async fn install(&self) -> anyhow::Result<()> {
         self.install_whole().await?;
         let deployment = "/apis/apps/v1/namespaces/tracing-system/deployments/vivace-operator";
@@ -207,7 +207,7 @@ impl ControlPlane {
             .await
     }
 
-    /// The same with another account (namespace and name), for these namespaces alone.
+    /// Runs the operator with another account (namespace and name), for these namespaces alone.
     pub async fn operate_as(
         &self,
         [namespace, account]: [&str; 2],

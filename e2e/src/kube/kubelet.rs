@@ -1,8 +1,8 @@
 //! One Kubernetes node without containers: a pod of ours is a process of ours, with an address of its own.
 //!
-//! It does what scheduler and kubelet do together, as far as the operator can see it: binds pods, gives them an address of
-//! 127.0.0.0/8, hands them their ConfigMap and Secret as files that follow changes, probes readiness, reports status, and
-//! ends them in order when they are deleted. A claim is a folder that outlives its pod. There are no names: a pod keeps its
+//! Emulates scheduler and kubelet, as far as the operator can see it: binds pods, gives them an address of 127.0.0.0/8,
+//! hands them their ConfigMap and Secret as files that follow changes, probes readiness, reports status, and ends them
+//! in order when they are deleted. A claim is a folder that outlives its pod. There are no names: a pod keeps its
 //! address for life, and stands in texts by it.
 
 use std::collections::BTreeMap;
@@ -133,13 +133,13 @@ impl Loop {
             if !pod["metadata"]["deletionTimestamp"].is_null() {
                 self.end(&path, pod).await?;
             } else if pod["spec"]["nodeName"].is_null() && is_cordoned {
-                // It waits, as it would for a scheduler.
+                // The pod stays pending, as with a real scheduler.
             } else if pod["spec"]["nodeName"].is_null() {
                 let binding = json!({
                     "apiVersion": "v1", "kind": "Binding", "metadata": {"name": name},
                     "target": {"apiVersion": "v1", "kind": "Node", "name": NODE},
                 });
-                // It may be on its way out by now.
+                // The pod may be terminating by now.
                 let _ = self.kube.create(&format!("{path}/binding"), binding).await;
             } else if self.files(&namespace, pod).await? {
                 self.keep(&path, pod).await?;
@@ -165,7 +165,7 @@ impl Loop {
             .join(text(&pod["metadata"]["name"]))
     }
 
-    /// Writes what the pod mounts; says whether all of it is there.
+    /// Writes the pod's mounted files; returns whether all their sources exist.
     async fn files(&mut self, namespace: &str, pod: &Value) -> anyhow::Result<bool> {
         if self.volume(namespace, pod).await?.is_none() {
             return Ok(false);
@@ -185,7 +185,7 @@ impl Loop {
                 .get(&format!("/api/v1/namespaces/{namespace}/{kind}/{name}"))
                 .await?
             else {
-                // Files of what is optional come when it does.
+                // An optional Secret's files appear once it exists.
                 if volume["secret"]["optional"] == true {
                     continue;
                 }
@@ -328,7 +328,7 @@ impl Loop {
             running.process = None;
             running.is_ready = None;
         }
-        // One that ends badly is started again; so is one that ends well, unless its pod is a piece of work.
+        // A failed process is restarted; a successful one only under restartPolicy Always.
         let wants_again = |ended: &Ended| {
             let is_work = pod["spec"]["restartPolicy"] != "Always";
             !(is_work && ended.is_well) && ended.at.elapsed() > BACK_OFF
@@ -390,13 +390,13 @@ impl Loop {
             process.terminate(STOP_WITHIN).await?;
         }
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}});
-        // It may be gone, and another one there, by now.
+        // The pod may have been deleted or replaced by now.
         let _ = self.kube.delete(path, options).await;
         Ok(())
     }
 }
 
-/// Believes every certificate, as a kubelet does: none is for a pod's address.
+/// Accepts every certificate, as a kubelet does: none is for a pod's address.
 fn probing_client() -> reqwest::Result<reqwest::Client> {
     let builder = reqwest::Client::builder().no_proxy();
     builder.tls_danger_accept_invalid_certs(true).build()

@@ -1,10 +1,10 @@
-//! Who the API server is to kubelets: `kubectl logs`, `exec` and `port-forward` go through it.
+//! The API server's client certificate for kubelets: `kubectl logs`, `exec` and `port-forward` need it.
 
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 
-/// What a kubelet believes its callers by.
+/// The CA by which a kubelet verifies its callers.
 pub(super) const CA: &str = "kubelet-clients.crt";
 pub(super) const CERTIFICATE: &str = "apiserver-kubelet-client.crt";
 pub(super) const KEY: &str = "apiserver-kubelet-client.key";

@@ -40,7 +40,7 @@ const START_WITHIN: Duration = Duration::from_secs(240);
 /// How long another run on this machine may take.
 const TURN_WITHIN: Duration = Duration::from_secs(900);
 
-/// What it takes beside the control plane.
+/// The programs that a full node and its control plane need.
 const TOOLS: [Tool; 9] = [
     Tool::Etcd,
     Tool::KubeApiserver,
@@ -107,8 +107,8 @@ pub struct Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // The namespaces end with their holder, the first of these, and everything in them; what they leave cannot be removed
-        // while it is in use. One that has been waited for has no id any more.
+        // The namespaces end with their holder, the first of these, and everything in them; their files cannot be
+        // removed while in use. A process that has been waited for has no id any more.
         for process in &mut self.processes {
             if let Ok(Some(id)) = process.id().map(i32::try_from).transpose()
                 && let Some(pid) = rustix::process::Pid::from_raw(id)
@@ -292,7 +292,7 @@ impl Machine {
             "imageGCHighThresholdPercent": 100,
             "volumePluginDir": self.dir.join("volume-plugins"),
             "podLogsDir": self.dir.join("pod-logs"),
-            // Secrets and ConfigMaps are watched; this is for what a pod's files follow them with.
+            // Secrets and ConfigMaps are watched; this sets how soon a pod's files follow them.
             "syncFrequency": "5s",
         });
         let file = self.dir.join("kubelet.json");
@@ -348,7 +348,7 @@ impl Machine {
         Ok(())
     }
 
-    /// What a pod's container has written, its lives before the present one included.
+    /// A container's logs, including those from before restarts.
     pub fn logs(&self, namespace: &str, pod: &str) -> String {
         let begins = format!("{namespace}_{pod}");
         let mut text = String::new();
@@ -380,10 +380,10 @@ impl Machine {
 
 /// Makes the namespaces; gives the process that holds them and the first one in them.
 async fn namespaces(dir: &Path) -> anyhow::Result<(Process, u32)> {
-    // They end with this process, however it ends.
+    // The namespaces end with this process, however it ends.
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--fork"]);
-    // What these programs keep outside the folders they are given goes nowhere.
+    // Files that these programs write outside their given folders go to tmpfs.
     let script = "for dir in /run/containerd /var/lib/cni /var/log/containers; do \
                   mkdir -p $dir && mount -t tmpfs tmpfs $dir || exit 1; done; echo made; exec sleep infinity";
     command.args(["--kill-child=KILL", "--mount-proc", "sh", "-c", script]);
@@ -405,7 +405,7 @@ fn join(first: u32) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    // One that a killed run has left goes away with its other end, which takes a moment.
+    // An interface that a killed run has left goes away with its other end, which takes a moment.
     let _ = run(format!("ip link del {INTERFACE}"));
     run(format!(
         "ip link add {INTERFACE} type veth peer name outside netns {first}"

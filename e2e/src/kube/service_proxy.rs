@@ -1,4 +1,4 @@
-//! What kube-proxy does for a Service, for pods that are processes: an address that leads to one of those that are ready.
+//! A stand-in for kube-proxy for pods that are processes: an address that leads to one of a Service's ready pods.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -88,7 +88,7 @@ async fn look(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<
         let name = volume["metadata"]["name"].as_str().unwrap_or_default();
         kube.delete(&format!("/api/v1/persistentvolumes/{name}"), json!({}))
             .await?;
-        // It may be in use by a pod that is still ending; then the next look takes it.
+        // A terminating pod may still use the folder; the next pass then removes it.
         let _ = std::fs::remove_dir_all(dir.join(name));
     }
     Ok(())

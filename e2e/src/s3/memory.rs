@@ -1,8 +1,8 @@
 //! The bucket behind the S3 server: objects in memory, with the conditional writes that the product leans on.
 //!
-//! Owns every object, upload and tombstone under one lock, so `If-None-Match: *` and `If-Match` are atomic here: of
-//! two racing writers exactly one wins. What S3 refuses is refused too (a part under 5 MiB that is not the last, parts
-//! out of order, a wrong checksum), because a client that gets away with it here would fail in a real bucket.
+//! Owns every object, upload and tombstone under one lock, so `If-None-Match: *` and `If-Match` are atomic here: of two
+//! racing writers exactly one wins. Requests that S3 refuses are refused too (a part under 5 MiB that is not the last,
+//! parts out of order, a wrong checksum), because a client that gets away with it here would fail in a real bucket.
 //!
 //! Not here: faults (see [`super::toxics`]), versioning, ACLs, encryption, server-side copy across buckets' policies.
 
@@ -52,9 +52,9 @@ pub struct Rules {
     pub list_page_max: usize,
     /// Smallest part that is not the last (S3: 5 MiB).
     pub part_bytes_min: usize,
-    /// What becomes of a PUT with a condition (S3: honoured).
+    /// How a conditional PUT is handled (S3: honoured).
     pub conditions: Conditions,
-    /// Whether clients may list. To whom may not, S3 says 403 of what is not there.
+    /// Whether clients may list. Without that permission, S3 answers 403 for a missing object.
     pub may_list: bool,
 }
 
@@ -63,7 +63,7 @@ pub struct Rules {
 pub enum Conditions {
     /// As documented.
     Honoured,
-    /// As if they had not been sent: what older stores do.
+    /// Conditions are ignored, as by older stores.
     Ignored,
     /// 501, without writing.
     Refused,
@@ -104,7 +104,7 @@ struct State {
     uploads: BTreeMap<String, Upload>,
     next_upload: u64,
     last_generation: u64,
-    /// What each of the last mutations replaced, newest last: undoing them gives the bucket as it stood.
+    /// The objects that the latest mutations replaced, newest last: undoing them gives the bucket as it stood.
     history: VecDeque<(String, String, Option<StoredObject>)>,
 }
 
@@ -160,7 +160,7 @@ impl Memory {
         self.lock().replace(bucket, key, None);
     }
 
-    /// The object as a client sees it who asks for it.
+    /// The object, or the error that a client would get.
     fn object(&self, bucket: &str, key: &str) -> S3Result<StoredObject> {
         match self.lock().object(bucket, key) {
             Err(error) if !self.rules.may_list && *error.code() == S3ErrorCode::NoSuchKey => {

@@ -1,9 +1,9 @@
-//! The faults in front of the bucket: which request meets which, decided by a seed.
+//! Fault injection for the bucket: which request meets which, decided by a seed.
 //!
 //! A [`Rule`] names requests (operation, key prefix) and the [`Toxic`] they meet, how likely, and how often. Rules are
 //! asked in order and their effects add up; [`Fate`] is the sum for one request. Deciding is pure: the draw for the
-//! n-th request that a rule matched depends only on (seed, rule, n), so a run with one client repeats exactly, and a run
-//! with many clients differs only in who comes n-th.
+//! n-th request that a rule matched depends only on (seed, rule, n), so a run with one client repeats exactly, and a
+//! run with many clients differs only in which request comes n-th.
 //!
 //! Acting on a fate is [`super::serve`]'s work.
 
@@ -110,7 +110,6 @@ pub struct Rule {
     /// Only keys that start so.
     #[serde(default)]
     pub key_prefix: String,
-    /// What happens.
     pub toxic: Toxic,
     /// 0 to 1.
     #[serde(default = "certain")]
@@ -195,7 +194,7 @@ struct ArmedRule {
     struck: u64,
 }
 
-/// What one request meets.
+/// The combined faults for one request.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Fate {
     pub(super) delay: Duration,

@@ -1,4 +1,4 @@
-//! What the S3 server was asked: one [`Counts`] per operation and key, and the last requests in order.
+//! The S3 server's request log: one [`Counts`] per operation and key, and the last requests in order.
 //!
 //! A suite reads this to check costs ("a trace by id is at most two dependent reads") and to wait for something to
 //! happen ("the first block was uploaded") without sleeping.
@@ -49,7 +49,7 @@ pub enum Op {
 pub struct Counts {
     /// All requests, failed ones too.
     pub requests: u64,
-    /// Those that were answered 4xx or 5xx, or with a closed connection.
+    /// Requests that were answered 4xx or 5xx, or with a closed connection.
     pub failed: u64,
     /// Body bytes received.
     pub bytes_in: u64,
@@ -111,7 +111,7 @@ impl Traffic {
         self.lock().recent.iter().cloned().collect()
     }
 
-    /// Forgets everything, so that the next numbers are about what follows.
+    /// Clears the counts and the request log.
     pub fn reset(&self) {
         *self.lock() = Record::default();
     }

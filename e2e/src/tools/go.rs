@@ -4,7 +4,8 @@
 //! again for each. So one version of every module is chosen for all of them, by Go's own rule: the newest that one of them asks for.
 //! Linux distributions do the same. The Collector alone is built apart.
 //!
-//! [`install`] takes one program or many. Many together take less time, and what cannot be built does not keep the others from it.
+//! [`install`] takes one program or many. Many together take less time, and one failing build does not block the
+//! others.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -26,7 +27,8 @@ const KUBERNETES_STAGED: &str = "api apiextensions-apiserver apimachinery apiser
     kube-proxy kube-scheduler kubectl kubelet metrics mount-utils pod-security-admission sample-apiserver \
     sample-cli-plugin sample-controller streaming";
 
-/// CoreDNS with what the Corefile of [`crate::kube`] names; its own program has clients of every cloud as well.
+/// CoreDNS with the plugins that the Corefile of [`crate::kube`] names; its own program has clients of every cloud as
+/// well.
 const COREDNS: &str = r#"package main
 
 import (
@@ -42,7 +44,7 @@ func main() {
 "#;
 
 const COLLECTOR: &str = "0.161.0";
-/// What the Collector consists of, for its own builder.
+/// The Collector's components, as a manifest for its builder.
 const COLLECTOR_MANIFEST: &str = "dist:
   name: otelcol
   description: Collector of the end-to-end suite
@@ -68,7 +70,7 @@ struct Program {
     /// The module that it is in, and its version.
     module: &'static str,
     version: &'static str,
-    /// What to build, and what the programs are called then: the last part of the package's path.
+    /// The packages to build; each program is named after the last part of its package's path.
     packages: &'static [&'static str],
 }
 
@@ -110,7 +112,7 @@ fn program(tool: Tool) -> Option<Program> {
         Tool::Kubelet => ("k8s.io/kubernetes", KUBERNETES, &["k8s.io/kubernetes/cmd/kubelet"]),
         Tool::KubeProxy => ("k8s.io/kubernetes", KUBERNETES, &["k8s.io/kubernetes/cmd/kube-proxy"]),
         Tool::Helm => ("helm.sh/helm/v3", "3.22.0", &["helm.sh/helm/v3/cmd/helm"]),
-        // Its releases follow those of Kubernetes: the next one wants a newer CRI than the kubelet has.
+        // containerd's releases follow those of Kubernetes: the next one wants a newer CRI than the kubelet has.
         Tool::Containerd => (
             "github.com/containerd/containerd/v2",
             "2.3.8",
@@ -121,7 +123,7 @@ fn program(tool: Tool) -> Option<Program> {
             ],
         ),
         Tool::CoreDns => ("github.com/coredns/coredns", "1.14.7", &["./coredns"]),
-        // Of version 3.N its module is 0.3NN.
+        // Prometheus 3.N has module version 0.3NN.
         Tool::Prometheus => (
             "github.com/prometheus/prometheus",
             "0.314.0",
@@ -148,7 +150,7 @@ pub(super) fn version(tool: Tool) -> &'static str {
 
 /// Builds programs and puts each into `bin` of its folder.
 ///
-/// Errors: what could not be built first. The others are installed all the same.
+/// Errors: the first build failure. The others are installed all the same.
 pub(super) fn install(wanted: &[(Tool, PathBuf)]) -> anyhow::Result<()> {
     let dir = cache_root()?.join("go-programs");
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -180,7 +182,7 @@ fn build(dir: &Path, tools: &[Tool]) -> anyhow::Result<()> {
     go_build(dir, &packages)
 }
 
-/// Asks for what `tools` need, with Kubernetes' modules of one release.
+/// The `go.mod` for `tools`, with Kubernetes' modules of one release.
 fn module(tools: &[Tool]) -> String {
     let mut text = "module vivace.local/programs\n\ngo 1.26.0\n\ngodebug default=go1.26\n\n".to_owned();
     for program in tools.iter().filter_map(|tool| program(*tool)) {
@@ -222,7 +224,7 @@ fn go_build(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {
     run(dir, "go", &arguments)
 }
 
-/// Moves what was built into the tool's folder, which is complete then. Does nothing if a part of it is missing.
+/// Moves the built programs into the tool's folder, which is complete then. Does nothing if a part of it is missing.
 fn deliver(tool: Tool, built: &Path, folder: &Path) -> anyhow::Result<()> {
     let Some(program) = program(tool) else {
         bail!("{} is built in another way", tool.name());
@@ -240,7 +242,7 @@ fn deliver(tool: Tool, built: &Path, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What Go calls the program of a package: the last part of its path that is not a version.
+/// Go's name for the program of a package: the last part of its path that is not a version.
 fn name_of(package: &str) -> &str {
     let is_version = |part: &&str| part.strip_prefix('v').is_some_and(|n| n.parse::<u32>().is_ok());
     package.rsplit('/').find(|part| !is_version(part)).unwrap_or(package)

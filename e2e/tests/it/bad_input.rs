@@ -274,7 +274,7 @@ async fn bad_spans_are_named_and_good_ones_kept() {
     node.stop().await.unwrap();
 }
 
-/// What it is, path, parameters, status.
+/// Description, path, parameters, status.
 type Row<'a> = (&'a str, &'a str, Vec<(&'a str, &'a str)>, u16);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Several nodes as one cluster: real processes on loopback, certificates between them, one bucket.
 //!
-//! Writers send to whichever node answers; what a node did not acknowledge is sent again to another. In the end every
-//! acknowledged span is found exactly once and unaltered, through every node, and no answer was incomplete.
+//! Writers send to whichever node answers; a batch that a node did not acknowledge is sent again to another. In the end
+//! every acknowledged span is found exactly once and unaltered, through every node, and no answer was incomplete.
 //!
 //! The partition needs root and network namespaces: each node has its own, and a link is cut by blackhole routes.
 
@@ -101,7 +101,7 @@ async fn it_grows_and_shrinks_while_it_runs() {
         let member = members.iter().find(|member| member["pod"] == name).unwrap();
         member["raftId"].as_u64().unwrap()
     };
-    // What would lose data is refused, and says what to do instead.
+    // A command that would lose data is refused with an alternative.
     let early = cluster.tell(
         leader,
         json!({"command": "remove", "member": id("node-3"), "lost": false}),

@@ -1,5 +1,5 @@
-//! Real senders: what OpenTelemetry Collector and telemetrygen send over gRPC and HTTP is found again, all of it, also where a
-//! node asks for tokens.
+//! Real senders: everything that OpenTelemetry Collector and telemetrygen send over gRPC and HTTP is found again, also
+//! where a node asks for tokens.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;

@@ -22,7 +22,7 @@ const TENANTS: [&str; 2] = ["team-a", "team-b"];
 const WRITERS: u16 = 4;
 /// Spans of one request.
 const BATCH: u64 = 40;
-/// Of so many acknowledged batches one is sent again.
+/// One in this many acknowledged batches is resent.
 const RESEND_EVERY: u64 = 10;
 /// Acknowledgements after which a life ends, at least and at most.
 const LIFE: (u64, u64) = (5, 40);
@@ -68,7 +68,7 @@ async fn on_a_failing_object_store() {
     let mut storage = Settings::of(&server)
         .for_node(&fixture.scratch.path().join("secrets"))
         .unwrap();
-    // Failures are common here: what would be patience elsewhere would only make the test long.
+    // Failures are common here, so the usual timeouts would only prolong the test.
     storage["retry_budget"] = json!("2s");
     storage["request_timeout"] = json!("5s");
     fixture.options.settings["storage"] = storage;
@@ -146,7 +146,7 @@ impl Run {
         }
     }
 
-    /// Starts the node, checks what the last death left, writes for a while, kills it.
+    /// Starts the node, checks the state after the last crash, writes for a while, kills it.
     async fn live_and_die(&self, fixture: &Fixture, life: u64, store: Store) {
         let mut node = fixture.start().await;
         let draw = mix(self.ledger.workload().seed(), life);
@@ -207,7 +207,7 @@ impl Run {
         sum
     }
 
-    /// What is answered in full is right, and the rest is said to be missing.
+    /// Complete answers must be correct, and all others must report missing data.
     async fn assert_honest(&self, node: &Node, when: &str) -> Verdict {
         let (mut sum, mut missing) = (Verdict::default(), 0);
         for tenant in TENANTS {

@@ -1,5 +1,5 @@
-//! What the tests of a node start from: a folder, a binary, settings that make minutes hold many flushes, and readers
-//! that turn a whole store into one [`Verdict`].
+//! The fixture for node tests: a folder, a binary, settings that make minutes hold many flushes, and readers that turn
+//! a whole store into one [`Verdict`].
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -132,8 +132,8 @@ pub(crate) async fn read_everything(node: &Node, ledger: &Ledger, tenant: &str) 
     }
 }
 
-/// Reads everything while the store may fail: what is not answered, or said to be partial, is left out of the verdict,
-/// and the rest must be right. Also gives how many traces were left out.
+/// Reads everything while the store may fail: failed and partial answers are left out of the verdict, and the rest must
+/// be right. Also gives how many traces were left out.
 pub(crate) async fn read_what_answers(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, usize)> {
     let (verdict, excused) = read(node, ledger, tenant).await?;
     Ok((verdict, excused.len()))
@@ -208,8 +208,8 @@ pub(crate) async fn assert_retry_info(node: &Node, mut request: impl FnMut() -> 
     assert!(details.contains("google.rpc.RetryInfo"), "{status:?}");
 }
 
-/// Waits for a condition of the outside world; panics with `what` when it does not come. `seconds` is what a quiet machine takes
-/// at most; a busy one gets four times as long.
+/// Waits for a condition of the outside world; panics with `what` when it does not come. `seconds` is the bound on an
+/// idle machine; a busy one gets four times as long.
 pub(crate) async fn eventually(what: &str, seconds: u64, mut holds: impl AsyncFnMut() -> bool) {
     let seconds = 4 * seconds;
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);

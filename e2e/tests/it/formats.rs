@@ -1,4 +1,4 @@
-//! Blocks are plain Parquet: what the node wrote is read by pyarrow and by DuckDB, which share no code with it.
+//! Blocks are plain Parquet: they are read by pyarrow and by DuckDB, which share no code with it.
 
 use std::collections::BTreeSet;
 use std::process::Command;

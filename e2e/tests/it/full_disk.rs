@@ -1,5 +1,5 @@
-//! A disk without room: writes are refused with a time to come back, what was acknowledged can be read, also after a
-//! death in the middle of it, and when there is room again the node goes on by itself.
+//! A disk without room: writes are refused with a time to come back, acknowledged spans can be read, also after a crash
+//! in the middle of it, and when there is room again the node goes on by itself.
 //!
 //! The data folder is a small file system in memory, so the test needs root.
 
@@ -59,7 +59,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: whoever still has a file open is on its way out.
+        // Lazily: any process with an open file is about to exit.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }

@@ -99,7 +99,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// What is wrong with a row of the page, and how many tests it names.
+/// The number of tests that a row names, and the row's problems.
 fn check(row: &str, tests: &[Test], targets: &BTreeSet<String>) -> (usize, Vec<String>) {
     let row = row.replace("\\|", "/");
     let cell = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();

@@ -21,8 +21,8 @@
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
 //! | `formats` | pyarrow and DuckDB | the binary, tools |
 //!
-//! What is missing is said in a `SKIPPED:` line. The binary is the one that `VIVACE_BIN` names or the youngest build in
-//! the target folder; tools are installed by `cargo run --bin tools`.
+//! A missing tool is reported in a `SKIPPED:` line. The binary is the one that `VIVACE_BIN` names or the youngest build
+//! in the target folder; tools are installed by `cargo run --bin tools`.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,8 +1,9 @@
-//! The manual against the repository: links lead somewhere, paragraphs are short, and what nodes and operator can tell an
-//! operator (notices, conditions, annotations, metrics) stands on its page.
+//! The manual against the repository: links lead somewhere, paragraphs are short, and everything that nodes and
+//! operator can tell an operator (notices, conditions, annotations, metrics) stands on its page.
 //!
-//! What the code can say is found by how it is written there, so a test here also fails when that changes: then change the
-//! test. Not here: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the operator's own tests).
+//! These items are found by patterns in the source, so a test here also fails when the patterns change: then change the
+//! test. Not here: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the operator's own
+//! tests).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -191,7 +192,7 @@ fn every_condition_and_its_reasons_stand_in_the_manual() {
         .any(|end| before.ends_with(end));
         said.extend(quoted(&code[at..]).filter(|text| is_said && is_reason(text)));
     }
-    // What a function chooses from.
+    // The reasons in the match arms of `reason` functions.
     for function in code
         .split("reason(")
         .skip(1)

@@ -1,4 +1,5 @@
-//! A node on each object store that can be had: what it took lies there as blocks, and is found after it was killed.
+//! A node on each object store that can be had: its spans are stored there as blocks, and are found after it was
+//! killed.
 
 use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply, Tempo};

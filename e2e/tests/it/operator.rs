@@ -366,7 +366,7 @@ async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
     ] {
         assert_eq!(status.pointer(path), Some(&wanted), "{path}: {status:#}");
     }
-    // As kstatus reads them: of this generation, and what is not the case any more is not there.
+    // As kstatus reads them: of this generation, and without conditions that no longer hold.
     let found = stage.cluster("main").await;
     for condition in found["status"]["conditions"].as_array().unwrap() {
         assert_eq!(
@@ -384,7 +384,7 @@ async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
     assert!(events.iter().any(|event| event["reason"] == "Ready"), "{events:#?}");
 }
 
-/// Endpoints may not be loopback addresses, so what a proxy would do is done here: selector, then port by name.
+/// Endpoints may not be loopback addresses, so the test resolves the Service itself: selector, then port by name.
 async fn the_service_leads_to_the_pod(stage: &Stage) {
     let service = stage
         .kube
@@ -441,7 +441,7 @@ async fn a_settled_cluster_is_not_written_to(stage: &Stage) {
     // Ready is not the end: limits have yet to be seen on the node.
     stage.wait("main", "TenantsSynced", "True").await;
     let mut before = (stage.versions().await, stage.counter("writes_total").await);
-    // What was under way when the condition came is let through once.
+    // Let writes that were in flight when the condition appeared finish.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let settled = (stage.versions().await, stage.counter("writes_total").await);
     if before != settled {
@@ -510,7 +510,7 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
         })
         .await
         .unwrap();
-    // Who scales a set is told what to scale instead, once the API server has taken up the policy.
+    // Scaling a set directly is refused with advice, once the API server has taken up the policy.
     let scale = format!("{set}/scale");
     let mut said = String::new();
     let refused = stage.kube.until(SHORT, "a refusal to scale a set", async || {
@@ -530,8 +530,8 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
         })
         .await
         .unwrap();
-    // Its claim stays, for nothing is deleted that nobody asked to delete; that nobody lives on it is noted, so that a
-    // resource that is made anew does not take it for a node's.
+    // The claim stays, since its deletion was not requested. It is marked as retired, so that a recreated resource does
+    // not mistake it for a node's.
     let claim = "/api/v1/namespaces/default/persistentvolumeclaims/data-main-node-1";
     stage
         .kube
@@ -572,7 +572,7 @@ async fn a_new_setting_restarts_the_node_and_loses_nothing(stage: &mut Stage, le
     let uid = stage.pod("main-node-0").await["metadata"]["uid"].clone();
     let patch = json!({"spec": {"observability": {"logLevel": "debug"}}});
     stage.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
-    // Killed as soon as it has written down what it is about to do; the next one goes on from there.
+    // Kill the operator once it has recorded its next step; its successor resumes there.
     stage
         .kube
         .until(LONG, "the upgrade is under way", async || {
@@ -698,7 +698,7 @@ async fn a_tenant_that_goes_with_its_spans_waits_for_them(stage: &Stage) {
         })
         .await
         .unwrap();
-    // Who changes their mind is let go at once.
+    // Changing the policy releases the tenant at once.
     let kept = json!({"spec": {"deletionPolicy": "Retain"}});
     stage.kube.merge(&format!("{TENANTS}/goes"), kept).await.unwrap();
     stage
@@ -770,7 +770,7 @@ async fn an_autoscaler_of_kubernetes_sets_the_number_of_nodes(stage: &Stage) {
         .unwrap();
 }
 
-/// Names of what "main" has in the bucket.
+/// The names of the blocks of "main" in the bucket.
 fn blocks_of_main(stage: &Stage) -> Vec<String> {
     let objects = stage.s3.memory().objects(stage.s3.bucket(), "default/main/");
     objects.into_iter().map(|(name, _)| name).collect()
@@ -808,7 +808,7 @@ async fn what_goes_with_the_resource(stage: &Stage, ledger: &Ledger) {
         .unwrap();
     let kept = stage.kube.get(&claim("main")).await.unwrap().unwrap();
     assert!(kept["metadata"]["deletionTimestamp"].is_null());
-    // The same manifest takes up what was kept.
+    // The same manifest adopts the retained volumes.
     stage.kube.apply(&minimal("main", &stage.s3)).await.unwrap();
     stage.wait("main", "Ready", "True").await;
     send_and_read(stage, ledger, 100).await;

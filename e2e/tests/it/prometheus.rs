@@ -180,7 +180,7 @@ async fn edges_are_counted(prometheus: &Prometheus) {
     prometheus.finds(waited, &[("0.8", 0.0), ("1.6", 1.0)]).await;
 }
 
-/// As the data source writes them; the range is what the user looks at.
+/// The queries as Grafana's data source writes them, over the user's time range.
 async fn the_queries_of_grafana_find_them(prometheus: &Prometheus) {
     let mut queries = Vec::new();
     for (metric, edges) in [
@@ -240,7 +240,7 @@ async fn the_packaged_one_shows_the_service_graph() {
     grafana_finds_everything("prometheus::packaged", Tool::PackagedPrometheus, "v1").await;
 }
 
-/// It does not know 2.0, and is sent 1.0.
+/// The packaged Prometheus does not know 2.0, and is sent 1.0.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_packaged_one_is_sent_what_it_understands() {
     grafana_finds_everything("prometheus::packaged_v2", Tool::PackagedPrometheus, "v2").await;
@@ -386,7 +386,7 @@ async fn a_protected_one_is_shown_certificate_and_password() {
         writes("guesses", "written").await + writes("nameless", "written").await,
         0.0
     );
-    // It is said with the next round.
+    // The problem is reported in the next round.
     let mut status = String::new();
     eventually("what is wrong with one of them", 30, async || {
         status = tempo.get("/status", "*/*").await.unwrap().text().await.unwrap();

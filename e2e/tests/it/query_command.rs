@@ -1,6 +1,7 @@
-//! `vivace query` against a node: what a person sees who has nothing but the binary.
+//! `vivace query` against a node, as a user with only the binary runs it.
 //!
-//! How trees and tables are drawn is tested beside their code; here is that the program asks what the node answers.
+//! How trees and tables are drawn is tested beside their code; these tests check that the command and the node
+//! understand each other.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
@@ -51,7 +52,7 @@ fn order() -> ExportTraceServiceRequest {
     }
 }
 
-/// What `vivace query` prints.
+/// The output of `vivace query`.
 async fn printed(fixture: &Fixture, node: &Node, words: &[&str]) -> String {
     let mut command = tokio::process::Command::new(&fixture.options.bin);
     command.args(["query", "--url", &node.http_url()]).args(words);

@@ -1,10 +1,10 @@
 //! The chart and a manifest on a whole Kubernetes: operator and nodes are pods made from images, on a kubelet with
 //! containerd, behind Services, with names, volumes and a bucket in the cluster.
 //!
-//! What can be seen on the API server alone is in `operator`. Here is what needs containers: images, probes, the pod
-//! security standard, Services that lead somewhere, names, certificates between nodes, volumes that outlive pods, endings in
-//! order. One node comes from a manifest and becomes three. A writer and a reader go on all the time, through the Services,
-//! and everything that was acknowledged is read back at the end.
+//! Checks that need only the API server are in `operator`. These need containers: images, probes, the pod security
+//! standard, Services that lead somewhere, names, certificates between nodes, volumes that outlive pods, endings in
+//! order. One node comes from a manifest and becomes three. A writer and a reader go on all the time, through the
+//! Services, and everything that was acknowledged is read back at the end.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,7 +27,7 @@ const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/trac
 const POD: &str = "/api/v1/namespaces/default/pods/main-node-0";
 const LONG: Duration = Duration::from_secs(240);
 
-/// What an image's short name means to a container runtime.
+/// Expands a short image name as a container runtime does.
 fn short(name: &str, tag: &str) -> String {
     format!("docker.io/library/{name}:{tag}")
 }
@@ -42,7 +42,7 @@ async fn a_manifest_becomes_pods_that_keep_every_span() {
     };
     let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
     let began = Instant::now();
-    // What a machine does not let its root do is found out by doing it.
+    // Restrictions on root show only in the attempt.
     let machine = match Machine::start(&scratch).await {
         Ok(machine) => machine,
         Err(error) => return skipped(test, &Unavailable::because("no Kubernetes node on this machine", error)),
@@ -158,7 +158,7 @@ async fn the_operator_runs_as_the_chart_says(machine: &Machine) {
             kube.items("/api/v1/namespaces/tracing-system/events").await.unwrap()
         );
     }
-    // What `kubectl logs` asks; `exec` goes the same way.
+    // The request behind `kubectl logs`; `exec` takes the same path.
     let pods = kube.items("/api/v1/namespaces/tracing-system/pods").await.unwrap();
     let mut logs = String::new();
     for pod in pods {

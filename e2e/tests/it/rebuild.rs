@@ -1,4 +1,4 @@
-//! The drill: every disk is lost, and what was flushed comes back from the object store alone.
+//! The drill: every disk is lost, and flushed spans come back from the object store alone.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -69,7 +69,7 @@ async fn from_the_bucket_alone() {
     let said = String::from_utf8_lossy(&again.stdout).into_owned();
     assert!(again.status.success() && said.contains("nothing to do"), "{again:?}");
 
-    // It goes on as if nothing had been: what was, what comes, and nobody misses an object.
+    // The node continues normally: old and new spans are found, and no object is missing.
     fixture.options.settings["retention"] = json!({"interval": "1s"});
     let node = fixture.start().await;
     flush(&node, &ledger, 4).await;
@@ -85,7 +85,7 @@ async fn from_the_bucket_alone() {
     assert_eq!(tempo.metric("vivace_unknown_objects").await.unwrap(), Some(0.0));
     node.stop().await.unwrap();
 
-    // The same by a word in the settings, for those who have no hands at the machine.
+    // The same rebuild by a setting, for deployments without shell access.
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
     fixture.options.settings["cluster"] = json!({"rebuild": true});
     let node = fixture.start().await;

@@ -1,4 +1,4 @@
-//! The S3 server's own behaviour where it matters: each toxic does what its name says, seen through object_store.
+//! The S3 server's own behaviour where it matters: each toxic has its intended effect, seen through object_store.
 
 use std::time::{Duration, Instant};
 

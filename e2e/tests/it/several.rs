@@ -36,7 +36,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) keys: [&'static str; 2],
     /// Whether pods are made of images, "vivace:next" among them.
     pub(crate) has_images: bool,
-    /// What operators and nodes have written.
+    /// The logs of operators and nodes.
     pub(crate) logs: &'a (dyn Fn() -> String + Sync),
 }
 

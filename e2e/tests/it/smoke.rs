@@ -7,7 +7,7 @@ use vivace_e2e::spans::{SpanKey, Workload, flatten};
 
 use crate::fixture::{Fixture, eventually, fixture, read_everything, send};
 
-/// What a node without tenants calls everyone.
+/// The tenant id of a node without multitenancy.
 const TENANT: &str = "single-tenant";
 
 fn ledger(fixture: &Fixture) -> Ledger {

@@ -1,4 +1,4 @@
-//! An object store that refuses connections: spans are taken and found, queries answer soon with what is live and say
+//! An object store that refuses connections: spans are taken and found, queries answer soon with live spans and say
 //! that the rest is missing, and everything is there again when the store is.
 
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use vivace_e2e::stores::Settings;
 use crate::fixture::{eventually, fixture, read_everything, send};
 
 const TENANT: &str = "single-tenant";
-/// Far below the minute that all retries of one request may take, and far above what a busy machine needs.
+/// Far below the minute that all retries of one request may take, and far above the time that a busy machine needs.
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,7 +46,7 @@ async fn questions_do_not_wait_for_a_store_that_is_away() {
     }
     node.stop().await.unwrap();
 
-    // It starts again without the store, and nothing of the blocks is in memory.
+    // The node starts again without the store, and nothing of the blocks is in memory.
     server.toxics().set_availability(Availability::Refusing);
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
@@ -78,7 +78,7 @@ async fn questions_do_not_wait_for_a_store_that_is_away() {
     node.stop().await.unwrap();
 }
 
-/// Everything there is, and what is said to be missing.
+/// Searches for all traces; also returns the note on missing data.
 async fn search(tempo: &Tempo) -> (SearchAnswer, Option<String>) {
     let path = with_query("/api/search", &[("q", "{ }"), ("limit", "1000")]).unwrap();
     let answer = tempo.get(&path, "application/json").await.unwrap();

@@ -1,5 +1,5 @@
-//! An object store that refuses: a node that starts on it says in one line what to do and does not start; one that runs
-//! keeps what it cannot store, deletes and skips nothing, and goes on by itself when it is let in again.
+//! An object store that refuses: a node that starts on it prints a one-line remedy and does not start; one that runs
+//! keeps the spans that it cannot upload, deletes and skips nothing, and goes on by itself when it is let in again.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -67,7 +67,7 @@ async fn refused(fixture: &Fixture, storage: Value) -> String {
     last[0].to_owned()
 }
 
-/// What a client that was given something wrong is told.
+/// The settings with the part named by `wrong` made invalid.
 fn spoil(settings: &Settings, wrong: &str) -> Settings {
     let Settings::S3 {
         endpoint,
@@ -127,14 +127,14 @@ async fn a_start_says_what_to_do() {
         assert!(left.iter().all(|(key, _)| key.contains("probe-")), "{left:?}");
     }
     server.toxics().heal();
-    // What the failed starts left behind is in nobody's way.
+    // Leftovers of the failed starts must not matter.
     let mut well = fixture;
     well.options.settings["storage"] = right.for_node(&secrets).unwrap();
     well.start().await.stop().await.unwrap();
 }
 
-/// S3 answers 403 for what is not there to whom it does not let list: a start would look for its owner, and be told of rights
-/// that it has.
+/// Without list permission S3 answers 403 for missing objects, so the lookup of the owner would blame a permission that
+/// the node has.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_without_the_right_to_list_says_which_one_is_missing() {
     let Some(fixture) = fixture("store_refuses::list", json!({})) else {
@@ -224,7 +224,7 @@ async fn minio_says_it_in_words_that_are_understood() {
     well.start().await.stop().await.unwrap();
 }
 
-/// What can be refused while a node runs.
+/// Ways in which the store refuses a running node.
 enum Refusal {
     /// The keys are no longer valid; new ones come by their files.
     Keys,
@@ -290,7 +290,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
         }
         let known = blocks();
         send_some().await;
-        // It tries, is refused, and tries again.
+        // The node tries, is refused, and tries again.
         eventually("several refusals", 60, async || refused() >= before + 3).await;
         send_some().await;
         assert!(blocks().is_superset(&known), "nothing was deleted");
@@ -324,7 +324,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
     node.stop().await.unwrap();
 }
 
-/// What a bucket without the right to write does not do.
+/// The operations that need write permission.
 const WRITES: [Op; 7] = [
     Op::Put,
     Op::Copy,

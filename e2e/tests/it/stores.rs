@@ -1,4 +1,5 @@
-//! One conformance suite over every object store that can be had: what the product relies on, and nothing else.
+//! One conformance suite over every object store that can be had: the behaviour that the product relies on, and nothing
+//! else.
 //!
 //! A store that fails here cannot hold the catalog; a store of ours that passes here and behaves otherwise than the
 //! others teaches the product wrong things.
@@ -210,7 +211,7 @@ async fn ranges(name: &str, store: &dyn ObjectStore) {
     };
     let tail = store.get_opts(&path, options).await.unwrap().bytes().await.unwrap();
     assert_eq!(tail, data.slice(99_998..), "{name}");
-    // A range that reaches past the end gives what there is.
+    // A range that reaches past the end is truncated.
     assert_eq!(
         store.get_range(&path, 99_990..200_000).await.unwrap(),
         data.slice(99_990..),
@@ -307,7 +308,7 @@ async fn deletion(name: &str, store: &dyn ObjectStore) {
         matches!(store.head(&Path::from("list/top")).await, Err(Error::NotFound { .. })),
         "{name}"
     );
-    // Deleting what is not there may be an error (Azure, Google, folders) or not (S3), but never more than that.
+    // Deleting a missing object may be an error (Azure, Google, folders) or not (S3), but never more than that.
     match store.delete(&Path::from("list/top")).await {
         Ok(()) | Err(Error::NotFound { .. }) => {}
         Err(error) => panic!("{name}: {error:?}"),

@@ -1,7 +1,7 @@
-//! What Tempo's own clients and Grafana's data source ask, in the form in which they ask it, put to one node.
+//! The requests of Tempo's own clients and of Grafana's data source, in their exact form, against one node.
 //!
-//! The programs themselves cannot be had from a package registry. What they send and what they check is public; nothing of
-//! them is here.
+//! The programs themselves cannot be had from a package registry. Their requests and checks are public; nothing of them
+//! is here.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
@@ -382,7 +382,7 @@ async fn bodies_hold_no_field_that_clients_do_not_know() {
         }
         eventually("blocks", 60, async || !fixture.parquet_files().is_empty()).await;
     }
-    // Who wants all fields has them.
+    // A client can also get all fields.
     let path = with_query(
         "/api/search",
         &[&within[..], &[("q", "{ name = \"canary-1\" }")]].concat(),

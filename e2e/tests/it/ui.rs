@@ -180,7 +180,7 @@ async fn a_wrong_query_is_underlined_where_it_is_wrong() {
     let marked = "(() => { const mark = document.querySelector('.wrong u'); \
                   return mark && `${mark.previousSibling.data.length + 1}${mark.innerText}` })()";
     assert_eq!(browser.until(marked).await.unwrap(), json!("8}"));
-    // The request itself is what the browser complains about.
+    // The browser complains only about the refused request.
     let complaints = browser.complaints().await.unwrap();
     assert!(
         complaints.iter().all(|line| line.contains("status of 400")),
@@ -428,7 +428,7 @@ async fn refused_spans_are_told_with_what_to_do() {
         return;
     };
     let client = http_client().unwrap();
-    // Somebody sends spans that have no trace, somebody else to the wrong port.
+    // One client sends spans without a trace id; another uses the wrong port.
     let nameless = json!({"resourceSpans": [{"scopeSpans": [{"spans": [{"spanId": "0102030405060708", "name": "lost", "traceId": ""}]}]}]});
     let url = format!("{}/v1/traces", node.otlp_http_url());
     client
@@ -451,7 +451,7 @@ async fn refused_spans_are_told_with_what_to_do() {
     browser.end().await.unwrap();
 }
 
-/// Texts on the page whose contrast with what is behind them is under 4.5 to 1.
+/// Texts on the page whose contrast with their background is under 4.5 to 1.
 pub(crate) const PALE: &str = r"
 const lit = (colour) => {
   const canvas = new OffscreenCanvas(1, 1).getContext('2d');

@@ -120,7 +120,7 @@ async fn fifty_thousand_spans_are_scrolled_folded_and_searched() {
     browser.keys("f").await.unwrap();
     browser.keys("step 4999").await.unwrap();
     browser.text("11 found").await.unwrap();
-    // The first match opens what it is hidden in.
+    // The first match expands its collapsed ancestors.
     browser.keys(key::ENTER).await.unwrap();
     browser
         .until(&format!("{SELECTED}?.ariaLabel.includes('step 4999')"))
@@ -165,7 +165,7 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
     };
     browser.open(&node.http_url()).await.unwrap();
     browser.until("document.querySelector('.traces a')").await.unwrap();
-    // What has the focus must be seen to have it: by its outline, or in a list by that of the selected row.
+    // Focus must be visible: by the element's outline, or in a list by that of the selected row.
     let is_seen = "return (() => { const one = document.activeElement; \
                    const row = document.getElementById(one.getAttribute('aria-activedescendant')); \
                    return [one, row].some((each) => each && getComputedStyle(each).outlineStyle !== 'none'); })()";

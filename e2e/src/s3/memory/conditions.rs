@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 use super::{Conditions, IfGeneration, State, StoredObject};
 
 impl Conditions {
-    /// What is left of a write's conditions, as this store takes them.
+    /// The conditions of a write that this store honours.
     pub(super) fn taken(
         self,
         if_match: Option<ETagCondition>,

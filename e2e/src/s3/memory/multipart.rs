@@ -1,4 +1,4 @@
-//! Uploads in parts. What S3 refuses is refused: parts out of order, and a part under 5 MiB that is not the last.
+//! Multipart uploads. Like S3, refuses parts out of order, and a part under 5 MiB that is not the last.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -247,7 +247,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Joins the listed parts, refusing what S3 refuses.
+    /// Joins the listed parts, with S3's checks.
     fn assemble(
         &self,
         state: &State,

@@ -1,5 +1,5 @@
-//! What the S3 server can do, operation by operation: buckets and whole objects here, pages of [`super::listing`] and parts
-//! of [`super::multipart`] by name.
+//! The S3 server's operations: buckets and whole objects here, pages of [`super::listing`] and parts of
+//! [`super::multipart`] by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;

@@ -41,7 +41,7 @@ impl Authority {
         })
     }
 
-    /// What the admin API is asked with.
+    /// An HTTP client for the admin API.
     pub(crate) fn client(&self, at: SocketAddr) -> reqwest::Client {
         let read = |name: &str| std::fs::read(self.folder.join(name)).unwrap();
         reqwest::Client::builder()

@@ -1,9 +1,9 @@
 //! One fault after the other on three nodes under load, each on its own link, with a store that can be broken.
 //!
-//! While a fault lasts, writers send and a reader asks for what was acknowledged; after it everything of that round is read
-//! back. A line for each fault says what was acknowledged, what of it is lost, doubled or altered, and the longest time
-//! without an acknowledgement and without a complete answer, each with its bound ([`Nemesis::gap_max`]). Then every node takes
-//! about as much of its machine as before the first fault ([`Footprint`]).
+//! While a fault lasts, writers send and a reader queries acknowledged spans; after it everything of that round is read
+//! back. A line for each fault gives the spans acknowledged, those lost, doubled or altered, and the longest time
+//! without an acknowledgement and without a complete answer, each with its bound ([`Nemesis::gap_max`]). Then every
+//! node takes about as much of its machine as before the first fault ([`Footprint`]).
 //!
 //! | variable | effect |
 //! |---|---|
@@ -40,7 +40,7 @@ const TEST: &str = "cluster::chaos";
 const SMALL: usize = 2;
 /// Room for its log with its quota, and no more.
 const SMALL_MIB: u32 = 320;
-/// What a client waits for an answer before it asks somebody else.
+/// A client's timeout before it tries another node.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A cluster that can be hurt.
@@ -93,7 +93,7 @@ async fn each_fault_loses_nothing() {
 /// Every fault alone and one pair, or the sample of them that `VIVACE_CHAOS_SAMPLE` asks for.
 fn rounds() -> Vec<Vec<Nemesis>> {
     let mut rounds: Vec<Vec<Nemesis>> = Nemesis::ALL.into_iter().map(|fault| vec![fault]).collect();
-    // What is in no block and no memory is in the log, or it is lost.
+    // Spans in neither a block nor memory must be recovered from the log.
     rounds.push(vec![Nemesis::StoreAway, Nemesis::KillAll]);
     if let Ok(sample) = std::env::var("VIVACE_CHAOS_SAMPLE") {
         let (count, seed) = sample.split_once('@').expect("VIVACE_CHAOS_SAMPLE is COUNT@SEED");

@@ -1,4 +1,4 @@
-//! Writers that send to whichever node answers, and keep account of what was acknowledged and how long they waited.
+//! Writers that send to whichever node answers, and record acknowledgements and latencies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,7 +20,7 @@ const BATCH: u64 = 40;
 pub(super) const IN_FLIGHT_MAX: usize = WRITERS as usize * BATCH as usize;
 /// For an answer, before it is sent again to another node.
 pub(super) const WITHIN: Duration = Duration::from_secs(12);
-/// Of so many acknowledged batches one is sent again, to another node.
+/// One in this many acknowledged batches is resent to another node.
 const RESEND_EVERY: u64 = 7;
 
 /// Writers that go on until told, whatever becomes of the nodes.
@@ -33,11 +33,11 @@ pub(super) struct Load {
     writers: JoinSet<()>,
 }
 
-/// What writers have been told.
+/// Control flags for the writers.
 #[derive(Default)]
 struct Orders {
     is_over: AtomicBool,
-    /// What was acknowledged is not sent again.
+    /// Acknowledged batches are not resent.
     repeats_nothing: AtomicBool,
 }
 
@@ -75,7 +75,7 @@ impl Load {
         load
     }
 
-    /// From now on what was acknowledged is not sent again.
+    /// Stops resending acknowledged batches.
     pub(super) fn repeat_nothing(&self) {
         self.orders.repeats_nothing.store(true, Ordering::Relaxed);
     }

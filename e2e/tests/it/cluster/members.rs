@@ -1,4 +1,4 @@
-//! The nodes of a cluster over their lives, and what its admin API says of them.
+//! A cluster's nodes across restarts, and their status in the admin API.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -174,7 +174,7 @@ impl Cluster {
         node.process.ended(Duration::from_secs(SOON)).await.unwrap();
     }
 
-    /// What the cluster calls a node, if it knows it.
+    /// A node's member id, if the cluster knows it.
     pub(super) async fn member_of(&self, number: usize) -> Option<u64> {
         let (_, status) = self.leader().await?;
         let members = status["view"]["members"].as_array()?;
@@ -224,7 +224,7 @@ impl Cluster {
         self.authority.client(at)
     }
 
-    /// Who leads the ring, by its number here, once its leader says that it has a majority.
+    /// The number of the ring's leader, once it reports a quorum.
     pub(super) async fn leader(&self) -> Option<(usize, Value)> {
         for (number, _) in self.running() {
             if let Ok(status) = self.status(number).await
@@ -248,7 +248,7 @@ impl Cluster {
             let members = view["members"].as_array().unwrap();
             let held: u64 = members.iter().map(|member| member["shards"].as_u64().unwrap()).sum();
             let shards = view["shards"]["total"].as_u64().unwrap();
-            // One that has fewer copies than the settings want is not healthy, however whole these are.
+            // A shard that has fewer copies than the settings want is not healthy, however whole these are.
             let is_healthy = copies < self.copies || view["shards"]["healthy"] == view["shards"]["total"];
             let is_settled = members.len() == nodes
                 && members

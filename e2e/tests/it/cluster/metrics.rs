@@ -1,5 +1,5 @@
-//! Metrics from spans while nodes are restarted, shards are split and moved, settings change and nodes are killed: every
-//! acknowledged span is counted once. Prometheus takes them, so that it also says what of them it understood.
+//! Metrics from spans while nodes are restarted, shards are split and moved, settings change and nodes are killed:
+//! every acknowledged span is counted once. Prometheus takes them, which also checks that it understands them.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ const STATUS: &str = "http.response.status_code";
 /// As many shards as there are after the split.
 const SHARDS: u64 = 8;
 
-/// Few series: it matters how much is counted, not by what.
+/// Few series: only the totals matter.
 fn settings(prometheus: &Prometheus, dimensions: &[&str]) -> Value {
     json!({
         "interval": "1s",
@@ -30,15 +30,15 @@ fn settings(prometheus: &Prometheus, dimensions: &[&str]) -> Value {
     })
 }
 
-/// What was sent, and what came of it at Prometheus.
+/// The spans sent, for comparison with the counts in Prometheus.
 struct Account {
     prometheus: Prometheus,
     acknowledged: usize,
     /// Sent without an answer: it may be stored.
     open: usize,
-    /// What nodes may have counted and not written when they were killed.
+    /// Spans that nodes may have counted and not written when they were killed.
     unwritten: usize,
-    /// What may be stored twice, because it was under way when its shard began a new generation.
+    /// Spans that may be stored twice, because they were in flight when their shard began a new generation.
     stored_twice: usize,
 }
 
@@ -68,7 +68,7 @@ impl Account {
         );
     }
 
-    /// Nodes were killed: what was not `written` before may be lost with them.
+    /// Nodes were killed: counts not `written` before may be lost with them.
     fn lost(&mut self, written: usize, load: &Load) {
         let sent = self.acknowledged + load.ledger.acknowledged() + load.ledger.open();
         self.unwritten += sent.saturating_sub(written);
@@ -110,8 +110,8 @@ async fn metrics_count_every_span_once_whatever_happens() {
     account.settle(load, "all were restarted").await;
 
     let load = Load::of(&cluster, 2, WITHIN);
-    // What comes again after its shard has changed nodes is stored, and counted, twice. Nodes and clients go on repeating what
-    // was not answered, which concerns a few spans of what is under way at a split or a move.
+    // A batch resent after its shard has changed nodes is stored, and counted, twice. Nodes and clients go on repeating
+    // unanswered batches, which concerns a few spans in flight at a split or a move.
     load.repeat_nothing();
     account.stored_twice = 2 * IN_FLIGHT_MAX;
     for number in 0..3 {

@@ -49,7 +49,7 @@ impl Namespaces {
         format!("10.213.{}.254", self.net)
     }
 
-    /// What one sends goes no faster than this.
+    /// Limits a node's outgoing bandwidth.
     pub(super) fn slow(&self, number: usize, rate: &str) {
         let device = format!("{}i{number}", self.tag);
         let words = [
@@ -79,7 +79,7 @@ impl Namespaces {
         );
     }
 
-    /// Of the packets that reach one, this part is lost.
+    /// Drops this fraction of a node's incoming packets.
     pub(super) fn lose(&self, number: usize, part: &str) {
         let rule = "-A INPUT -m statistic --mode random -j DROP --probability";
         assert!(self.filter(number, &[&rule.split(' ').collect::<Vec<_>>()[..], &[part]].concat()));

@@ -1,4 +1,4 @@
-//! A reader that asks for what was acknowledged while the nodes suffer.
+//! A reader that queries acknowledged spans during faults.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use vivace_e2e::spans::{flatten, mix};
 use super::load::Load;
 use super::members::{Cluster, TENANT};
 
-/// What it waits for an answer before it asks another node.
+/// The reader's timeout before it tries another node.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Reader {
@@ -93,7 +93,7 @@ async fn read(
             let urls = urls.lock().unwrap();
             urls.get(turn % urls.len().max(1)).cloned()
         };
-        // Taken before the query: what was acknowledged by now has to be in the answer.
+        // Taken before the query: spans acknowledged by now have to be in the answer.
         let floor = ledger.floor();
         let traces = ledger.traces_of(TENANT);
         let id = traces[(mix(7, turn as u64) % traces.len() as u64) as usize];

@@ -1,4 +1,4 @@
-//! Two of three disks are lost for good, and an operator does what `vivace admin recover` says, word for word.
+//! Two of three disks are lost for good, and an operator follows the advice of `vivace admin recover`, word for word.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use super::load::{Load, WITHIN};
 use super::members::Cluster;
 use crate::fixture::eventually;
 
-/// What it says has to be done, in this order.
+/// The steps that the advice must name, in order.
 const ADVICE: [&str; 5] = [
     "stop all nodes",
     "`vivace catalog rebuild`",
@@ -27,7 +27,7 @@ async fn what_two_lost_disks_leave_is_brought_back_as_recover_says() {
     let mut flushed = cluster.three_under_load().await;
     flushed.end().await;
     eventually("everything in blocks", SOON, async || live_spans(&cluster).await == 0.0).await;
-    // What comes from now on stays in the logs.
+    // Spans sent from now on stay in the logs.
     for number in 0..3 {
         cluster.stop(number).await;
         cluster.set(number, "flush", json!({"tail_bytes": "64MiB", "tail_age": "1h"}));

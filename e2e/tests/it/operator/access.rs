@@ -1,4 +1,5 @@
-//! A cluster that asks for tokens: its tenants' Secrets are all that clients need, and nothing else shows what is in them.
+//! A cluster that asks for tokens: its tenants' Secrets are all that clients need, and nothing else shows their
+//! contents.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +21,7 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const INGEST: &str = "main-ingest.default.svc";
 
 impl Stage {
-    /// What a Secret says by a key, once it is there and `is_wanted`.
+    /// A Secret's value for a key, once it is there and `is_wanted`.
     async fn told(&self, name: &str, key: &str, is_wanted: impl Fn(&str) -> bool) -> String {
         let mut told = String::new();
         let what = format!("{key} in Secret {name}");
@@ -144,7 +145,8 @@ async fn a_protected_cluster_takes_spans_by_the_secret_of_their_tenant() {
     stage.close().await;
 }
 
-/// Whoever may create a TracingTenant in a namespace gets no tokens for a tenant that had spans before. Gives the gateway's token.
+/// Creating a TracingTenant in a namespace yields no tokens for a tenant that had spans before. Gives the gateway's
+/// token.
 async fn spans_go_to_another_namespace_by_adoption(
     stage: &Stage,
     ip: &str,
@@ -186,7 +188,8 @@ fn first_trace(request: &ExportTraceServiceRequest) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Pods need no Secret where their tenant names their ServiceAccount: they show what Kubernetes signs for them. Gives these tokens.
+/// Pods need no Secret where their tenant names their ServiceAccount: they present tokens that Kubernetes signs for
+/// them. Gives these tokens.
 async fn pods_show_the_tokens_of_their_accounts(
     stage: &Stage,
     ip: &str,
@@ -200,7 +203,7 @@ async fn pods_show_the_tokens_of_their_accounts(
     let ours = ["tracing.vivace.dev/default/main"];
     let app = stage.kube.token_for("default", "app", &ours).await.unwrap();
     let other = stage.kube.token_for("default", "other", &ours).await.unwrap();
-    // The one that every pod has opens the API server, and nothing here.
+    // A pod's default token is valid for the API server only.
     let usual = stage.kube.token("default", "app").await.unwrap();
     let request = workload.request(1, 0, 20);
     let sent = async |token: &str| send(ip, &request, &format!("Authorization=Bearer%20{token}")).await;
@@ -239,7 +242,7 @@ async fn pods_show_the_tokens_of_their_accounts(
     vec![app, other, usual]
 }
 
-/// By https clients send with what is in their Secret, and Grafana asks with what is in the file of its sidecar.
+/// Over https, clients need only their Secret, and Grafana only its sidecar's file.
 async fn clients_speak_tls(stage: &Stage, ip: &str, request: &ExportTraceServiceRequest, headers: &str, trace: &str) {
     stage.wait("main", "ClientTlsReady", "True").await;
     let ca = stage.told("trt-shop-write", "ca.crt", |_| true).await;
@@ -303,7 +306,7 @@ async fn plain_text_can_be_refused(stage: &Stage, ip: &str, request: &ExportTrac
     assert_eq!(sent, StatusCode::OK);
 }
 
-/// The policy of the examples: open clusters are refused, what is there already can go.
+/// The policy of the examples: open clusters are refused, but existing ones can be deleted.
 async fn a_platform_can_insist(stage: &Stage) {
     let open = minimal("open", &stage.s3);
     stage.kube.apply(&open).await.unwrap();
@@ -329,7 +332,7 @@ async fn a_platform_can_insist(stage: &Stage) {
     gone.await.unwrap();
 }
 
-/// Looks for tokens where people look who may not read Secrets.
+/// Searches for leaked tokens wherever users without access to Secrets can read.
 async fn nobody_tells(stage: &Stage, tokens: &[String]) {
     let mut said = ends_in(stage.scratch.path(), usize::MAX);
     for list in [

@@ -1,6 +1,6 @@
-//! Somebody who kills the operator, once for every step it writes down.
+//! Kills the operator once for every step that it records.
 //!
-//! A step stands in the status before anything is done, so that whoever leads next has to go on from there, whether it was
+//! A step stands in the status before anything is done, so that the next leader has to go on from there, whether it was
 //! done or not.
 
 use std::collections::BTreeSet;

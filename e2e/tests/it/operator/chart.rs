@@ -1,4 +1,4 @@
-//! The Helm chart: what it makes, which values it refuses, and how a release comes and goes.
+//! The Helm chart: its rendered objects, which values it refuses, and how a release comes and goes.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ use vivace_e2e::tools::Tool;
 
 use super::Stage;
 
-/// What the chart makes with these values, or why nothing.
+/// Renders the chart with these values.
 pub(super) fn template(helm: &Path, release: [&str; 2], values: &[&str]) -> Result<Vec<Value>, String> {
     let [name, namespace] = release;
     let output = Command::new(helm)

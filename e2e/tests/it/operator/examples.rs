@@ -1,8 +1,8 @@
 //! Every example of the chart, applied as it is: the operator makes its objects, and Kubernetes admits its pods under the
 //! restricted standard.
 //!
-//! The machine is closed meanwhile, so that none of them starts but one that needs nothing. Their buckets are nowhere; what a
-//! node makes of each kind of store and credentials is in `stores`.
+//! The machine is closed meanwhile, so that none of them starts but one that needs nothing. Their buckets are nowhere;
+//! a node's handling of each kind of store and credentials is in `stores`.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use vivace_e2e::kube::{charts, condition, documents, path_of};
 
 use super::{LONG, Stage};
 
-/// The one that starts.
+/// The only example that starts.
 const STARTS: &str = "example-filesystem";
 
 /// So many are there at once: the objects and events of all of them together would keep a small machine busy.
@@ -32,7 +32,7 @@ pub(super) async fn become_pods(stage: &Stage) {
     close_the_machine(stage, json!(true)).await;
     let entries = std::fs::read_dir(charts().join("examples")).unwrap();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
-    // It would refuse the others; `access` tries it.
+    // This admission policy would refuse the others; `access` tries it.
     paths.retain(|path| !path.ends_with("require-access.yaml"));
     // Resources of other controllers; the server's tests ask their URLs.
     paths.retain(|path| !path.ends_with("argo-rollouts.yaml") && !path.ends_with("flagger.yaml"));

@@ -1,7 +1,7 @@
-//! What people get wrong: Secrets, keys, buckets, prefixes, fields that contradict each other.
+//! Common user mistakes: Secrets, keys, buckets, prefixes, fields that contradict each other.
 //!
-//! What needs no look is refused by the API server. Everything else is said in a condition and in an event, with what to do,
-//! and goes on by itself once that is done; whoever else lives in the bucket does not notice.
+//! The API server refuses statically invalid specs. Everything else is reported in a condition and an event, with the
+//! remedy, and recovers once that is applied; other clusters in the bucket are unaffected.
 
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub(super) async fn are_said_and_mended(stage: &Stage) {
     two_clusters_under_one_prefix_are_refused(stage).await;
 }
 
-/// Waits for a warning about this cluster; gives what it says.
+/// Waits for a warning about this cluster; returns its text.
 async fn told(stage: &Stage, name: &str, reason: &str) -> String {
     let path = "/apis/events.k8s.io/v1/namespaces/default/events";
     let mut note = Value::Null;
@@ -100,7 +100,7 @@ async fn a_key_that_is_refused_is_said_and_mended(stage: &Stage) {
     stage.wait("other", "Ready", "True").await;
 }
 
-/// The key is right, and a policy of the bucket denies what is asked with it.
+/// The key is valid, but a bucket policy denies its requests.
 async fn a_policy_that_denies_is_said_and_mended(stage: &Stage) {
     let denied = Rule::always(&[], Toxic::forbidden()).under("default/denied");
     stage.s3.toxics().add(denied);
@@ -116,8 +116,8 @@ async fn a_policy_that_denies_is_said_and_mended(stage: &Stage) {
         .unwrap();
 }
 
-/// What no rule of ours knows: an object that the API server does not take, and everything goes on as it was. Then fields that
-/// contradict each other.
+/// A mistake that our rules miss: an object that the API server does not take, and everything goes on as it was. Then
+/// fields that contradict each other.
 async fn what_the_api_server_refuses_is_said(stage: &Stage) {
     let path = format!("{CLUSTERS}/main");
     let annotations = |value: Value| json!({"spec": {"exposure": {"service": {"annotations": value}}}});
@@ -155,7 +155,7 @@ async fn a_pod_that_is_not_admitted_is_said(stage: &Stage) {
         .unwrap();
 }
 
-/// What only arithmetic over several fields shows: the cluster goes on as it was.
+/// A mistake that only arithmetic over several fields shows: the cluster goes on as it was.
 async fn fields_that_contradict_each_other_change_nothing(stage: &Stage) {
     let path = format!("{CLUSTERS}/main");
     let uid = stage.pod("main-node-0").await["metadata"]["uid"].clone();
@@ -179,7 +179,7 @@ async fn fields_that_contradict_each_other_change_nothing(stage: &Stage) {
 async fn a_bucket_that_is_not_there_is_said(stage: &Stage) {
     let mut lost = minimal("lost", &stage.s3);
     lost["spec"]["storage"]["s3"]["bucket"] = json!("nowhere");
-    // Somebody else holds it too; theirs is theirs.
+    // Another controller's finalizer must be left alone.
     lost["metadata"]["finalizers"] = json!(["example.com/hold"]);
     stage.kube.apply(&lost).await.unwrap();
     stage
@@ -231,7 +231,7 @@ async fn two_clusters_under_one_prefix_are_refused(stage: &Stage) {
         "{message}"
     );
     told(stage, "second", "PrefixOwnedByOther").await;
-    // It has made nothing, and goes without a trace even with its bucket.
+    // The cluster has created nothing, and goes without a trace even with its bucket.
     assert!(stage.pod("second-node-0").await.is_null());
     let everything = json!({"spec": {"deletionPolicy": "DeleteAll"}});
     stage

@@ -49,7 +49,7 @@ pub(super) async fn answers(stage: &Stage) {
     assert_eq!(said(&["retention", "main"]), "4d\n");
     let report: Value = serde_json::from_str(&said(&["report", "main"])).unwrap();
     assert_eq!(report["cluster"]["spec"]["storage"]["s3"]["bucket"], json!("REDACTED"));
-    // Who is to go first, and everybody anew.
+    // Drain one node, then restart all.
     said(&["drain", "main", "main-node-0"]);
     let pod = stage.pod("main-node-0").await;
     assert_eq!(pod["metadata"]["annotations"]["tracing.vivace.dev/retire"], "true");

@@ -1,4 +1,4 @@
-//! A tenant's own receivers of metrics: nodes call those that the cluster allows, and nobody whom these name.
+//! A tenant's own receivers of metrics: nodes call those that the cluster allows, and follow no redirects from them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -48,11 +48,11 @@ pub(super) async fn of_a_tenant_are_called_where_the_cluster_allows_it(
         stage.kube.merge(tenant, patch).await.unwrap();
     };
 
-    // Nobody allows anything yet.
+    // No target is allowed yet.
     receivers(json!([{"name": "own", "url": forbidden}])).await;
     says("TargetNotAllowed", FORBIDDEN).await;
 
-    // One that is allowed takes what it is sent, another one names the address that is not.
+    // One allowed receiver accepts the samples; another redirects to the forbidden address.
     let token = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "receiver"}, "stringData": {"token": TOKEN},
     });

@@ -1,6 +1,6 @@
 //! Prometheus as a process that takes remote write, with an empty disk, and queries to its API.
 //!
-//! Owns [`Prometheus`]. `cluster` reads from it what the nodes of a whole cluster have counted.
+//! Owns [`Prometheus`]. `cluster` reads a whole cluster's span metrics from it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use vivace_e2e::process::{Process, START_WITHIN, Scratch, free_addr};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
-/// Who may ask where it asks for names.
+/// The user name for basic auth.
 pub(crate) const USER: &str = "vivace";
 pub(crate) const PASSWORD: &str = "open sesame";
 /// bcrypt of [`PASSWORD`], with the least cost.
@@ -28,12 +28,12 @@ pub(crate) struct Prometheus {
 }
 
 impl Prometheus {
-    /// One that lets everybody in; `None`, after saying so, where it is not installed.
+    /// Starts a Prometheus without authentication; `None`, after saying so, where it is not installed.
     pub(crate) async fn start(test: &str, tool: Tool, scratch: &Scratch) -> Option<Self> {
         Self::start_with(test, tool, scratch, http_client().unwrap(), None).await
     }
 
-    /// One with this `--web.config.file`, by which it speaks TLS. `client` is who may talk to it.
+    /// Starts a Prometheus with this `--web.config.file`, by which it speaks TLS. `client` must be authorized for it.
     pub(crate) async fn protected(
         test: &str,
         tool: Tool,

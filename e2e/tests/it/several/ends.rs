@@ -1,4 +1,4 @@
-//! What is left of a cluster when its resource goes, with each policy, and what can be had again of it.
+//! Deleting a cluster under each deletion policy, and recovering from the remains.
 
 use std::time::Instant;
 
@@ -17,7 +17,7 @@ async fn again(scene: &Scene<'_>) {
     }
 }
 
-/// Retain: the same manifest takes up what was kept, with everything that was acknowledged.
+/// Retain: the same manifest adopts the retained volumes, with everything that was acknowledged.
 pub(super) async fn volumes_outlive_the_resource(scene: &Scene<'_>, load: &Load) {
     scene.delete("Retain").await;
     assert!(scene.kube.items(CLAIMS).await.unwrap().len() >= 3);
@@ -27,7 +27,7 @@ pub(super) async fn volumes_outlive_the_resource(scene: &Scene<'_>, load: &Load)
     load.met("the resource is deleted with Retain and made anew").await;
 }
 
-/// DeletePVCs: what had gone to the bucket is there for whoever says that the volumes are lost for good.
+/// DeletePVCs: flushed spans come back once the user approves a rebuild.
 pub(super) async fn the_bucket_outlives_the_volumes(scene: &Scene<'_>, ledger: &Ledger) {
     everything_is_in_the_bucket(scene).await;
     scene.delete("DeletePVCs").await;
@@ -50,12 +50,12 @@ pub(super) async fn the_bucket_outlives_the_volumes(scene: &Scene<'_>, ledger: &
     );
 }
 
-/// DeleteAll; whoever has the bucket can see that nothing is left in it.
+/// DeleteAll; the caller can then check that the bucket is empty.
 pub(super) async fn everything_goes(scene: &Scene<'_>) {
     scene.delete("DeleteAll").await;
 }
 
-/// Waits until nothing is only on the nodes' disks: neither spans nor what the catalog knows of blocks.
+/// Waits until nothing is only on the nodes' disks: neither spans nor catalog records.
 async fn everything_is_in_the_bucket(scene: &Scene<'_>) {
     let mut nodes = Vec::new();
     for pod in scene.kube.items(PODS).await.unwrap() {

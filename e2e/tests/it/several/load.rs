@@ -1,8 +1,8 @@
 //! A writer and a reader that go on whatever becomes of the pods, through the Services and by new connections, as many small
 //! clients would.
 //!
-//! An answer is complete, marked as partial, or missing (the connection broke, or an error came). A complete one is held
-//! against what had been acknowledged before the query; what is wrong in it is never forgiven.
+//! An answer is complete, marked as partial, or missing (the connection broke, or an error came). A complete one is
+//! checked against the spans acknowledged before the query; any error in it fails the test.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,10 +19,10 @@ use super::{LONG, TENANT};
 const BATCH: u64 = 10;
 /// Between two requests.
 const PAUSE_MILLIS: u64 = 150;
-/// What a client waits for an answer before it gives up.
+/// A client's request timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What clients met since the last look.
+/// The clients' observations since the last check.
 #[derive(Debug, Default)]
 pub(crate) struct Met {
     pub(super) write_gap: Duration,
@@ -88,7 +88,7 @@ impl Load {
         }
     }
 
-    /// What clients met since the last call. Wrong answers end the test.
+    /// The clients' observations since the last call. Wrong answers end the test.
     pub(crate) async fn met(&self, what: &str) -> Met {
         self.goes_on(5).await;
         let met = std::mem::take(&mut *self.met.lock().unwrap());
@@ -107,7 +107,7 @@ impl Load {
         met
     }
 
-    /// A tenth of what was written so far.
+    /// Reduces the write rate to a tenth.
     pub(super) fn slow_down(&self) {
         self.pause_millis.store(10 * PAUSE_MILLIS, Ordering::Relaxed);
     }
@@ -120,7 +120,7 @@ impl Load {
     }
 }
 
-/// What a client holds.
+/// State shared with the client tasks.
 struct Hands {
     ledger: Arc<Ledger>,
     is_over: Arc<AtomicBool>,
@@ -184,7 +184,7 @@ async fn write(hands: Hands, mut first: u64) {
         let sent = hands.ledger.send(0, first, BATCH);
         let export = otlp.export(hands.ledger.workload().request(0, first, BATCH));
         let reply = tokio::time::timeout(PATIENCE, export).await;
-        // Nobody knows whether what was not answered has arrived.
+        // An unanswered request may or may not have arrived.
         let reply = reply.unwrap_or_else(|_| Reply::Broken("no answer in time".to_owned()));
         hands.ledger.settle(sent, reply.outcome());
         if hands.has_written(last.elapsed(), reply) {
@@ -220,7 +220,7 @@ pub(super) async fn read_all(url: &str, ledger: &Ledger) -> usize {
     let mut read = 0;
     for id in ledger.traces_of(TENANT) {
         let floor = ledger.floor();
-        // Nobody may be there for a moment, or not all of them: that is said, and no wrong answer.
+        // Some or all nodes may be down briefly; an error or a partial answer is not a wrong one.
         let mut answer = tempo.trace(id).await;
         for _ in 0..100 {
             if answer.as_ref().is_ok_and(|answer| answer.partial.is_none()) {

@@ -40,8 +40,8 @@ async fn requests(scene: &Scene<'_>) -> BTreeMap<String, u64> {
     requests
 }
 
-/// Whether a request changes something that an operator has a hand in. Who was alive when is left out, and so is what
-/// Kubernetes' own controllers go on writing: addresses behind Services, and events.
+/// Whether a request changes something that an operator has a hand in. Heartbeats are excluded, and so are the ongoing
+/// writes of Kubernetes' own controllers: addresses behind Services, and events.
 fn is_write(request: &str) -> bool {
     let others = [
         "leases",
@@ -85,7 +85,7 @@ async fn look(scene: &Scene<'_>, turn: u32) -> anyhow::Result<()> {
         .await
 }
 
-/// What is written while the operator looks and then nobody does anything for so long.
+/// The writes during forced reconciliations and the following `idle` period.
 async fn written(scene: &Scene<'_>, turn: &mut u32, idle: Duration) -> anyhow::Result<BTreeMap<String, u64>> {
     let cluster = scene.cluster().await;
     let (before, said) = (requests(scene).await, told(scene).await);
@@ -99,7 +99,7 @@ async fn written(scene: &Scene<'_>, turn: &mut u32, idle: Duration) -> anyhow::R
     for (request, count) in &mut written {
         *count -= before.get(request).copied().unwrap_or_default();
     }
-    // Those that made it look.
+    // Subtract the patches that triggered the reconciliations.
     *written.entry("PATCH tracingclusters".to_owned()).or_default() -= u64::from(LOOKS) + 1;
     written.retain(|request, count| *count > 0 && is_write(request));
     let news = told(scene).await.into_iter().filter(|event| !said.contains(event));
@@ -111,7 +111,7 @@ async fn written(scene: &Scene<'_>, turn: &mut u32, idle: Duration) -> anyhow::R
     Ok(written)
 }
 
-/// What was still on its way when it began is let through.
+/// Writes that were in flight at the start are tolerated.
 pub(super) async fn nobody_writes_to_an_idle_cluster(scene: &Scene<'_>, idle: Duration) {
     scene.ready().await;
     let mut turn = 0;
@@ -133,7 +133,7 @@ pub(crate) fn idle() -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Prints what has changed between two values.
+/// Prints the differences between two values.
 fn differences(path: &str, before: &Value, after: &Value) {
     match (before, after) {
         _ if before == after => {}

@@ -21,7 +21,7 @@ pub(super) fn manifests(scene: &Scene<'_>) -> Vec<Value> {
     cluster["spec"]["storage"]["s3"].clone_from(&scene.store);
     cluster["spec"]["resources"] = json!({"requests": {"cpu": "50m"}, "limits": {"memory": "768Mi"}});
     cluster["spec"]["upgrade"] = json!({"minReadySeconds": 1});
-    // What else takes minutes: blocks are made of what is left, and the bucket learns of them.
+    // Shorten the flush and checkpoint intervals, which otherwise take minutes.
     cluster["spec"]["config"] = json!({"flush": {"tail_age": "10s"}, "retention": {"interval": "5s"}});
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"},
@@ -30,7 +30,7 @@ pub(super) fn manifests(scene: &Scene<'_>) -> Vec<Value> {
     vec![secret, cluster]
 }
 
-/// What takes nodes away and brings others.
+/// Scenarios that remove and replace nodes.
 pub(super) async fn of_pods(scene: &Scene<'_>) {
     let (ledger, load) = begin(scene).await;
     the_leader_is_killed(scene, &load).await;
@@ -42,7 +42,7 @@ pub(super) async fn of_pods(scene: &Scene<'_>) {
     end(scene, &ledger, load).await;
 }
 
-/// From one node, which exists, to three, and what becomes of these.
+/// Grows an existing single node to three, then runs scenarios on them.
 pub(super) async fn of_growth(scene: &Scene<'_>, load: &Load) {
     let three = json!({"replicas": 3, "replicationFactor": 3, "upgrade": {"minReadySeconds": 1}});
     scene.change(json!({"spec": three})).await;
@@ -54,7 +54,7 @@ pub(super) async fn of_growth(scene: &Scene<'_>, load: &Load) {
     the_next_image_is_rolled_out(scene, load).await;
 }
 
-/// What the operator decides or passes on.
+/// Scenarios of the operator's own decisions and of changed settings.
 pub(super) async fn of_a_life(scene: &Scene<'_>) {
     let (ledger, load) = begin(scene).await;
     the_authority_is_renewed(scene, &load).await;
@@ -136,7 +136,7 @@ async fn a_volume_is_lost(scene: &Scene<'_>, load: &Load) {
     load.met("a volume is lost with its pod").await;
 }
 
-/// As `kubectl drain` does it, on the only machine there is: what is evicted comes back when the machine does.
+/// As `kubectl drain` does it, on the only machine there is: evicted pods come back when the machine does.
 async fn the_machine_is_drained(scene: &Scene<'_>, load: &Load) {
     let kube = &scene.kube;
     let node = "/api/v1/nodes/here";
@@ -165,7 +165,7 @@ async fn the_machine_is_drained(scene: &Scene<'_>, load: &Load) {
     load.met("the machine is drained").await;
 }
 
-/// By the field and by the annotation. What is asked for meanwhile is done when both are gone.
+/// By the field and by the annotation. Changes made meanwhile are applied when both are gone.
 async fn a_pause_holds_everything(scene: &Scene<'_>, load: &Load) {
     let before = uids(scene).await;
     let is_seen = |cluster: &Value| {
@@ -178,7 +178,7 @@ async fn a_pause_holds_everything(scene: &Scene<'_>, load: &Load) {
     scene.wait("a pause", is_seen).await;
     let budget = "/apis/policy/v1/namespaces/default/poddisruptionbudgets/main";
     scene.kube.delete(budget, json!({})).await.unwrap();
-    // Whoever has seen this has looked after the budget went.
+    // An operator that has seen this change has reconciled after the budget was deleted.
     scene
         .change(json!({
             "metadata": {"annotations": {"tracing.vivace.dev/paused": "true"}},
@@ -213,7 +213,7 @@ async fn the_next_image_is_rolled_out(scene: &Scene<'_>, load: &Load) {
     load.met("the next image is rolled out").await;
 }
 
-/// It is said why, and another image takes its place.
+/// The status gives the reason, and another image can replace it.
 async fn an_image_that_does_not_exist_stops_at_the_first(scene: &Scene<'_>) {
     let before = uids(scene).await;
     scene
@@ -262,7 +262,7 @@ async fn from_three_to_five_and_back(scene: &Scene<'_>, load: &Load) {
     kube.delete(path, json!({})).await.unwrap();
 }
 
-/// The operator says how many there are, by what the nodes are sent.
+/// The operator scales the nodes by their ingest load.
 async fn the_load_decides(scene: &Scene<'_>, load: &Load) {
     let wishes = Wishes::watch(scene);
     let scaling = json!({

@@ -1,11 +1,11 @@
-//! What a node takes of its machine. Once a fault is over it goes back to about what it took before; what leaks does not.
+//! A node's resource usage, which returns to about its earlier level after a fault unless something leaks.
 //!
-//! The allowances are what a healthy node may have taken meanwhile, several times what was measured: they find what grows with
-//! every request, every connection or every try, not a few percent.
+//! The allowances are several times a healthy node's measured growth: they catch leaks per request, connection or
+//! retry, not a few percent.
 
 use std::path::Path;
 
-/// Spans that are live or cached, and what the allocator keeps.
+/// Allowance for live and cached spans, and for memory that the allocator retains.
 const MORE_MEMORY_BYTES: u64 = 256 << 20;
 /// The quota of the log.
 const MORE_DISK_BYTES: u64 = 256 << 20;
@@ -23,7 +23,7 @@ pub(super) struct Footprint {
 }
 
 impl Footprint {
-    /// Of a process and its data directory; zeros for what is gone.
+    /// Measures a process and its data directory; zeros if they are gone.
     pub(super) fn of(pid: u32, data_dir: &Path) -> Self {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let number = |name: &str| {
@@ -49,7 +49,7 @@ impl Footprint {
         }
     }
 
-    /// Whether it is about what it was `before`.
+    /// Whether usage is back within the allowances of `before`.
     pub(super) fn is_back_at(self, before: Self) -> bool {
         self.memory_bytes <= before.memory_bytes + MORE_MEMORY_BYTES
             && self.disk_bytes <= before.disk_bytes + MORE_DISK_BYTES

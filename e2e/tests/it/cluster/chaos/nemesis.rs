@@ -1,4 +1,4 @@
-//! The faults: what each does, for how long, and how it is undone.
+//! The faults: their effects, durations and repair.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -239,7 +239,7 @@ impl Nemesis {
                 stage.cluster.start(number).await;
             }
             Self::DiskWiped => {
-                // The one with a disk of its own keeps it, and the first has nobody to join.
+                // Node 1, because the node with its own disk keeps it, and the first has no join addresses.
                 let number = 1;
                 let member = stage.cluster.member_of(number).await.unwrap();
                 stage.cluster.kill(number).await;
@@ -308,7 +308,7 @@ impl Nemesis {
         }
     }
 
-    /// Undoes what lasts.
+    /// Reverts a lasting fault.
     pub(super) async fn heal(self, stage: &mut Stage) {
         let namespaces = stage.cluster.namespaces.as_ref().unwrap();
         match self {
@@ -407,7 +407,7 @@ fn let_go(mut strace: Child) {
     let _ = strace.wait();
 }
 
-/// Flips a bit in the middle of what the oldest segment holds.
+/// Flips a bit in the middle of the oldest segment's records.
 fn flip_in_log(data_dir: &std::path::Path) {
     let mut segments: Vec<_> = std::fs::read_dir(data_dir.join("wal"))
         .unwrap()
