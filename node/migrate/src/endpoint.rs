@@ -1,5 +1,6 @@
 //! HTTP requests with retries, to a node or to another tracing system. Every request that this crate makes is idempotent.
 
+use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -41,6 +42,22 @@ enum Failure {
     Throttled,
     Transient,
     Permanent,
+}
+
+/// An HTTP error status with the server's message.
+#[derive(Debug)]
+struct StatusError(StatusCode, String);
+
+impl fmt::Display for StatusError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.0, self.1)
+    }
+}
+
+/// The server's message, if a request failed with 404.
+pub(crate) fn not_found(error: &anyhow::Error) -> Option<&str> {
+    let StatusError(status, message) = error.downcast_ref::<StatusError>()?;
+    (*status == StatusCode::NOT_FOUND).then_some(message.as_str())
 }
 
 impl Endpoint {
@@ -154,7 +171,7 @@ impl Endpoint {
             status if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => Failure::Transient,
             _ => Failure::Permanent,
         };
-        Err((failure, anyhow!("{}: {}", response.status(), message(&body))))
+        Err((failure, anyhow!(StatusError(response.status(), message(&body)))))
     }
 }
 

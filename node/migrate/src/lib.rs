@@ -15,6 +15,7 @@ pub mod export;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod import;
+mod jaeger_v3;
 pub mod query_api;
 pub mod receipt;
 pub mod tempo;

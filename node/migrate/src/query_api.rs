@@ -1,7 +1,7 @@
 //! Imports from Jaeger or Zipkin through their query APIs, which are stable where their databases' layouts are not.
 //!
 //! Neither API has paging. Every service is searched hour by hour, newest first, one request at a time, and a window whose answer
-//! reaches the limit is halved. An hour is one part of the checkpoint.
+//! reaches the limit is halved. An hour is one part of the checkpoint. Jaeger is asked through API v3 if v1 answers 404.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -12,8 +12,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, not_found};
 use crate::import::{Import, TRACE_BYTES_MAX, TenantImport, ensure_complete, trace_id};
+use crate::jaeger_v3;
 use crate::window::{MILLI, Window, timestamp};
 
 /// Trace ids remembered within an hour, about 100 MB. A forgotten trace is sent again and dropped by the node.
@@ -47,7 +48,10 @@ impl Source {
         let mut sink = TenantImport::begin(import, None, out).await?;
         let services: Vec<String> = match self.protocol {
             _ if !self.services.is_empty() => self.services.clone(),
-            Protocol::Jaeger => self.list("/api/services", &[]).await?,
+            Protocol::Jaeger => match self.list("/api/services", &[]).await {
+                Err(error) if not_found(&error).is_some() => jaeger_v3::services(&self.api).await?,
+                services => services?,
+            },
             Protocol::Zipkin => self.list("/api/v2/services", &[]).await?,
         };
         let start = self.window.start.max(sink.totals.oldest_unix_nanos);
@@ -58,6 +62,7 @@ impl Source {
                 timestamp(start)
             )?;
         }
+        let mut is_v3 = false;
         for hour in (Window { start, ..self.window }).hours().rev() {
             let part = format!("{hour} {:?}", self.services);
             if sink.is_finished(&part) {
@@ -66,7 +71,7 @@ impl Source {
             }
             let (mut seen, before) = (Seen::new(), sink.traces);
             for (number, service) in services.iter().enumerate() {
-                self.import_service((number, service), hour, &mut seen, &mut sink)
+                self.import_service((number, service), hour, &mut is_v3, &mut seen, &mut sink)
                     .await?;
             }
             sink.finish_part(&part).await?;
@@ -79,26 +84,23 @@ impl Source {
         &self,
         (number, service): (usize, &str),
         hour: Window,
+        is_v3: &mut bool,
         seen: &mut Seen,
         sink: &mut TenantImport<'_>,
     ) -> Result<()> {
-        let convert: compat::Converter = match self.protocol {
-            Protocol::Jaeger => compat::jaeger::from_json_trace,
-            Protocol::Zipkin => compat::zipkin::from_json,
-        };
         let mut windows = vec![hour];
         while let Some(window) = windows.pop() {
             if seen.len() >= SEEN_MAX {
                 seen.clear();
             }
-            let (traces, mut has_new) = (self.search(service, window).await?, false);
+            let (traces, mut has_new) = (self.search(service, window, is_v3).await?, false);
             for trace in &traces {
-                match convert(trace.get().as_bytes(), TRACE_BYTES_MAX) {
-                    Ok(converted) => {
-                        let found_by = seen.insert(trace_id(&converted.request).unwrap_or_default(), number);
+                match trace {
+                    Ok(trace) => {
+                        let found_by = seen.insert(trace_id(trace).unwrap_or_default(), number);
                         has_new |= found_by != Some(number);
                         if found_by.is_none() {
-                            sink.push(&converted.request).await?;
+                            sink.push(trace).await?;
                         }
                     }
                     Err(error) => sink.report(&format!("a trace of {service:?} from {window}: {error}"))?,
@@ -124,7 +126,23 @@ impl Source {
         Ok(())
     }
 
-    async fn search(&self, service: &str, Window { start, end }: Window) -> Result<Vec<Box<RawValue>>> {
+    /// The traces found, as OTLP. Sets `is_v3` when Jaeger's API v1 is missing, so that later searches skip it.
+    async fn search(&self, service: &str, window: Window, is_v3: &mut bool) -> Result<Vec<Result<Vec<u8>>>> {
+        let convert: compat::Converter = match self.protocol {
+            Protocol::Jaeger => compat::jaeger::from_json_trace,
+            Protocol::Zipkin => compat::zipkin::from_json,
+        };
+        let to_otlp = |trace: Box<RawValue>| anyhow::Ok(convert(trace.get().as_bytes(), TRACE_BYTES_MAX)?.request);
+        if !*is_v3 {
+            match self.search_json(service, window).await {
+                Err(error) if self.protocol == Protocol::Jaeger && not_found(&error).is_some() => *is_v3 = true,
+                traces => return Ok(traces?.into_iter().map(to_otlp).collect()),
+            }
+        }
+        jaeger_v3::search(&self.api, service, window, self.limit).await
+    }
+
+    async fn search_json(&self, service: &str, Window { start, end }: Window) -> Result<Vec<Box<RawValue>>> {
         let limit = ("limit", self.limit.to_string());
         match self.protocol {
             Protocol::Jaeger => {

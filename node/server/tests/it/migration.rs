@@ -1,10 +1,12 @@
 //! `vivace import` and `vivace export` against a whole node.
 
+use std::collections::HashMap;
 use std::path::Path;
 
 use clap::Parser as _;
 use serde_json::{Value, json};
 use server::cli::{Cli, Command};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::access::{READ, READ_SHA256};
 use crate::live_limits::now_unix_nanos;
@@ -294,5 +296,72 @@ async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
     .await;
     assert_contains(&vivace(&line("zipkin")).await.unwrap_err(), "raise --limit");
     source.stop().await;
+    node.stop().await;
+}
+
+/// The answer of a Jaeger without API v1 that holds six traces, a minute apart. Each of two resources has one span of every trace.
+fn jaeger_v3_answer(target: &str, start: u128) -> (u16, Value) {
+    let url = reqwest::Url::parse(&format!("http://jaeger{target}")).unwrap();
+    match url.path() {
+        "/api/v3/services" => return (200, json!({"services": ["shop"]})),
+        "/api/v3/traces" => {}
+        _ => return (404, json!("404 page not found")),
+    }
+    let query: HashMap<_, _> = url.query_pairs().into_owned().collect();
+    assert_eq!(query["query.rawTraces"], "true");
+    let bound = |name: &str| {
+        query[name]
+            .parse::<jiff::Timestamp>()
+            .unwrap()
+            .as_nanosecond()
+            .unsigned_abs()
+    };
+    let found: Vec<_> = (0..6)
+        .map(|n| (n + 1, start + n * 60 * SECOND))
+        .filter(|(_, time)| bound("query.startTimeMin") < *time && *time < bound("query.startTimeMax"))
+        .take(query["query.searchDepth"].parse().unwrap())
+        .collect();
+    if found.is_empty() {
+        return (404, json!({"error": {"httpCode": 404, "message": "No traces found"}}));
+    }
+    let resource = |id| {
+        let spans: Vec<_> = found.iter().map(|&(trace, time)| span(trace, id, time)).collect();
+        json!({"scopeSpans": [{"scope": {"name": "checkout"}, "spans": spans}]})
+    };
+    let second = match query["query.serviceName"].as_str() {
+        "broken" => json!({"scopeSpans": 1}),
+        _ => resource(2),
+    };
+    (200, json!({"result": {"resourceSpans": [resource(1), second]}}))
+}
+
+#[tokio::test]
+async fn jaeger_without_api_v1_is_imported_through_v3() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    let start = (now_unix_nanos() / HOUR - 1) * HOUR;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (from, to, since) = (listener.local_addr().unwrap(), node.otlp_http, start / SECOND);
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut lines = BufReader::new(&mut stream).lines();
+            let request = lines.next_line().await.unwrap().unwrap();
+            while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+            let (status, body) = jaeger_v3_answer(request.split(' ').nth(1).unwrap(), start);
+            let answer = format!("HTTP/1.1 {status} \r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+        }
+    });
+    let line = format!("import jaeger --to http://{to} --since {since} --limit 4 --retry-for 5s --from http://{from}");
+
+    assert_contains(&vivace(&line).await.unwrap(), "read 6 traces with 12 spans; stored 12");
+    assert_contains(&node.json("/api/traces/6").await.to_string(), "checkout");
+    let out = vivace(&format!("{line} --service broken")).await.unwrap_err();
+    assert_contains(&out, "not imported: a trace of \"broken\"");
+    assert_contains(&out, "read 6 traces with 6 spans");
+    assert_contains(
+        &vivace(&format!("{line}/wrong --service shop")).await.unwrap_err(),
+        "404 Not Found",
+    );
     node.stop().await;
 }
