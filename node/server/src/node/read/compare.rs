@@ -94,6 +94,16 @@ impl Comparison<'_> {
         let plan = question
             .plan(&self.inventory(question).await?)
             .map_err(Stop::Inconclusive)?;
+        // Thinning keeps traces by rule, such as all errors, so the kept ones are no sample.
+        let is_thinned = |scan: &Scan| {
+            self.snapshots
+                .iter()
+                .any(|snapshot| snapshot.thinned_until(scan.window).is_some())
+        };
+        if plan.scans.iter().any(is_thinned) {
+            let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
+            return Err(ApiError::new(Kind::Rejected, message).into());
+        }
         // Filters may be large, and their verdicts are not cached.
         let is_cached = question.old.filter().is_none() && question.new.filter().is_none();
         let key = is_cached.then(|| format!("{:?}", (tenants, consistency, thresholds, plan.checkpoint, &plan.scans)));
