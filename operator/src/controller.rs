@@ -141,7 +141,7 @@ const LOAD: Duration = Duration::from_secs(15);
 const WRONG: Duration = Duration::from_secs(60);
 
 /// Timeout of one reconciliation. One that never ends would hold its cluster up for ever, as nothing else runs for it.
-/// It is long, since a run that is dropped begins anew: with many clusters on a busy API server none would ever get to
+/// The limit is long, since a run that is dropped begins anew: with many clusters on a busy API server none would ever get to
 /// its end.
 const RUN_WITHIN: Duration = Duration::from_secs(600);
 

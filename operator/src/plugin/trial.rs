@@ -39,7 +39,7 @@ struct PortForward(Child);
 
 impl Drop for PortForward {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // kubectl may have ended by itself.
         drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }

@@ -1,6 +1,6 @@
 //! The condition `Erased` of a cluster and of a tenant. Pure.
 //!
-//! It is absent without an `erase`. It is true only if every node has the present limits and reports nothing pending, and one of
+//! The condition is absent without an `erase`, and true only if every node has the present limits and reports nothing pending, and one of
 //! them has checked the bucket. Nothing is taken from an earlier look.
 
 use super::conditions::UNSEEN;
