@@ -17,6 +17,7 @@ mod full;
 mod ingest;
 mod mcp;
 pub(crate) mod params;
+mod partial;
 mod queries;
 mod query_queue;
 mod retention;

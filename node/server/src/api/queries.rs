@@ -19,6 +19,7 @@ use super::params::{
     self, MetricsParams, NAMES_UNLIMITED, Params, Rules, SearchParams, Shape, TagScope, TagsParams, TraceParams,
     ValuesParams, refuse,
 };
+use super::partial::Audience;
 use super::{consistency, full};
 use crate::api_error::{ApiError, Kind};
 use crate::progress::OnProgress;
@@ -51,6 +52,7 @@ pub(super) struct Caller {
     /// A federated read has the limits of its first tenant.
     pub(super) limits: Limits,
     pub(super) consistency: Consistency,
+    pub(super) audience: Audience,
 }
 
 /// How long a query may take, and which limit says so.
@@ -80,6 +82,7 @@ impl Api {
             tenants,
             limits,
             consistency: consistency::of(headers)?,
+            audience: Audience::of(headers),
         })
     }
 
@@ -237,7 +240,10 @@ impl Api {
             self.settings.query.metrics_timeout,
             &caller.limits,
         );
-        self.in_turn(caller, time, self.querier.metrics(query, watching)).await
+        let answer = self
+            .in_turn(caller, time, self.querier.metrics(query, watching))
+            .await?;
+        caller.audience.adapt(answer, series_max)
     }
 
     pub(super) async fn tags(

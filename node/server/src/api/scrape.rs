@@ -11,26 +11,20 @@ use span_metrics::{Labels, Value};
 
 use super::Api;
 use super::answer::EncodedAnswer;
-use super::answer::series::completeness;
 use super::params::{Params, parse_scrape, refuse};
+use super::partial::Audience;
 use super::status::open_metrics;
-use crate::api_error::{ApiError, Kind};
+use crate::api_error::ApiError;
 use crate::span_metrics::page;
 
 impl Api {
     pub(super) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-        let caller = self.caller(headers)?;
+        let mut caller = self.caller(headers)?;
+        caller.audience = Audience::AlertRule;
         let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller.limits))?;
         let answer = self
             .run_metrics(&caller, self.plan_metrics(&params)?, params.series_max, None)
             .await?;
-        let (_, lacking) = completeness(&answer, params.series_max);
-        if !lacking.is_empty() {
-            return Err(ApiError::new(
-                Kind::Unavailable,
-                format!("the answer would be partial: {lacking}"),
-            ));
-        }
         let weight = answer.series.iter().map(Series::held_bytes).sum();
         let held = answer.held.clone();
         let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));

@@ -270,3 +270,22 @@ async fn a_scraped_query_is_complete_or_fails() {
         assert_eq!(server.get(PAGE, &[]).await.status(), status);
     }
 }
+
+#[tokio::test]
+async fn grafana_shows_a_partial_answer_in_its_legend_and_its_alert_rules_fail() {
+    let server = open("").await;
+    let (panel, alert) = ([("user-agent", "Grafana/12.0.0")], [("fromalert", "true")]);
+    *server.script.metrics.lock() = found();
+    let whole = server.get(RANGE, &panel).await.text().await.unwrap();
+    assert!(whole.contains("trace:id") && !whole.contains("warning"));
+    let evaluated = server.get(RANGE, &alert).await.text().await.unwrap();
+    assert!(evaluated.contains("samples") && !evaluated.contains("trace:id"));
+
+    server.script.metrics.lock().stats = unread("block 1: away");
+    let shown = server.get(RANGE, &panel).await.json::<Value>().await.unwrap();
+    assert_eq!(
+        shown["series"][2]["labels"][0]["value"]["stringValue"],
+        "PARTIAL: block 1: away"
+    );
+    assert_eq!(server.get(RANGE, &alert).await.status(), 503);
+}
