@@ -8,9 +8,8 @@
 //! ```
 //! All numbers are LEB128. Buckets descend, so that a high percentile is found after a few bytes.
 
-use crate::ByteReader;
 use crate::log_buckets::NanosCodes;
-use crate::proto::write_varint;
+use crate::proto::{take_varint, write_varint};
 
 /// The shortest interval. Interval `k` covers the starts in `((k - 1) * INTERVAL_NANOS, k * INTERVAL_NANOS]`.
 pub const INTERVAL_NANOS: u64 = 300 * 1_000_000_000;
@@ -53,6 +52,9 @@ impl CellTable {
         let key = |cell: &Cell<'_>| u64::from(cell.group) << 32 | u64::from(cell.interval);
         cells.sort_by_key(key);
         let (mut table, mut histogram) = (Self::default(), Histogram::default());
+        table
+            .durations
+            .reserve(cells.iter().map(|cell| cell.durations.len()).sum());
         for run in cells.chunk_by(|a, b| key(a) == key(b)) {
             if let [only] = run {
                 table.push(*only);
@@ -183,17 +185,17 @@ pub struct Durations<'a> {
     pub max_nanos: u64,
     /// The bucket above the next one.
     above: usize,
-    rest: ByteReader<'a>,
+    rest: &'a [u8],
 }
 
 impl<'a> Durations<'a> {
     /// `None` if the cell only counts.
     #[inline]
     pub fn new(packed: &'a [u8]) -> Option<Self> {
-        let mut rest = ByteReader::new(packed);
-        let min_nanos = rest.varint()?;
-        let max_nanos = min_nanos.checked_add(rest.varint()?)?;
-        let highest = rest.varint32()? as usize;
+        let mut rest = packed;
+        let min_nanos = take_number(&mut rest)?;
+        let max_nanos = min_nanos.checked_add(take_number(&mut rest)?)?;
+        let highest = usize::try_from(take_number(&mut rest)?).ok()?;
         (highest < BUCKETS).then_some(Self {
             min_nanos,
             max_nanos,
@@ -204,14 +206,28 @@ impl<'a> Durations<'a> {
 
     #[inline(always)]
     fn next_bucket(&mut self) -> Option<(usize, u64)> {
-        let mut spans = self.rest.varint()?;
+        let mut spans = take_number(&mut self.rest)?;
         if spans == 0 {
-            self.above = self.above.checked_sub(self.rest.varint32()? as usize)?;
-            spans = self.rest.varint()?;
+            self.above = self
+                .above
+                .checked_sub(usize::try_from(take_number(&mut self.rest)?).ok()?)?;
+            spans = take_number(&mut self.rest)?;
         }
         self.above = self.above.checked_sub(1)?;
         Some((self.above, spans))
     }
+}
+
+/// A varint. Most counts have one or two bytes; longer ones are read from a copy, so that `bytes` stays in registers.
+#[inline(always)]
+fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let (number, rest) = match *bytes {
+        [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        mut rest => (take_varint(&mut rest).ok()?, rest),
+    };
+    *bytes = rest;
+    Some(number)
 }
 
 impl Iterator for Durations<'_> {

@@ -272,16 +272,16 @@ impl Sketch {
     pub fn quantile(&self, q: f64) -> Option<f64> {
         // The factor keeps a product that is a whole number on paper from being rounded up to the next.
         let rank = ((q * self.count as f64 * (1.0 - 4.0 * f64::EPSILON)).ceil() as u64).max(1);
-        let mut seen = 0;
+        let mut seen = 0_u64;
         let mut reaches = |count: u64, rank: u64| {
-            seen += count;
+            seen = seen.saturating_add(count);
             seen >= rank
         };
         let found = if self.packed.is_empty() {
             self.codes().find(|(_, count)| reaches(*count, rank))
         } else {
             let from_above = self.count.checked_sub(rank)? + 1;
-            self.packed_codes().find(|(_, count)| reaches(*count, from_above))
+            Durations::new(&self.packed)?.find(|(_, spans)| reaches(spans.saturating_mul(ONE), from_above))
         };
         found.map(|(code, _)| representative(code))
     }
