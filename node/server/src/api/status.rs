@@ -161,7 +161,8 @@ fn lines_with_path(yaml: &str) -> Vec<String> {
     let mut path: Vec<(usize, String)> = Vec::new();
     let mut lines = Vec::new();
     for line in yaml.lines() {
-        let indent = line.len() - line.trim_start().len();
+        // The items of a list are not indented below its name.
+        let indent = line.len() - line.trim_start().len() + usize::from(line.trim_start().starts_with("- "));
         while path.last().is_some_and(|(outer, _)| *outer >= indent) {
             path.pop();
         }
@@ -210,9 +211,11 @@ pub(super) fn overrides(limits: &LimitSettings, tenant: Option<&str>) -> Result<
         .to_yaml()
     };
     let section = |yaml: String| {
-        let lines = lines_with_path(&yaml).into_iter();
+        let lines = yaml.lines().skip_while(|line| *line != "limits:").skip(2);
+        // Stays YAML, lists included: the operator reads `erase` here.
         lines
-            .filter_map(|line| line.strip_prefix("limits.defaults.").map(|line| format!("{line}\n")))
+            .map_while(|line| line.strip_prefix("    ").or(line.is_empty().then_some("")))
+            .flat_map(|line| [line, "\n"])
             .collect::<String>()
     };
     match tenant {
@@ -237,7 +240,10 @@ mod tests {
 
     #[test]
     fn the_diff_names_what_was_changed() {
-        let settings = settings::parse("{flush: {tail_age: 30s}, limits: {tenants: {acme: {retention: 3d}}}}").unwrap();
+        let settings = settings::parse(
+            "{flush: {tail_age: 30s}, limits: {tenants: {acme: {retention: 3d, keep: [a], erase: [b]}}}}",
+        )
+        .unwrap();
         assert_eq!(
             body(config(&settings, Some("mode=diff")).unwrap()),
             "limits.tenants.acme.retention: 3d\nflush.tail_age: 30s\n"
@@ -281,6 +287,9 @@ mod tests {
         assert_eq!(body(overrides(&limits, None).unwrap()), "acme\n");
         assert!(body(overrides(&limits, Some("acme")).unwrap()).contains("retention: 3d\n"));
         assert!(body(overrides(&limits, Some("other")).unwrap()).contains("retention: 14d\n"));
+        let page = body(overrides(&limits, Some("acme")).unwrap()).replace('\n', "\n    ");
+        let read = settings::parse(&format!("limits:\n  defaults:\n    {page}")).unwrap();
+        assert_eq!(read.limits.defaults, limits.of("acme"));
         assert!(overrides(&limits, Some("a/b")).is_err());
     }
 }
