@@ -240,13 +240,11 @@ mod tests {
 
     #[test]
     fn the_diff_names_what_was_changed() {
-        let settings = settings::parse(
-            "{flush: {tail_age: 30s}, limits: {tenants: {acme: {retention: 3d, keep: [a], erase: [b]}}}}",
-        )
-        .unwrap();
+        let settings =
+            settings::parse("{flush: {tail_age: 30s}, limits: {tenants: {acme: {retention: 3d, keep: [a]}}}}").unwrap();
         assert_eq!(
             body(config(&settings, Some("mode=diff")).unwrap()),
-            "limits.tenants.acme.retention: 3d\nflush.tail_age: 30s\n"
+            "limits.tenants.acme.retention: 3d\nlimits.tenants.acme.keep.- a\nflush.tail_age: 30s\n"
         );
         assert_eq!(body(config(&NodeSettings::default(), Some("mode=diff")).unwrap()), "");
         assert!(config(&settings, Some("mode=x")).is_err());
@@ -281,7 +279,7 @@ mod tests {
 
     #[test]
     fn overrides_show_what_holds_for_a_tenant() {
-        let limits = settings::parse("limits: {tenants: {acme: {retention: 3d}}}")
+        let limits = settings::parse("limits: {tenants: {acme: {retention: 3d, keep: [a], erase: [b]}}}")
             .unwrap()
             .limits;
         assert_eq!(body(overrides(&limits, None).unwrap()), "acme\n");
