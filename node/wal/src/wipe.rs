@@ -62,6 +62,11 @@ impl Log {
                 state.wake = true;
                 self.work.notify_one();
             }
+        } else if may_rotate {
+            // Only spares that the pool wants are retried, so nothing else would end "disk full", and writes would stay refused.
+            state = self.state.lock();
+            state.pool.disk_full &= self.wants_spare(&state);
+            self.gauge(&state);
         }
         if left.is_empty() {
             self.vfs

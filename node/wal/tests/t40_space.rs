@@ -321,3 +321,22 @@ fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power
         }
     }
 }
+
+#[test]
+fn a_wipe_that_meets_a_full_disk_refuses_no_write_and_goes_on_later() {
+    let vfs = SimVfs::new(1);
+    let (wal, _) = open_ok(&vfs, tiny());
+    for index in 0..10 {
+        append(&wal, 1, index, 500);
+        drain(&wal);
+    }
+    wal.begin_wipe().unwrap();
+    vfs.set_capacity(Some(0));
+    assert!(!wal.wipe().unwrap().is_empty());
+    vfs.set_capacity(None);
+    assert!(!wal.usage().disk_full);
+    assert!((0..5).any(|_| {
+        drain(&wal);
+        wal.wipe().unwrap().is_empty()
+    }));
+}
