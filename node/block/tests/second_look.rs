@@ -87,7 +87,7 @@ async fn ask_all(reader: Arc<dyn RangeReader>, block: &BlockSummary) -> Result<V
     Ok(said)
 }
 
-const REQUESTS: usize = 6;
+const REQUESTS: usize = 7;
 
 #[test]
 fn a_bit_that_flips_on_the_wire_costs_one_request() {
