@@ -137,6 +137,7 @@ impl Replaying {
         let mut damage = self.damaged.or(self.suspect);
         let mut group = Group {
             next_seq: self.next_seq.unwrap_or(0),
+            moved_below: self.moved_below,
             ..Group::default()
         };
         for (index, slot) in self.slots {

@@ -304,6 +304,8 @@ fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power
         assert!(holds_purged(&vfs));
         vfs.crash_in(nth, Crash::Torn);
         let was_through = wipe(&wal);
+        // A crash that has not come yet must not hit the recovery.
+        vfs.crash_in(1 << 30, Crash::Torn);
         vfs.crash(Crash::DropUnsynced);
         drop(wal);
         vfs.restart();
