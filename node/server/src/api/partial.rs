@@ -25,8 +25,9 @@ impl Audience {
             .get(header::USER_AGENT)
             .map(HeaderValue::as_bytes)
             .unwrap_or_default();
-        // Go's gRPC library replaces Grafana's name with its own.
-        let is_grafana = agent.starts_with(b"Grafana/") || agent.starts_with(b"grpc-go/");
+        // The data source runs in its own process, where Go's libraries send their names in place of Grafana's.
+        let names = ["Grafana/", "grpc-go/", "Go-http-client/"];
+        let is_grafana = names.iter().any(|name| agent.starts_with(name.as_bytes()));
         match headers.get("fromalert") {
             Some(value) if value == "true" => Self::AlertRule,
             _ if is_grafana => Self::Dashboard,
