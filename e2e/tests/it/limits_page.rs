@@ -1,6 +1,6 @@
 //! LIMITS.md against the repository: its defaults are those of the settings, and every row has tests that are there.
 //!
-//! The last table names the tests of each row of the others, by the row's first cell. Names are in backticks. `module::test`
+//! `limits_tests.md` names the tests of each row, by the row's first cell. Names are in backticks. `module::test`
 //! is a test function in a file whose path has this module (crates, folders, files, modules in it), `a_test_…` any that
 //! begins so, `…_test` any that ends so, `module` and `module::*` all tests of a module, `{a, b}` one of each; words before
 //! the last one are modules too. Behind the word "fuzz" come fuzz targets.
@@ -135,8 +135,8 @@ fn cells(line: &str) -> Vec<String> {
     line.split('|').map(|cell| cell.trim().replace('\0', "\\|")).collect()
 }
 
-fn tables() -> Vec<Table> {
-    let page = std::fs::read_to_string(workspace().join("LIMITS.md")).unwrap();
+fn tables(page: &str) -> Vec<Table> {
+    let page = std::fs::read_to_string(workspace().join(page)).unwrap();
     let mut tables: Vec<Table> = Vec::new();
     let mut is_inside = false;
     for line in page.lines() {
@@ -156,14 +156,14 @@ fn tables() -> Vec<Table> {
 #[test]
 fn tests_that_limits_name_exist() {
     let (all, targets) = (tests(), fuzz_targets());
-    let mut tables = tables();
-    let named = tables.pop().unwrap();
+    let named = tables("e2e/tests/it/limits_tests.md").pop().unwrap();
+    let tables = tables("LIMITS.md");
     assert_eq!(named.header, ["row", "tests"]);
     let of_tables: Vec<&String> = tables.iter().flat_map(|table| &table.rows).map(|row| &row[0]).collect();
     let with_tests: Vec<&String> = named.rows.iter().map(|row| &row[0]).collect();
     assert_eq!(
         of_tables, with_tests,
-        "the last table has a row for each row above, in their order"
+        "limits_tests.md has a row for each row of LIMITS.md, in the same order"
     );
     let (mut count, mut wrong) = (0, Vec::new());
     for row in &named.rows {
@@ -202,7 +202,7 @@ fn defaults() -> BTreeMap<String, Option<String>> {
 fn defaults_are_those_of_the_settings() {
     let defaults = defaults();
     let (mut compared, mut wrong) = (0, Vec::new());
-    for table in tables()
+    for table in tables("LIMITS.md")
         .iter()
         .filter(|table| table.header[1..] == ["default", "setting", "beyond it"])
     {
