@@ -1,32 +1,32 @@
 # Every setting of a Vivace node with its default. An empty file means the same as this one, and so does a key without a value.
-# Sizes need a unit (B, KiB, MiB, GiB, TiB or KB, MB, GB, TB), lengths of time too (ms, s, m, h, d, w).
+# Sizes need a unit (B, KiB, MiB, GiB, TiB or KB, MB, GB, TB), durations too (ms, s, m, h, d, w).
 # Check a file without starting anything: vivace standalone --config FILE --check-config
 
-# Who this node is.
+# The node's identity.
 node:
-  cluster: vivace # kept when it is founded; a node that is set to another name does not join or start
+  cluster: vivace # fixed at bootstrap; a node with another cluster name does not join or start
   data_dir: ./data # everything this node keeps on disk
 
-# Addresses (port 0 takes any free port) and what one connection may cost.
+# Addresses (port 0 takes any free port) and limits per connection.
 listen:
   otlp_grpc: 127.0.0.1:4317
   otlp_http: 127.0.0.1:4318
   http: 127.0.0.1:3200 # queries, status and metrics; HTTP and gRPC on one port
-  # tls: # on these three ports; TLS 1.2 and 1.3. The files are read again when they change
+  # tls: # on these three ports; TLS 1.2 and 1.3. The files are reloaded when they change
   #   certificate_file: /tls/tls.crt
   #   key_file: /tls/tls.key # must not be readable by everyone
-  #   client_ca_file: /tls/clients.crt # authorities of clients' certificates, for grants with "certificate"
+  #   client_ca_file: /tls/clients.crt # CAs of client certificates, for grants with "certificate"
   #   plaintext: refuse # allow: clients without TLS are served on the same ports
   # peer: 10.0.0.1:7946 # other nodes; absent: this node is alone
   # admin: 127.0.0.1:3300 # membership, drains, health; absent: no admin API
-  connections_max: 4096 # all ports of clients together
+  connections_max: 4096 # all client ports together
   header_timeout: 10s
   http2_streams_max: 128 # requests in flight on one connection
   allowed_origins: [] # web pages whose browsers may send spans over OTLP/HTTP: https://shop.example, https://*.shop.example, http://localhost:*
   request_wire_bytes_max: 64MiB # as sent, compressed or not; above it 413
   request_bytes_max: 64MiB # decompressed; above it 413, found while inflating
   inflate_ratio_max: 100 # decompressed bytes per sent byte after the first MiB
-  body_rate_min: 1KiB # bytes per second; a slower body is given up after body_rate_grace
+  body_rate_min: 1KiB # bytes per second; a slower body is aborted after body_rate_grace
   body_rate_grace: 10s
   shutdown_grace: 30s # for requests in flight after SIGTERM
 
@@ -38,12 +38,12 @@ receivers:
   # jaeger:
   #   grpc: 14250
   #   http: 14268
-  #   udp_compact: 6831 # UDP authenticates nobody
+  #   udp_compact: 6831 # UDP is unauthenticated
   #   udp_binary: 6832
   #   tenant: acme # of spans that arrive over UDP; required with multitenancy
   #   sampling:
   #     http: 5778
-  #     strategies_file: /etc/jaeger/strategies.json # Jaeger's format; read again when it changes
+  #     strategies_file: /etc/jaeger/strategies.json # Jaeger's format; reloaded when it changes
   #     rate: 0.001 # for services without a strategy
   #     anonymous: false # true: samplers need no credential where "access" requires one
   # xray:
@@ -55,47 +55,47 @@ receivers:
 
 # The other nodes. A node without listen.peer is alone and needs none of this.
 cluster:
-  join: [] # host:port of nodes that an empty disk asks to let it in; none: it founds a cluster of its own
-  # founder: node-0 # the name of the one node that founds the cluster although it has addresses to join; absent: nobody
-  rebuild: false # all disks of the bucket's cluster are lost: an empty founder makes it again of what the bucket holds
+  join: [] # host:port of nodes that a node with an empty disk asks to join; none: it bootstraps a new cluster
+  # founder: node-0 # the name of the one node that bootstraps the cluster although it has addresses to join; absent: none
+  rebuild: false # all disks of the bucket's cluster are lost: an empty founder rebuilds it from the bucket
   rebuild_without_root: false # with rebuild: the copy of the catalog in the bucket is damaged or gone
-  # restore_from: tracing/main # a cluster that is founded now begins with copies of the blocks below this prefix of the same bucket
-  # name: node-0 # for people; absent: its id
+  # restore_from: tracing/main # a new cluster starts with copies of the blocks below this prefix of the same bucket
+  # name: node-0 # display name; absent: its id
   zone: "" # copies of a shard and voters of the ring are spread over zones
   # advertise: node-0.peers:7946 # where peers reach this node; absent: listen.peer
-  replicas: 3 # copies of every shard: 1, 3 or 5; with fewer nodes as many as make sense
+  replicas: 3 # copies of every shard: 1, 3 or 5; fewer while there are fewer nodes
   # voters: 3 # members that agree on the ring: 1, 3, 5 or 7; absent: 3, from 9 nodes on 5
   connect_timeout: 3s
   plaintext: false # no TLS between nodes; loopback addresses only
-  # tls: # read again when the files change
+  # tls: # reloaded when the files change
   #   certificate_file: /peer/tls.crt
   #   key_file: /peer/tls.key # must not be readable by everyone
   #   ca_file: /peer/ca.crt
   #   peer_name: peers.vivace.internal # the DNS name that every peer's certificate is for
 
-# Who owns a span. Off: everything belongs to the tenant "single-tenant". On: the header X-Scope-OrgID names it.
+# Multitenancy. Off: everything belongs to the tenant "single-tenant". On: the header X-Scope-OrgID names it.
 tenancy:
   multitenancy_enabled: false
-  tenants_auto: true # take spans of tenants that "limits.tenants" does not name
+  tenants_auto: true # accept spans of tenants that "limits.tenants" does not name
   tenants_auto_max: 1000
 
-# Who may send and ask. Absent: whoever reaches the ports. This section is read again while the node runs.
+# Access control. Absent: any client that reaches the ports may write and read. This section is reloaded while the node runs.
 # access:
-#   mode: required # observe: everybody is served, and who would be refused is counted and logged; open
-#   issuers: # whose JWTs are taken, by a name for grants
+#   mode: required # observe: all requests are served, and would-be refusals are counted and logged; open: no checks
+#   issuers: # trusted JWT issuers, under names that grants refer to
 #     sso:
 #       issuer: https://sso.example.com/realms/dev # the claim "iss"; its discovery document says where the keys are
 #       audiences: [vivace] # one of these must be in the claim "aud"
 #       # jwks_url: https://sso.example.com/keys # the keys, without discovery
-#       # ca_file: /sso/ca.crt # who has signed the issuer's certificate; absent: the system's authorities
+#       # ca_file: /sso/ca.crt # the CA of the issuer's certificate; absent: the system's CAs
 #       # token_header: x-id-token # where Authorization has something else, as from Grafana with "Forward OAuth Identity"
 #     kubernetes:
 #       issuer: https://kubernetes.default.svc.cluster.local
 #       audiences: [tracing.vivace.dev/tracing/main]
-#       jwks_file: /etc/vivace/kubernetes-keys.json # `kubectl get --raw /openid/v1/jwks`; read again when it changes
+#       jwks_file: /etc/vivace/kubernetes-keys.json # `kubectl get --raw /openid/v1/jwks`; reloaded when it changes
 #   grants: # `vivace token` prints a token and its grant
 #     - name: shop-app
-#       token_sha256: [ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad] # several while one replaces another
+#       token_sha256: [ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad] # several during a rotation
 #       expires: 2030-12-31T00:00:00Z # absent: never
 #       tenants: [shop] # "*" for all; none without multitenancy
 #       roles: [write] # write, read (queries), metrics (/metrics), admin (/status)
@@ -116,8 +116,8 @@ tenancy:
 #       tenants: [demo]
 #       roles: [read]
 
-# Where blocks live. Give a bucket a lifecycle rule that ends incomplete multipart uploads after a day or more: what a crash
-# leaves of them is billed and not listed. In S3 nodes end them too, if they may list and abort them.
+# Where blocks live. Give a bucket a lifecycle rule that aborts incomplete multipart uploads after a day or more: those
+# left by a crash are billed but not listed. On S3, nodes abort them too, if they may list and abort them.
 storage:
   type: Filesystem # Filesystem, S3, GCS or Azure; the section of that name holds its options
   prefix: "" # folder inside the bucket
@@ -150,7 +150,7 @@ storage:
   #   account_key_file: /secrets/account-key # absent: workload or managed identity
   #   client_id: 00000000-0000-0000-0000-000000000000
 
-# What a tenant may do. This section is read again while the node runs.
+# Limits per tenant. This section is reloaded while the node runs.
 limits:
   defaults:
     # ingest_rate: 30MB # decompressed bytes per second, shared equally by the nodes; above it 429. Absent: 30MB with multitenancy, else no limit
@@ -167,15 +167,15 @@ limits:
     retention: 14d
     # thin_after: 48h # from then on only these traces stay:
     # keep: ['{ status = error }', '{ traceDuration > 2s }']
-    # keep_percent: 1 # and so many of all others; 0 unless it is written
-    # erase: ['{ span.db.password != nil }'] # traces that go at once, whatever their age
+    # keep_percent: 1 # and this percentage of all others; absent: 0
+    # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
     queries_concurrent_max: 20 # per node
     queries_queued_max: 2000
     query_time_max: 1m
     query_bytes_max: 2GiB # of blocks, read by one query
-    query_spans_max: 2000000000 # looked at by one query
-    query_join_steps_max: 10000000 # of structural operators in one trace, which is else left out
-    query_samples_max: 20000000 # worked out by one metrics query
+    query_spans_max: 2000000000 # scanned by one query
+    query_join_steps_max: 10000000 # of structural operators in one trace, beyond which it is left out
+    query_samples_max: 20000000 # computed by one metrics query
     query_memory_max: 256MiB # held by one query at once
     queries_memory_max: 384MiB # held by all queries of the tenant at once, per node
     trim_trace_ids: false # true: without leading zeros in search answers, as Tempo writes them
@@ -191,7 +191,7 @@ limits:
   # tenants:
   #   acme: {retention: 30d, ingest_rate: 100MB}
 
-# Metrics from spans, as Tempo's metrics generator makes them. This section is read again while the node runs.
+# Metrics from spans, as Tempo's metrics generator makes them. This section is reloaded while the node runs.
 span_metrics:
   interval: 15s # between two samples of a series
   external_labels: {}
@@ -202,7 +202,7 @@ span_metrics:
   #     url: http://prometheus:9090/api/v1/write
   #     message: v1 # or v2
   #     basic: {username: me, password_file: /secrets/password}
-  #     bearer_file: /secrets/token # files are read again when they change
+  #     bearer_file: /secrets/token # files are reloaded when they change
   #     headers: {X-Scope-OrgID: shop} # absent with multitenancy: the tenant
   #     header_files: {X-Api-Key: /secrets/key}
   #     sigv4: {region: eu-west-1}
@@ -213,7 +213,7 @@ span_metrics:
     label_sets_max: 10000 # of each processor; further ones are counted together, by service
     stale_after: 15m # a series without increments ends
     late_max: 1h # spans that ended longer ago are not counted
-    histograms: classic # native or both, for receivers; what is only scraped is classic, since /metrics/spans is text
+    histograms: classic # native or both, for receivers; scrapes always get classic, since /metrics/spans is text
     span_names: as_sent # patterns: numbers and ids become <_>
     exemplar_label: traceID
     span_metrics:
@@ -259,7 +259,7 @@ replication:
 wal:
   segment_bytes: 32MiB
   quota_bytes: 8GiB # above 70 % heads are flushed early, above 85 % writes get 503
-  scrub_interval: 10m # what the log holds is read again to find damage in time; 0s: never
+  scrub_interval: 10m # the log is reread to detect damage early; 0s: never
   scrub_rate: 8MiB # per second
 
 # When live spans become a block: whichever comes first.
@@ -282,7 +282,7 @@ retention:
   interval: 10m
   clock_jump_max: 10m # a wall clock that jumps further stops deletion until a restart
   drops_per_run_max: 1000
-  large_drop_wait: 1d # before more than a fifth of a tenant's blocks goes at once; 0s: do not wait
+  large_drop_wait: 1d # before more than a fifth of a tenant's blocks is deleted at once; 0s: do not wait
   orphan_age: 1d
 
 query:
@@ -291,17 +291,17 @@ query:
   metrics_timeout: 1m
   trace_timeout: 10s
   tag_timeout: 5s
-  recent_window: 1h # what a search without start and end looks at; live spans always
+  recent_window: 1h # range of a search without start and end; live spans are always included
   search_limit: 20
   spans_per_spanset: 3
   response_bytes_max: 50MiB
   metrics_intervals_max: 10000
   compare_requests_max: 100000 # of each side of /api/compare; beyond it a sample of the traces
-  path_prefix: "" # /tempo: /tempo/api/... is answered as /api/... is, and the page for browsers is at /tempo/ as well
-  ui_enabled: true # browsers are shown a page at /
+  path_prefix: "" # /tempo: /tempo/api/... is answered as /api/... is, and the web UI is at /tempo/ as well
+  ui_enabled: true # serves the web UI at /
   # ui_logs_url: https://logs.example/?q={trace_id}&from={start_ms}&to={end_ms} # the page links each span to its logs
-  mcp_enabled: false # true: /api/mcp answers, and what is found may reach a language model
-  mcp_origins: [] # https://host of web pages that may ask it; others are refused by 403. Programs that are no browsers need none
+  mcp_enabled: false # true: serves MCP at /api/mcp; query results may reach a language model
+  mcp_origins: [] # https://host of web pages that may call it; others get 403. Clients other than browsers need no entry
   share_after: 50ms # a query that runs for longer is shared with the other nodes
   concurrent_max: 64 # on this node
   # threads: 4 # absent: one per CPU
@@ -312,7 +312,7 @@ query:
   #   lookback: 1d # of queries that name none
   #   autocomplete_keys: [] # tags whose values Lens suggests
 
-# Budgets of memory, counted in bytes held. What is absent is a share of the memory that the process may have: the limit of its
+# Memory budgets, counted in bytes held. An absent budget is a share of the memory available to the process: the limit of its
 # cgroup (the pod's), or all of the machine's. Together the shares leave room for the program itself.
 memory:
   # heads: 1GiB # live spans
