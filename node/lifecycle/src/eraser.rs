@@ -14,7 +14,7 @@ use std::time::Duration;
 use catalog::{BlockRecord, CatalogView, ObjectId};
 use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
-use search::trace::chain;
+use search::error::chain;
 use seeded_bugs::SeededBug;
 use shard::compaction::{Compactor, Rewrite};
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use model::{Clock, TenantId};
 use query::TraceSelector;
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};

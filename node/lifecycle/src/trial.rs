@@ -10,7 +10,7 @@ use std::sync::Arc;
 use block::{Columns, RowGroup};
 use catalog::BlockRecord;
 use model::TraceId;
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::select::{SAMPLED, Selection, Target, select};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;

@@ -1,4 +1,8 @@
-//! Why a query over stored spans failed.
+//! Why a query over stored spans failed, and how read errors are described to clients.
+
+use std::sync::Arc;
+
+use catalog::BlockRecord;
 
 /// See the variants.
 #[derive(Debug, thiserror::Error)]
@@ -13,3 +17,79 @@ pub enum Error {
 
 /// Shorthand.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason that a partial answer gives for a block that could not be read.
+pub(crate) fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
+    format!("block {}: {}", record.id, chain(error))
+}
+
+/// An error with its causes, on one line, as clients may see it: objects by their keys, and not where they lie on this machine.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        if let Some(reason) = reason_of_files(cause) {
+            return format!("{text}: {reason}");
+        }
+        text = format!("{text}: {cause}");
+        source = cause.source();
+    }
+    text
+}
+
+/// The message of a filesystem store's error, without its paths; `None` for every other error.
+fn reason_of_files(cause: &(dyn std::error::Error + 'static)) -> Option<String> {
+    use object_store::Error::{AlreadyExists, Generic, NotFound};
+    let shared = cause.downcast_ref::<Arc<object_store::Error>>().map(|error| &**error);
+    let error = shared.or_else(|| cause.downcast_ref())?;
+    let is_of_files = match error {
+        Generic { store, .. } => *store == "LocalFileSystem",
+        // Keys never begin with a slash.
+        NotFound { path, .. } | AlreadyExists { path, .. } => path.starts_with('/'),
+        _ => false,
+    };
+    if !is_of_files {
+        return None;
+    }
+    let mut source = std::error::Error::source(error);
+    while let Some(cause) = source {
+        if let Some(reason) = cause.downcast_ref::<std::io::Error>() {
+            return Some(reason.to_string());
+        }
+        source = cause.source();
+    }
+    Some("its file ends before that or cannot be read".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use block::{RangeReader as _, StoreReader};
+    use object_store::local::LocalFileSystem;
+
+    use super::*;
+
+    /// Read through a local folder, gone and cut off.
+    #[tokio::test]
+    async fn errors_name_the_key_and_not_where_it_lies() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::create_dir(folder.path().join("blocks")).unwrap();
+        std::fs::write(folder.path().join("blocks/short"), b"abc").unwrap();
+        let reader = StoreReader::new(Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap()));
+        for (key, told) in [
+            (
+                "blocks/gone",
+                "block: block blocks/gone: reading bytes 10..20: No such file or directory (os error 2)",
+            ),
+            (
+                "blocks/short",
+                "block: block blocks/short: end of object at byte 3 is corrupt",
+            ),
+        ] {
+            let error = reader
+                .read(&Arc::from(key), std::slice::from_ref(&(10..20)))
+                .await
+                .unwrap_err();
+            assert_eq!(chain(&shard::Error::from(error)), told);
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! The query executor: a query's threads scan its chunks in parallel, newest first, one job at a time.
 //!
-//! Owns [`QueryContext`], a query's limits and resources, and [`run`], which every kind of query goes through:
+//! Every kind of query goes through [`run`]:
 //! searches, metrics, names and values of attributes differ only in their [`ScanOperator`]. Threads may block; a
 //! computing thread holds a [`crate::fair_scheduler::CpuSlot`]. There are as many threads as may compute, and one more
 //! whenever one of them has to wait for the object store: where everything is in memory, more of them would only mean
@@ -19,99 +19,22 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::Chunk;
 use query::{Inspected, Kind};
-use shard::blocks::{Blocks, OpenBlock};
+use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
 use crate::chunk::joined::Place;
 use crate::chunk::row_group::{Fetching, RowGroupChunk};
 use crate::chunk::{TableChunk, hidden};
-use crate::error::Result;
-use crate::fair_scheduler::{CpuSlot, FairScheduler};
-use crate::remote_scan::{RemoteMatches, RemoteQuery, RemoteScanners};
-use crate::scan_plan::Job;
+use crate::context::QueryContext;
+use crate::error::{Result, chain};
+use crate::fair_scheduler::CpuSlot;
+use crate::job::Job;
+use crate::remote_scan::{RemoteMatches, RemoteQuery};
 use crate::snapshot::Snapshot;
 use crate::split_traces::{Joiner, open_places};
-use crate::trace::{TraceSources, chain, whole_trace};
-
-/// Limits and shared resources of one query.
-#[derive(Debug, Clone)]
-pub struct QueryContext {
-    /// Blocks, opened.
-    pub blocks: Arc<Blocks>,
-    /// Grants CPU slots.
-    pub scheduler: Arc<FairScheduler>,
-    /// Threads, most of which wait for the object store.
-    pub threads: usize,
-    pub budget: Budget,
-    /// Other nodes that can scan blocks. `None`: scan locally only.
-    pub scanners: Option<Arc<dyn RemoteScanners>>,
-}
-
-/// The cost of a query, and the parts that it could not scan.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ScanStats {
-    /// Spans and traces scanned.
-    pub inspected: Inspected,
-    /// Bytes read from blocks.
-    pub bytes: u64,
-    /// Reads they took.
-    pub reads: u64,
-    /// Blocks of the tenant inside the window.
-    pub blocks: u32,
-    /// Total size of those blocks.
-    pub block_bytes: u64,
-    /// Blocks outside of it that were not scanned.
-    pub blocks_outside: u32,
-    /// Blocks inside the window that were answered from their summaries.
-    pub blocks_summarised: u32,
-    /// Row groups that were read.
-    pub row_groups: u32,
-    /// Row groups pruned by their index and filters.
-    pub row_groups_skipped: u32,
-    /// Chunks that were to be scanned.
-    pub jobs: u32,
-    /// Chunks that were, or that could not matter.
-    pub jobs_done: u32,
-    /// Traces that were brought together from several places.
-    pub joined: u64,
-    /// The most memory that was held at once.
-    pub memory_bytes: u64,
-    /// Human-readable descriptions of unreadable data; empty when the answer is complete.
-    pub missing: Vec<String>,
-}
-
-impl ScanStats {
-    fn count(&mut self, took: JobStats) {
-        self.inspected.add(took.inspected);
-        self.bytes += took.bytes;
-        self.reads += took.reads;
-        self.row_groups += took.row_groups;
-        self.row_groups_skipped += took.row_groups_skipped;
-        self.joined += took.joined;
-        self.missing.extend(took.missing);
-    }
-
-    /// Adds the statistics of another part of the query.
-    pub fn add(&mut self, other: ScanStats) {
-        self.inspected.add(other.inspected);
-        self.bytes += other.bytes;
-        self.reads += other.reads;
-        self.blocks += other.blocks;
-        self.block_bytes += other.block_bytes;
-        self.blocks_outside += other.blocks_outside;
-        self.blocks_summarised += other.blocks_summarised;
-        self.row_groups += other.row_groups;
-        self.row_groups_skipped += other.row_groups_skipped;
-        self.jobs += other.jobs;
-        self.jobs_done += other.jobs_done;
-        self.joined += other.joined;
-        self.memory_bytes = self.memory_bytes.max(other.memory_bytes);
-        self.missing.extend(other.missing);
-        self.missing.sort();
-        self.missing.dedup();
-    }
-}
+use crate::stats::{JobStats, ScanStats};
+use crate::trace::{TraceSources, whole_trace};
 
 /// Receives partial results while a query runs.
 pub trait ProgressObserver<T>: Send + Sync {
@@ -231,17 +154,6 @@ struct State {
     under_way: BTreeSet<usize>,
     stats: ScanStats,
     failure: Option<query::Error>,
-}
-
-#[derive(Default)]
-struct JobStats {
-    inspected: Inspected,
-    bytes: u64,
-    reads: u64,
-    row_groups: u32,
-    row_groups_skipped: u32,
-    joined: u64,
-    missing: Vec<String>,
 }
 
 /// A thread's context for reading again from row groups that it has scanned.

@@ -7,13 +7,16 @@
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 
 pub mod chunk;
+pub mod context;
 pub mod error;
 pub mod executor;
 pub mod fair_scheduler;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod measure;
+mod job;
+pub mod metrics_query;
 pub mod remote_scan;
+pub mod remote_worker;
 pub mod scan;
 mod scan_plan;
 pub mod search;
@@ -22,6 +25,7 @@ pub mod snapshot;
 pub mod split_set;
 mod split_traces;
 mod stage;
+pub mod stats;
 pub mod summary;
 mod tail_parts;
 pub mod trace;

@@ -7,7 +7,7 @@
 //! finds ◄─ merged ◄─ traces brought together ◄─────────────────────────────────────────────────────┘
 //! ```
 //! Owns [`RemoteScanners`], the available nodes; [`RemoteScanRequest`] and [`RemoteScanResponse`], the messages;
-//! [`run`], the serving side. `executor::remote` decides which jobs are sent, and when.
+//! [`crate::remote_worker`], the serving side. `executor::remote` decides which jobs are sent, and when.
 //!
 //! Invariants:
 //! - the answer is the same wherever a row group is scanned: traces that lie in several places are named in the remote scan, and
@@ -23,8 +23,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::CatalogView;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use model::{BlockId, NodeId, TenantId, TraceId};
 use query::answer::{Place, TraceMatch};
@@ -32,11 +30,7 @@ use query::codec::{Codec, Malformed};
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::{Inspected, SearchPlan, SplitCandidate};
 
-use crate::error::Result;
-use crate::executor::{QueryContext, ScanStats};
-use crate::scan_plan;
-use crate::snapshot::Snapshot;
-use crate::split_set::SplitSet;
+use crate::stats::ScanStats;
 
 const FORMAT: u8 = 2;
 
@@ -46,7 +40,7 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     fn patience(&self) -> BoxFuture<'static, ()>;
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
-    /// Has an [`RemoteScanRequest`] run there, see [`run`]. `None` when it could not be, or not in time.
+    /// Has an [`RemoteScanRequest`] run there, see [`crate::remote_worker`]. `None` when it could not be, or not in time.
     ///
     /// Cancel: dropping the future stops the work there soon after.
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>>;
@@ -228,54 +222,4 @@ pub(crate) struct RemoteQuery {
     pub(crate) asked: RemotePlan,
     pub(crate) floor: Option<Place>,
     pub(crate) split: Vec<TraceId>,
-}
-
-/// Looks at the row groups of a remote scan, on the node that it was sent to.
-///
-/// Errors: those of the budget; unreadable data is named in [`ScanStats::missing`].
-pub async fn run(
-    remote_scan: RemoteScanRequest,
-    view: Arc<CatalogView>,
-    context: &QueryContext,
-) -> Result<RemoteScanResponse> {
-    let mut left = Vec::new();
-    let mut jobs = Vec::new();
-    let mut stats = ScanStats::default();
-    let opening = futures::stream::iter(remote_scan.groups).map(|(id, groups)| {
-        let record = view.block(id).filter(|record| record.tenant == remote_scan.tenant);
-        let (record, view) = (record.cloned(), &view);
-        async move {
-            // The coordinating node retries a block that cannot be opened here.
-            let block = match &record {
-                Some(record) => context.blocks.open(view, record).await.ok(),
-                None => None,
-            };
-            (id, groups, block)
-        }
-    });
-    let opened: Vec<_> = opening.buffered(scan_plan::OPENED_AT_ONCE).collect().await;
-    for (id, groups, block) in opened {
-        match block {
-            Some(block) if groups.iter().all(|group| *group < block.index().fences().len()) => {
-                jobs.extend(scan_plan::groups(&block, Some(id), groups));
-            }
-            Some(_) | None => left.push(id),
-        }
-    }
-    jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
-    let snapshot = Arc::new(Snapshot {
-        view,
-        tenant: remote_scan.tenant,
-        tails: Vec::new(),
-        hidden: Arc::default(),
-        missing: Vec::new(),
-    });
-    let split = SplitSet::of(remote_scan.split);
-    let found = match &remote_scan.asked {
-        RemotePlan::Search(plan) => {
-            crate::search::look(&snapshot, plan, split, remote_scan.floor, jobs, context, &mut stats).await?
-        }
-        RemotePlan::Metrics(plan) => crate::measure::look(&snapshot, plan, split, jobs, context, &mut stats).await?,
-    };
-    Ok(RemoteScanResponse { found, stats, left })
 }

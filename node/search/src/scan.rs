@@ -1,7 +1,7 @@
 //! A generic parallel scan: runs one function over every chunk of a snapshot.
 //!
 //! For queries that need no joining of split traces: names and values of attributes. Searching and measuring have their
-//! own work ([`crate::search`], [`crate::measure`]) because they bring traces together.
+//! own work ([`crate::search`], [`crate::metrics_query`]) because they bring traces together.
 
 use std::sync::Arc;
 
@@ -10,10 +10,13 @@ use query::Inspected;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 
+use crate::context::QueryContext;
 use crate::error::{Error, Result};
-use crate::executor::{self, ChunkOutcome, ProgressObserver, QueryContext, ScanOperator, ScanProgress, ScanStats};
-use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
+use crate::job::Job;
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
 
 /// The partial results and statistics of a scan.
 #[derive(Debug, Default)]

@@ -13,7 +13,6 @@
 //!   never opens the others.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::{BlockRecord, SplitTraces};
@@ -22,18 +21,17 @@ use hashbrown::{HashMap, HashSet};
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
-use query::source::{Chunk as _, TimeRange};
+use query::source::TimeRange;
 use shard::blocks::shared_traces::{FilteredBlock, Pair, pair};
 use shard::blocks::{Blocks, OpenBlock};
-use shard::head::HeadChunk;
 
-use crate::chunk::row_group::{Fetching, RowGroupChunk};
-use crate::executor::ScanStats;
+use crate::error::{chain, unreadable};
+use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
 use crate::snapshot::Snapshot;
 use crate::split_set::{PossiblySplit, SplitSet};
-use crate::stage::{JoinedPlaces, Stage};
+use crate::stage::Stage;
+use crate::stats::ScanStats;
 use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_parts};
-use crate::trace::chain;
 
 /// Blocks opened at once. Two small reads each.
 pub(crate) const OPENED_AT_ONCE: usize = 32;
@@ -41,126 +39,6 @@ pub(crate) const OPENED_AT_ONCE: usize = 32;
 const STAGE_BYTES: u64 = 2 << 30;
 /// And with this many.
 const STAGE_BLOCKS_MAX: usize = 1024;
-
-/// One piece of work.
-#[derive(Debug)]
-pub(crate) enum Job {
-    /// A live table.
-    Live(Arc<HeadChunk>),
-    /// A row group of a block.
-    RowGroup {
-        block: Arc<OpenBlock>,
-        group: usize,
-        /// `None` for spooled ones.
-        id: Option<BlockId>,
-        /// Set for a block outside the window.
-        outside: Option<Arc<OutsideParts>>,
-    },
-    /// A trace that is asked for by its id.
-    Trace(TraceId),
-    /// Traces that lie in several places.
-    Whole {
-        traces: Vec<TraceId>,
-        /// Latest start, at most, of any of them.
-        latest_start: u64,
-        /// Where they may lie, beside the live spans.
-        places: Arc<JoinedPlaces>,
-    },
-}
-
-impl Job {
-    /// No span in it starts later, and no trace.
-    pub(crate) fn latest_start(&self) -> u64 {
-        match self {
-            Self::Live(chunk) => chunk.table().max_end_unix_nanos(),
-            Self::RowGroup { block, group, .. } => block
-                .index()
-                .fences()
-                .get(*group)
-                .map_or(u64::MAX, |fence| fence.max_start),
-            Self::Trace(_) => u64::MAX,
-            Self::Whole { latest_start, .. } => *latest_start,
-        }
-    }
-
-    /// The id of the block that holds the job's spans; `None` for data that has no catalog record.
-    pub(crate) fn home(&self) -> Option<BlockId> {
-        match self {
-            Self::RowGroup { id, .. } => *id,
-            Self::Live(_) | Self::Trace(_) | Self::Whole { .. } => None,
-        }
-    }
-
-    /// Why it is scanned although it lies outside the window.
-    pub(crate) fn outside(&self) -> Option<&OutsideParts> {
-        match self {
-            Self::RowGroup { outside, .. } => outside.as_deref(),
-            Self::Live(_) | Self::Trace(_) | Self::Whole { .. } => None,
-        }
-    }
-
-    /// Whether nothing of its traces is elsewhere.
-    pub(crate) fn is_whole(&self) -> bool {
-        matches!(self, Self::Trace(_) | Self::Whole { .. })
-    }
-}
-
-/// Traces of a block outside the window that may also stand inside.
-#[derive(Debug, Default)]
-pub(crate) struct OutsideParts {
-    /// Trace ids of live spans inside the window.
-    live: HashSet<TraceId>,
-    /// As the records of both blocks list them.
-    listed: HashSet<TraceId>,
-    /// Whether one of them could not list its own, so that it may be any.
-    is_unlisted: bool,
-    /// The blocks inside the window that may share them.
-    inside: Vec<Arc<OpenBlock>>,
-}
-
-impl OutsideParts {
-    /// Whether a trace that was found outside may stand inside.
-    pub(crate) fn may_stand_inside(&self, trace: &TraceId) -> bool {
-        let is_inside = || self.inside.iter().any(|block| block.may_contain_trace(trace));
-        self.live.contains(trace) || self.listed.contains(trace) || (self.is_unlisted && is_inside())
-    }
-
-    /// The row groups that may hold such traces, ascending.
-    fn groups(&self, block: &OpenBlock) -> Vec<usize> {
-        if self.is_unlisted {
-            return (0..block.index().fences().len()).collect();
-        }
-        let traces = self.live.iter().chain(&self.listed);
-        let groups: BTreeSet<usize> = traces.flat_map(|trace| block.index().groups_of_trace(trace)).collect();
-        groups.into_iter().collect()
-    }
-
-    /// Whether the row group really holds a trace that stands inside, by the ids on both sides. Filters and lists may be
-    /// wrong about it; this look costs a column of ids and saves a scan.
-    pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetching: &Fetching) -> query::Result<bool> {
-        let mut groups: HashMap<(usize, usize), RowGroupChunk> = HashMap::new();
-        for trace in chunk.traces()?.ids.iter().filter(|trace| self.may_stand_inside(trace)) {
-            if self.live.contains(trace) {
-                return Ok(true);
-            }
-            for (at, block) in self
-                .inside
-                .iter()
-                .enumerate()
-                .filter(|(_, block)| block.may_contain_trace(trace))
-            {
-                for group in block.index().groups_of_trace(trace) {
-                    let open = || RowGroupChunk::new(Arc::clone(block), group, fetching.clone());
-                    let inside = groups.entry((at, group)).or_insert_with(open);
-                    if inside.traces()?.ids.binary_search(trace).is_ok() {
-                        return Ok(true);
-                    }
-                }
-            }
-        }
-        Ok(false)
-    }
-}
 
 /// How a query treats traces that lie in several places.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -245,7 +123,7 @@ impl<'a> ScanPlanner<'a> {
         let inside = open(self.snapshot, self.blocks, records, &mut missing).await;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
-            jobs.extend(groups(block, Some(record.id), 0..block.index().fences().len()));
+            jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
         }
         let mut stage = Stage {
             number: self.stages,
@@ -332,7 +210,7 @@ impl<'a> ScanPlanner<'a> {
                 TailPart::Live(chunk) => jobs.push(Job::Live(Arc::clone(chunk))),
                 TailPart::Spooled(block, section) => match self.blocks.open_spooled(block, section).await {
                     Ok(block) => {
-                        jobs.extend(groups(&block, None, 0..block.index().fences().len()));
+                        jobs.extend(row_group_jobs(&block, None, 0..block.index().fences().len()));
                         open.push(block);
                     }
                     Err(error) => missing.push(format!("a block that waits for its upload: {}", chain(&error))),
@@ -545,25 +423,6 @@ fn is_unlisted_pair(one: &FilteredBlock, other: &FilteredBlock) -> bool {
     (is_unlisted(one) || is_unlisted(other))
         && one.record.id != other.record.id
         && one.record.may_share_traces(&other.record)
-}
-
-pub(crate) fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
-    format!("block {}: {}", record.id, chain(error))
-}
-
-/// These row groups of a block, as jobs.
-pub(crate) fn groups(
-    block: &Arc<OpenBlock>,
-    id: Option<BlockId>,
-    groups: impl IntoIterator<Item = usize>,
-) -> impl Iterator<Item = Job> {
-    let block = Arc::clone(block);
-    groups.into_iter().map(move |group| Job::RowGroup {
-        block: Arc::clone(&block),
-        group,
-        id,
-        outside: None,
-    })
 }
 
 async fn open(

@@ -32,15 +32,16 @@ use shard::blocks::OpenBlock;
 pub use self::cross_tenant::{SearchPage, search_tenants};
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, expect_of_all};
+use crate::context::QueryContext;
 use crate::error::Result;
-use crate::executor::{
-    self, ChunkOutcome, DeferredReads, ProgressObserver, QueryContext, ScanOperator, ScanProgress, ScanStats,
-};
+use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
+use crate::job::Job;
 use crate::remote_scan::{self, RemotePlan, RemoteQuery};
-use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::{Stage, StageRange, Stages};
+use crate::stats::ScanStats;
 
 /// Traces to be joined in the first job. Few, because enough newer finds make the rest needless; where they do not, each
 /// job has three times as many as all before it, so that row groups are not read again and again.

@@ -11,11 +11,14 @@ use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 use query::{Inspected, TraceSelector};
 
+use crate::context::QueryContext;
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, QueryContext, ScanOperator, ScanStats};
-use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::executor::{self, ChunkOutcome, ScanOperator};
+use crate::job::Job;
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::stage::Stage;
+use crate::stats::ScanStats;
 
 /// The bit in [`Selection::found`] of traces in the sample.
 pub const SAMPLED: u64 = 1 << 63;

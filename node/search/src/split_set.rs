@@ -1,7 +1,7 @@
 //! Which traces of a query's chunks may have parts elsewhere.
 //!
 //! The set may have false positives, so its users confirm by trace id first ([`crate::split_traces`],
-//! [`crate::scan_plan::OutsideParts`]).
+//! [`crate::job::OutsideParts`]).
 
 use std::sync::Arc;
 

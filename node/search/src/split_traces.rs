@@ -26,10 +26,11 @@ use shard::blocks::{Blocks, OpenBlock};
 use crate::chunk::TableChunk;
 use crate::chunk::joined::{JoinedChunk, Place, Run, Source};
 use crate::chunk::row_group::{Fetching, RowGroupChunk, expect_of_all};
+use crate::error::chain;
+use crate::job::JoinedPlaces;
 use crate::scan_plan::OPENED_AT_ONCE;
 use crate::snapshot::Snapshot;
-use crate::stage::JoinedPlaces;
-use crate::trace::{chain, live_traces};
+use crate::trace::live_traces;
 
 /// Rows that one chunk brings together, unless a single trace has more: as many as a few row groups have.
 const ROWS_MAX: usize = 256 << 10;

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use catalog::BlockRecord;
 use hashbrown::HashSet;
 use model::{BlockId, TraceId};
 use parking_lot::RwLock;
-use shard::blocks::OpenBlock;
 
-use crate::scan_plan::Job;
+use crate::job::{Job, JoinedPlaces};
 use crate::split_set::SplitSet;
 
 /// The traces of one stage that may have parts elsewhere, and where.
@@ -21,13 +19,6 @@ pub(crate) struct Stage {
     pub(crate) places: Arc<JoinedPlaces>,
     /// No span of a later stage starts after this; `None`: there is none.
     pub(crate) later: Option<u64>,
-}
-
-/// Where parts of traces may lie that are to be joined, beside the live spans.
-#[derive(Debug, Default)]
-pub(crate) struct JoinedPlaces {
-    pub(crate) records: Vec<Arc<BlockRecord>>,
-    pub(crate) spooled: Vec<Arc<OpenBlock>>,
 }
 
 impl Stage {

@@ -25,11 +25,11 @@ use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 
 pub use self::day_sum::DaySums;
 use self::day_sum::{Binning, DayKey, DaySum};
-use crate::error::Result;
-use crate::executor::{QueryContext, ScanStats};
-use crate::measure::{MetricsAnswer, measure};
-use crate::scan_plan::unreadable;
+use crate::context::QueryContext;
+use crate::error::{Result, unreadable};
+use crate::metrics_query::{MetricsAnswer, measure};
 use crate::snapshot::{Snapshot, rfc3339};
+use crate::stats::ScanStats;
 
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// Up to so many spans a short range is scanned: that takes a quarter of a second, and gives exemplars.

@@ -12,11 +12,14 @@ use query::Inspected;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 
+use crate::context::QueryContext;
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, QueryContext, ScanOperator, ScanStats};
-use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::executor::{self, ChunkOutcome, ScanOperator};
+use crate::job::Job;
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::stage::{StageRange, Stages};
+use crate::stats::ScanStats;
 
 /// Gets a chunk and a test for split traces; returns the split traces to be joined. Called from several threads at once.
 pub type Visitor =

@@ -20,7 +20,7 @@ use query::field::Field;
 use query::metrics::{MetricsPlan, Series};
 use query::source::TimeRange;
 use query::tags::ValueList;
-pub use search::executor::ScanStats;
+pub use search::stats::ScanStats;
 use settings::retention_rules::RetentionRules;
 
 use crate::api_error::ApiError;

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::{Chunk, TimeRange};
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;

@@ -13,9 +13,10 @@ use futures::FutureExt as _;
 use hashbrown::HashMap;
 use model::{BlockId, NodeId};
 
-use super::{JobStats, ScanOperator, Shared};
+use super::{ScanOperator, Shared};
+use crate::job::Job;
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse, RemoteScanners};
-use crate::scan_plan::Job;
+use crate::stats::JobStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
 const JOBS_MIN: usize = 4;

@@ -15,10 +15,12 @@ use query::SearchPlan;
 use query::answer::{Place, TopTraces, TraceMatch};
 
 use super::{Search, SearchObserver, search};
+use crate::context::QueryContext;
 use crate::error::Result;
-use crate::executor::{self, QueryContext, ScanStats};
-use crate::scan_plan::Job;
+use crate::executor;
+use crate::job::Job;
 use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
 
 /// One page of search results.
 #[derive(Debug, Clone, PartialEq)]

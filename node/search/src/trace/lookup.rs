@@ -20,7 +20,8 @@ use model::TraceId;
 use shard::Result;
 use shard::blocks::{Blocks, OpenBlock, OpenIndex};
 
-use super::{TraceSources, chain};
+use super::TraceSources;
+use crate::error::chain;
 use crate::snapshot::Snapshot;
 
 /// Blocks read at once, and as many row groups that were found through indexes.

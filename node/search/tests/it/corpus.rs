@@ -110,7 +110,7 @@ fn remote_scan() {
         for remote_scan in scans {
             seeds.push(remote_scan.encode().to_vec());
             let context = world.context(Budget::default());
-            let brought = runtime.block_on(search::remote_scan::run(remote_scan, Arc::clone(&view), &context));
+            let brought = runtime.block_on(search::remote_worker::run(remote_scan, Arc::clone(&view), &context));
             seeds.push(brought.unwrap().encode().to_vec());
         }
         seeds

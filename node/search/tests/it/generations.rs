@@ -67,7 +67,7 @@ async fn a_trace_that_is_live_in_two_generations_is_one() {
         };
         let plan = MetricsPlan::new(&query::parse("{} | count_over_time()").unwrap(), measure).unwrap();
         let plan = Arc::new(plan);
-        let sums = search::measure::measure(&snapshot, &plan, &context, None)
+        let sums = search::metrics_query::measure(&snapshot, &plan, &context, None)
             .await
             .unwrap();
         let series = sums.partial.finish(&plan, &Budget::default()).unwrap().series;

@@ -18,6 +18,7 @@ mod frozen;
 mod full_store;
 mod generations;
 mod leadership;
+mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;
 mod queries;

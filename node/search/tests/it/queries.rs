@@ -13,7 +13,7 @@ use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::{Chunk, TimeRange};
 use query::tags::{TagFilter, TagNames, collect_tag_names};
 use search::executor::ProgressObserver;
-use search::measure::measure;
+use search::metrics_query::measure;
 use search::search::SearchAnswer;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};

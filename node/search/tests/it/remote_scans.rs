@@ -11,8 +11,8 @@ use model::{BlockId, NodeId};
 use query::budget::Budget;
 use query::metrics::Intervals;
 use query::source::TimeRange;
-use search::executor::QueryContext;
-use search::remote_scan::{self, RemotePlan, RemoteScanRequest, RemoteScanners};
+use search::context::QueryContext;
+use search::remote_scan::{RemotePlan, RemoteScanRequest, RemoteScanners};
 use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
@@ -51,7 +51,12 @@ impl RemoteScanners for Twin {
         async move {
             let remote_scan = RemoteScanRequest::decode(&bytes).unwrap();
             assert!(!remote_scan.groups.is_empty());
-            Some(remote_scan::run(remote_scan, view, &context).await.unwrap().encode())
+            Some(
+                search::remote_worker::run(remote_scan, view, &context)
+                    .await
+                    .unwrap()
+                    .encode(),
+            )
         }
         .boxed()
     }
@@ -182,17 +187,17 @@ async fn what_another_node_does_not_know_is_left() {
     let [mut remote_scan, _] = of_each_kind(&world);
     remote_scan.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
     let context = world.context(Budget::default());
-    let brought = remote_scan::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
     assert_eq!((brought.left, brought.stats.jobs_done), (vec![BlockId(5)], 1));
     remote_scan.groups = vec![(known, vec![99])];
-    let brought = remote_scan::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
     assert_eq!(brought.left, [known], "a row group that is not there");
     remote_scan.groups = vec![(known, vec![0])];
     remote_scan.tenant = model::TenantId::new("another").unwrap();
-    let brought = remote_scan::run(remote_scan, view, &context).await.unwrap();
+    let brought = search::remote_worker::run(remote_scan, view, &context).await.unwrap();
     assert_eq!((brought.left, brought.stats.jobs), (vec![known], 0));
 }

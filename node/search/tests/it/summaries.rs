@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use query::budget::{Budget, Limits};
 use query::metrics::{Intervals, SeriesSet};
-use search::executor::ScanStats;
+use search::stats::ScanStats;
 use search::summary::DaySums;
 use shard::catalog_client::CatalogClient as _;
 

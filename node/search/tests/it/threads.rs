@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use query::budget::{Budget, Limits};
 use query::source::TimeRange;
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::scan::scan;
 use search::snapshot::Snapshot;

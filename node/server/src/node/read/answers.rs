@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use query::budget::{Budget, Limits};
 use query::metrics::{MetricsPartial, MetricsPlan};
-use search::executor::{ProgressObserver, ScanStats};
+use search::executor::ProgressObserver;
+use search::stats::ScanStats;
 
 use crate::api_error::{ApiError, Kind};
 use crate::progress::Progress;
@@ -55,12 +56,12 @@ pub(super) struct MetricsWatcher {
     pub(super) series_max: usize,
 }
 
-impl ProgressObserver<search::measure::MetricsAnswer> for MetricsWatcher {
+impl ProgressObserver<search::metrics_query::MetricsAnswer> for MetricsWatcher {
     fn wants_progress(&self) -> bool {
         self.preview.is_wanted()
     }
 
-    fn show(&self, so_far: search::measure::MetricsAnswer) {
+    fn show(&self, so_far: search::metrics_query::MetricsAnswer) {
         let unfinished_to = so_far.unfinished_to;
         // A previewed series must remain in the final answer, which is not yet certain for ranked or truncated series.
         let progress = MetricsAnswer {
@@ -132,9 +133,9 @@ mod tests {
             limits: Limits::default(),
             series_max,
         };
-        watcher.show(search::measure::MetricsAnswer {
+        watcher.show(search::metrics_query::MetricsAnswer {
             partial,
-            ..search::measure::MetricsAnswer::default()
+            ..search::metrics_query::MetricsAnswer::default()
         });
         preview.next().now_or_never().unwrap().series.len()
     }

@@ -12,7 +12,7 @@ use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use query::budget::Budget;
 use query::source::Chunk;
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::snapshot::Snapshot;
 use search::whole_traces::{self, Visitor};
 

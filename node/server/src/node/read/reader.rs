@@ -18,9 +18,9 @@ use model::{TenantId, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
 use query::metrics::MetricsPartial;
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
-use search::remote_scan::{self, RemoteScanRequest, RemoteScanners};
+use search::remote_scan::{RemoteScanRequest, RemoteScanners};
 use search::snapshot::Snapshot;
 use search::summary::DaySums;
 use seeded_bugs::SeededBug;
@@ -237,7 +237,7 @@ impl Reader {
         let tenants = [remote_scan.tenant.clone()];
         let (context, _cancel) = self.context(&tenants, limits);
         let view = Arc::clone(self.ring.ring_view().state.catalog.view());
-        let response = remote_scan::run(remote_scan, view, &context).await?;
+        let response = search::remote_worker::run(remote_scan, view, &context).await?;
         self.common
             .metrics
             .row_groups_for_others
@@ -329,7 +329,8 @@ impl Reader {
             Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
             None => {
                 for snapshot in snapshots {
-                    let found = search::measure::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?;
+                    let found =
+                        search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?;
                     sums.merge(found.partial, limits.series_max);
                     stats.add(found.stats);
                 }

@@ -8,7 +8,7 @@ use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Host};
 use model::{Clock, TenantId};
 use query::budget::{Budget, Limits};
-use search::executor::QueryContext;
+use search::context::QueryContext;
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
 use settings::{LimitSettings, RetentionSettings};

@@ -71,7 +71,7 @@ impl Reader {
             let tenants = [tenant];
             // Hitting a limit is fine; the next query reads other columns or another tenant.
             let (context, _cancel) = self.context(&tenants, limits);
-            let measured = search::measure::measure(&blocks, &latencies, &context, None).await;
+            let measured = search::metrics_query::measure(&blocks, &latencies, &context, None).await;
             let (context, _cancel) = self.context(&tenants, limits);
             let found = search::search::search(&blocks, &calls, &context, None).await;
             for error in [measured.err(), found.err()].into_iter().flatten() {

@@ -15,13 +15,16 @@ use query::budget::Budget;
 use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, SpanKey, metrics_chunk};
 use query::source::Chunk;
 
+use crate::context::QueryContext;
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, ProgressObserver, QueryContext, ScanOperator, ScanProgress, ScanStats};
+use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
+use crate::job::Job;
 use crate::remote_scan::{self, RemotePlan, RemoteQuery};
-use crate::scan_plan::{Job, ScanPlanner, SplitTraceHandling};
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::{Stage, StageRange, Stages};
+use crate::stats::ScanStats;
 
 /// The aggregates of a metrics query and its scan statistics.
 #[derive(Debug, Clone, Default, PartialEq)]

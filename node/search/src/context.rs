@@ -1,0 +1,23 @@
+//! [`QueryContext`], which every kind of query is given.
+
+use std::sync::Arc;
+
+use query::budget::Budget;
+use shard::blocks::Blocks;
+
+use crate::fair_scheduler::FairScheduler;
+use crate::remote_scan::RemoteScanners;
+
+/// Limits and shared resources of one query.
+#[derive(Debug, Clone)]
+pub struct QueryContext {
+    /// Blocks, opened.
+    pub blocks: Arc<Blocks>,
+    /// Grants CPU slots.
+    pub scheduler: Arc<FairScheduler>,
+    /// Threads, most of which wait for the object store.
+    pub threads: usize,
+    pub budget: Budget,
+    /// Other nodes that can scan blocks. `None`: scan locally only.
+    pub scanners: Option<Arc<dyn RemoteScanners>>,
+}

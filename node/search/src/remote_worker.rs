@@ -1,0 +1,66 @@
+//! The serving side of a remote scan: runs another node's query on row groups of this node's home blocks.
+
+use std::sync::Arc;
+
+use catalog::CatalogView;
+use futures::StreamExt as _;
+
+use crate::context::QueryContext;
+use crate::error::Result;
+use crate::job::row_group_jobs;
+use crate::remote_scan::{RemotePlan, RemoteScanRequest, RemoteScanResponse};
+use crate::scan_plan::OPENED_AT_ONCE;
+use crate::snapshot::Snapshot;
+use crate::split_set::SplitSet;
+use crate::stats::ScanStats;
+use crate::{metrics_query, search};
+
+/// Looks at the row groups of a remote scan, on the node that it was sent to.
+///
+/// Errors: those of the budget; unreadable data is named in [`ScanStats::missing`].
+pub async fn run(
+    remote_scan: RemoteScanRequest,
+    view: Arc<CatalogView>,
+    context: &QueryContext,
+) -> Result<RemoteScanResponse> {
+    let mut left = Vec::new();
+    let mut jobs = Vec::new();
+    let mut stats = ScanStats::default();
+    let opening = futures::stream::iter(remote_scan.groups).map(|(id, groups)| {
+        let record = view.block(id).filter(|record| record.tenant == remote_scan.tenant);
+        let (record, view) = (record.cloned(), &view);
+        async move {
+            // The coordinating node retries a block that cannot be opened here.
+            let block = match &record {
+                Some(record) => context.blocks.open(view, record).await.ok(),
+                None => None,
+            };
+            (id, groups, block)
+        }
+    });
+    let opened: Vec<_> = opening.buffered(OPENED_AT_ONCE).collect().await;
+    for (id, groups, block) in opened {
+        match block {
+            Some(block) if groups.iter().all(|group| *group < block.index().fences().len()) => {
+                jobs.extend(row_group_jobs(&block, Some(id), groups));
+            }
+            Some(_) | None => left.push(id),
+        }
+    }
+    jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
+    let snapshot = Arc::new(Snapshot {
+        view,
+        tenant: remote_scan.tenant,
+        tails: Vec::new(),
+        hidden: Arc::default(),
+        missing: Vec::new(),
+    });
+    let split = SplitSet::of(remote_scan.split);
+    let found = match &remote_scan.asked {
+        RemotePlan::Search(plan) => {
+            search::look(&snapshot, plan, split, remote_scan.floor, jobs, context, &mut stats).await?
+        }
+        RemotePlan::Metrics(plan) => metrics_query::look(&snapshot, plan, split, jobs, context, &mut stats).await?,
+    };
+    Ok(RemoteScanResponse { found, stats, left })
+}

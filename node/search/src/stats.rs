@@ -1,0 +1,80 @@
+//! Query statistics: what a scan cost, and which data it could not read.
+
+use query::Inspected;
+
+/// The cost of a query, and the parts that it could not scan.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ScanStats {
+    /// Spans and traces scanned.
+    pub inspected: Inspected,
+    /// Bytes read from blocks.
+    pub bytes: u64,
+    /// Reads they took.
+    pub reads: u64,
+    /// Blocks of the tenant inside the window.
+    pub blocks: u32,
+    /// Total size of those blocks.
+    pub block_bytes: u64,
+    /// Blocks outside of it that were not scanned.
+    pub blocks_outside: u32,
+    /// Blocks inside the window that were answered from their summaries.
+    pub blocks_summarised: u32,
+    /// Row groups that were read.
+    pub row_groups: u32,
+    /// Row groups pruned by their index and filters.
+    pub row_groups_skipped: u32,
+    /// Chunks that were to be scanned.
+    pub jobs: u32,
+    /// Chunks that were, or that could not matter.
+    pub jobs_done: u32,
+    /// Traces that were brought together from several places.
+    pub joined: u64,
+    /// The most memory that was held at once.
+    pub memory_bytes: u64,
+    /// Human-readable descriptions of unreadable data; empty when the answer is complete.
+    pub missing: Vec<String>,
+}
+
+impl ScanStats {
+    pub(crate) fn count(&mut self, took: JobStats) {
+        self.inspected.add(took.inspected);
+        self.bytes += took.bytes;
+        self.reads += took.reads;
+        self.row_groups += took.row_groups;
+        self.row_groups_skipped += took.row_groups_skipped;
+        self.joined += took.joined;
+        self.missing.extend(took.missing);
+    }
+
+    /// Adds the statistics of another part of the query.
+    pub fn add(&mut self, other: ScanStats) {
+        self.inspected.add(other.inspected);
+        self.bytes += other.bytes;
+        self.reads += other.reads;
+        self.blocks += other.blocks;
+        self.block_bytes += other.block_bytes;
+        self.blocks_outside += other.blocks_outside;
+        self.blocks_summarised += other.blocks_summarised;
+        self.row_groups += other.row_groups;
+        self.row_groups_skipped += other.row_groups_skipped;
+        self.jobs += other.jobs;
+        self.jobs_done += other.jobs_done;
+        self.joined += other.joined;
+        self.memory_bytes = self.memory_bytes.max(other.memory_bytes);
+        self.missing.extend(other.missing);
+        self.missing.sort();
+        self.missing.dedup();
+    }
+}
+
+/// The cost of one job.
+#[derive(Default)]
+pub(crate) struct JobStats {
+    pub(crate) inspected: Inspected,
+    pub(crate) bytes: u64,
+    pub(crate) reads: u64,
+    pub(crate) row_groups: u32,
+    pub(crate) row_groups_skipped: u32,
+    pub(crate) joined: u64,
+    pub(crate) missing: Vec<String>,
+}
