@@ -5,6 +5,7 @@ use std::sync::Arc;
 use query::budget::Budget;
 use shard::blocks::Blocks;
 
+use crate::caches::QueryCaches;
 use crate::fair_scheduler::FairScheduler;
 use crate::remote_scan::RemoteScanners;
 
@@ -13,6 +14,7 @@ use crate::remote_scan::RemoteScanners;
 pub struct QueryContext {
     /// Blocks, opened.
     pub blocks: Arc<Blocks>,
+    pub caches: Arc<QueryCaches>,
     /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
     /// Threads, most of which wait for the object store.

@@ -410,6 +410,7 @@ impl<W: ScanOperator> Shared<W> {
         Fetching {
             runtime: self.runtime.clone(),
             slot: Arc::clone(slot),
+            caches: Arc::clone(&self.context.caches),
             budget: budget.clone(),
         }
     }

@@ -6,6 +6,7 @@
 //!
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 
+pub mod caches;
 pub mod chunk;
 pub mod context;
 pub mod error;

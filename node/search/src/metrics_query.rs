@@ -119,7 +119,7 @@ pub async fn measure(
     let window = plan.intervals().window();
     let mut stats = ScanStats::default();
     let measuring = Arc::new(Measuring::new(plan, joining, observer));
-    let mut planner = ScanPlanner::new(snapshot, &context.blocks, window, joining, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, window, joining, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         measuring.stages.enter(stage);
         executor::run(snapshot, context, &measuring, jobs, &mut stats).await?;
@@ -134,8 +134,8 @@ pub async fn measure(
     context.budget.release(seen.held);
     if stats.missing.is_empty() && stats.row_groups_skipped == 0 && snapshot.hidden.is_empty() {
         context
-            .blocks
-            .shared_traces()
+            .caches
+            .shared_traces
             .know_doubles(&compared, |trace| seen.doubles.contains(trace));
     }
     stats.missing.extend(snapshot.thinned_note(window));

@@ -59,7 +59,7 @@ where
         observer,
     });
     let mut cut = None;
-    let mut planner = ScanPlanner::new(snapshot, &context.blocks, window, SplitTraceHandling::Apart, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Apart, &mut stats);
     while cut.is_none()
         && let Some((jobs, _)) = planner.next(&mut stats).await
     {

@@ -22,9 +22,10 @@ use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
-use shard::blocks::shared_traces::{FilteredBlock, Pair, pair};
 use shard::blocks::{Blocks, OpenBlock};
 
+use crate::caches::shared_traces::{FilteredBlock, Pair, SharedTraces, pair};
+use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
 use crate::snapshot::Snapshot;
@@ -57,6 +58,7 @@ type Opened = (Arc<BlockRecord>, Arc<OpenBlock>);
 pub(crate) struct ScanPlanner<'a> {
     snapshot: &'a Snapshot,
     blocks: &'a Blocks,
+    shared_traces: &'a SharedTraces,
     window: TimeRange,
     joining: SplitTraceHandling,
     /// Blocks in the window, newest first.
@@ -78,7 +80,7 @@ impl<'a> ScanPlanner<'a> {
     /// For a query about `window`. Opens nothing.
     pub(crate) fn new(
         snapshot: &'a Snapshot,
-        blocks: &'a Blocks,
+        context: &'a QueryContext,
         window: TimeRange,
         joining: SplitTraceHandling,
         stats: &mut ScanStats,
@@ -98,7 +100,8 @@ impl<'a> ScanPlanner<'a> {
         stats.blocks_outside = outside;
         Self {
             snapshot,
-            blocks,
+            blocks: &context.blocks,
+            shared_traces: &context.caches.shared_traces,
             window,
             joining,
             inside,
@@ -260,7 +263,7 @@ impl<'a> ScanPlanner<'a> {
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
 
-        let known = self.blocks.shared_traces();
+        let known = self.shared_traces;
         let tail_homes = shared_with_blocks(self.snapshot, &both, known);
         let mut tail = self.split_tails.clone();
         tail.extend(tail_homes.values().flatten().copied());
@@ -319,7 +322,7 @@ impl<'a> ScanPlanner<'a> {
 
     /// Per opened block the traces of which another block in the window, or the tail, may hold spans of the same time.
     async fn doubles(&mut self, inside: &[Opened], missing: &mut Vec<String>) -> SplitSet {
-        let (window, known) = (self.window, self.blocks.shared_traces());
+        let (window, known) = (self.window, self.shared_traces);
         let is_covered = |record: &BlockRecord| {
             window.covers(&TimeRange {
                 start_unix_nanos: record.min_unix_nanos,

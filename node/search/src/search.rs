@@ -125,8 +125,8 @@ async fn search_once(
     if let Some(trace) = plan.only_trace() {
         executor::run(snapshot, context, &search, vec![Job::Trace(trace)], &mut stats).await?;
     } else {
-        let (blocks, window) = (&context.blocks, plan.request().window);
-        let mut planner = ScanPlanner::new(snapshot, blocks, window, SplitTraceHandling::Whole, &mut stats);
+        let window = plan.request().window;
+        let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Whole, &mut stats);
         while let Some((jobs, stage)) = planner.next(&mut stats).await {
             let later = stage.later;
             search.stages.enter(stage);

@@ -87,7 +87,7 @@ pub async fn select(
         SplitTraceHandling::Apart
     };
     let (mut stats, selection) = (ScanStats::default(), Arc::<Mutex<Selection>>::default());
-    let mut planner = ScanPlanner::new(snapshot, &context.blocks, TimeRange::ALWAYS, joining, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, TimeRange::ALWAYS, joining, &mut stats);
     planner.only(match target {
         Target::Blocks(blocks) => blocks,
         Target::Live => &[],

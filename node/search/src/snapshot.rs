@@ -7,10 +7,9 @@
 
 use std::sync::Arc;
 
+use catalog::{BlockRecord, CatalogView};
 use model::{TenantId, TraceId};
 use query::source::TimeRange;
-
-use catalog::{BlockRecord, CatalogView};
 use shard::catalog_client::CatalogClient;
 use shard::head::{HeadChunk, StaleCatalog, Tail};
 use shard::shard_state::Shard;

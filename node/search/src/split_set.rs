@@ -8,7 +8,8 @@ use std::sync::Arc;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use shard::blocks::OpenBlock;
-use shard::blocks::shared_traces::FilteredBlock;
+
+use crate::caches::shared_traces::FilteredBlock;
 
 /// Traces in several places that other nodes are told of with each remote scan: 16 bytes each, beside megabytes of columns
 /// that they read for it.

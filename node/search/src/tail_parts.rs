@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TimeCoverage, TraceId};
-use shard::blocks::shared_traces::{FilteredBlock, PartKey, SharedTraces};
 use shard::head::{HeadChunk, Tail};
 use shard::spool::SpooledBlock;
 
+use crate::caches::shared_traces::{FilteredBlock, PartKey, SharedTraces};
 use crate::snapshot::Snapshot;
 
 /// A live table, or a block that waits for its upload.

@@ -52,7 +52,7 @@ pub async fn scan(
         stages: Stages::default(),
         joins: Mutex::default(),
     });
-    let mut planner = ScanPlanner::new(snapshot, &context.blocks, window, SplitTraceHandling::Whole, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Whole, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;

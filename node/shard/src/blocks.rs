@@ -4,13 +4,12 @@
 //! Invariants: a cache entry belongs to a block or index by its name, and neither ever changes, so nothing here goes
 //! stale; a section opened for a tenant was checked to be that tenant's.
 
-mod attributes;
-mod names;
 pub mod shared_traces;
 
+use std::any::Any;
 use std::path::Path as FilePath;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use block::summary::{Detail, Grain, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
@@ -21,11 +20,6 @@ use model::{BlockId, TenantId, TraceId};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use self::attributes::KnownAttributes;
-pub use self::names::NameList;
-use self::names::NameLists;
-use self::shared_traces::SharedTraces;
-use crate::decoded_cache::DecodedCache;
 use crate::error::{Error, Result};
 use crate::spool::{SpoolReader, SpooledBlock};
 use crate::store::Store;
@@ -35,12 +29,10 @@ use crate::store::Store;
 pub struct OpenBlock {
     block: Block,
     filters: Filters,
-    attributes: KnownAttributes,
     trace_filter: Arc<TraceFilter>,
-    /// `None` for a spooled block, which is another object in a moment.
-    decoded: Option<Arc<DecodedCache>>,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Keeps the file of a spooled block.
-    _spooled: Option<Arc<SpooledBlock>>,
+    spooled: Option<Arc<SpooledBlock>>,
 }
 
 impl OpenBlock {
@@ -63,9 +55,17 @@ impl OpenBlock {
         &self.filters
     }
 
-    /// The cache for this block's decoded columns.
-    pub fn decoded(&self) -> Option<&DecodedCache> {
-        self.decoded.as_deref()
+    /// Whether the block still waits for its upload, after which it is read under another name.
+    pub fn is_spooled(&self) -> bool {
+        self.spooled.is_some()
+    }
+
+    /// State that a reader derives from this block, evicted together with it. The reader bounds its size.
+    ///
+    /// Panics: if the block has an attachment of another type.
+    pub fn attachment<T: Any + Default + Send + Sync>(&self) -> &T {
+        let attachment = self.attachment.get_or_init(|| Box::new(T::default()));
+        attachment.downcast_ref().expect("a block has one type of attachment")
     }
 
     /// Whether the trace may be here.
@@ -138,38 +138,26 @@ pub struct Blocks {
     store: Store,
     reader: Arc<dyn RangeReader>,
     spool: Arc<dyn RangeReader>,
-    decoded: Arc<DecodedCache>,
-    names: Arc<NameLists>,
     open: Cache<BlockId, Arc<OpenBlock>, ByBytes>,
     indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
     /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
-    shared_traces: SharedTraces,
     unlistable: AtomicU64,
 }
 
 impl Blocks {
     /// Blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters in memory.
-    pub fn new(
-        store: Store,
-        reader: Arc<dyn RangeReader>,
-        decoded: Arc<DecodedCache>,
-        spool_dir: &FilePath,
-        cache_bytes: u64,
-    ) -> Result<Self> {
+    pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Result<Self> {
         Ok(Self {
             store,
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
-            decoded,
-            names: Arc::new(NameLists::new((cache_bytes / 8).max(1 << 20))),
             // About 300 KB per block of a million spans.
             open: Cache::with_weighter((cache_bytes / (256 << 10)).max(64) as usize, cache_bytes, ByBytes),
             // Beside it: some 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
             // Beside it: 4 bytes a trace.
             trace_filters: Cache::with_weighter(4096, (cache_bytes / 4).max(1 << 20), FilterByBytes),
-            shared_traces: SharedTraces::default(),
             unlistable: AtomicU64::new(0),
         })
     }
@@ -272,9 +260,8 @@ impl Blocks {
             block,
             trace_filter: Arc::new(filters.of_traces()),
             filters,
-            attributes: KnownAttributes::new(Arc::clone(&self.names)),
-            decoded: spooled.is_none().then(|| Arc::clone(&self.decoded)),
-            _spooled: spooled,
+            attachment: OnceLock::new(),
+            spooled,
         }))
     }
 
@@ -311,11 +298,6 @@ impl Blocks {
         }
     }
 
-    /// Results of comparing traces that lie in several places.
-    pub fn shared_traces(&self) -> &SharedTraces {
-        &self.shared_traces
-    }
-
     /// How often a damaged block had to be taken for one that may hold any trace.
     pub fn unlistable(&self) -> u64 {
         self.unlistable.load(Ordering::Relaxed)
@@ -327,7 +309,6 @@ impl Blocks {
 
     /// Bytes of indexes and filters in memory.
     pub fn cached_bytes(&self) -> u64 {
-        let names = self.names.bytes() as u64;
-        self.open.weight() + self.indexes.weight() + self.trace_filters.weight() + names
+        self.open.weight() + self.indexes.weight() + self.trace_filters.weight()
     }
 }

@@ -12,7 +12,6 @@ pub mod circuit_breaker;
 pub mod column_cache;
 pub mod command;
 pub mod compaction;
-pub mod decoded_cache;
 pub mod dedup;
 pub mod disk_cache;
 pub mod error;

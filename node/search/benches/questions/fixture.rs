@@ -22,6 +22,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
+use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::metrics_query::measure;
@@ -33,7 +34,6 @@ use shard::catalog_client::LocalCatalog;
 use shard::circuit_breaker::WatchedReader;
 use shard::column_cache::ColumnCache;
 use shard::command::ShardCommand;
-use shard::decoded_cache::DecodedCache;
 use shard::flush::Flusher;
 use shard::shard_state::{Shard, ShardOptions};
 use shard::store::Store;
@@ -99,10 +99,11 @@ pub struct Fixture {
     shard: Arc<Shard>,
     catalog: Arc<LocalCatalog>,
     tenant: TenantId,
-    /// Keeps columns as they are stored.
-    pub stored: Arc<Blocks>,
-    /// A reader that caches decoded columns.
-    pub decoded: Arc<Blocks>,
+    blocks: Arc<Blocks>,
+    /// Caches no decoded columns.
+    pub stored: Arc<QueryCaches>,
+    /// Caches all decoded columns.
+    pub decoded: Arc<QueryCaches>,
     _dir: tempfile::TempDir,
 }
 
@@ -136,14 +137,15 @@ impl Fixture {
         };
         let shard = Arc::new(Shard::starting_after(group, LogIndex(0), options));
         let store = Store::new(Arc::new(InMemory::new()), Path::from("cluster"));
-        let stored = open_blocks(&store, &spool_dir, 0);
+        let blocks = open_blocks(&store, &spool_dir);
         let world = Self {
             runtime: tokio::runtime::Builder::new_current_thread().build().unwrap(),
             shard: Arc::clone(&shard),
             catalog: Arc::clone(&catalog),
             tenant: TenantId::single(),
-            decoded: open_blocks(&store, &spool_dir, CACHE_BYTES),
-            stored: Arc::clone(&stored),
+            decoded: Arc::new(QueryCaches::new(CACHE_BYTES, 64 << 20)),
+            stored: Arc::new(QueryCaches::new(0, 64 << 20)),
+            blocks: Arc::clone(&blocks),
             _dir: dir,
         };
         let mut costs = Costs::default();
@@ -172,7 +174,7 @@ impl Fixture {
             reads: Arc::new(WatchedReader::new(reader, clock)),
             store,
             catalog,
-            blocks: stored,
+            blocks,
             new_block_id,
         };
         let began = cpu_nanos();
@@ -192,10 +194,11 @@ impl Fixture {
     }
 
     /// Asks as a node with one CPU does, from the text on. Gives how many traces or series were found.
-    pub fn ask(&self, blocks: &Arc<Blocks>, ask: &Ask) -> usize {
+    pub fn ask(&self, caches: &Arc<QueryCaches>, ask: &Ask) -> usize {
         let snapshot = self.snapshot();
         let context = QueryContext {
-            blocks: Arc::clone(blocks),
+            blocks: Arc::clone(&self.blocks),
+            caches: Arc::clone(caches),
             scheduler: FairScheduler::new(1, Arc::new(SystemClock(Instant::now()))),
             threads: 1,
             budget: Budget::default(),
@@ -237,7 +240,7 @@ impl Fixture {
                 answer.partial.finish(&plan, &Budget::default()).unwrap().series.len()
             }
             Ask::Trace(id) => {
-                let finding = whole_trace(&snapshot, blocks, *id, TraceSources::ALL, u64::MAX);
+                let finding = whole_trace(&snapshot, &self.blocks, *id, TraceSources::ALL, u64::MAX);
                 let whole = self.runtime.block_on(finding);
                 assert!(whole.missing.is_empty(), "{:?}", whole.missing);
                 return whole.spans.len();
@@ -248,12 +251,11 @@ impl Fixture {
     }
 }
 
-fn open_blocks(store: &Store, spool_dir: &FilePath, decoded_bytes: u64) -> Arc<Blocks> {
+fn open_blocks(store: &Store, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(StoreReader::new(Arc::clone(store.inner())));
     let reader = Arc::new(JoiningReader::new(reader));
     let reader = Arc::new(ColumnCache::new(reader, CACHE_BYTES));
-    let decoded = Arc::new(DecodedCache::new(decoded_bytes));
-    Arc::new(Blocks::new(store.clone(), reader, decoded, spool_dir, 64 << 20).unwrap())
+    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20).unwrap())
 }
 
 pub enum Ask {

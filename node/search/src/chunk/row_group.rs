@@ -2,10 +2,11 @@
 //!
 //! Columns are fetched when they are first asked for, or prefetched together if the query announces them
 //! ([`Chunk::expect`]), and kept decoded while the chunk lives, so a filter that finds nothing costs only its own
-//! column; longer in the [`shard::decoded_cache`], where other queries find them. Fetching waits for the object store:
+//! column; longer in the [`crate::caches::decoded_cache`], where other queries find them. Fetching waits for the object store:
 //! a chunk is therefore used on a thread that may block, never on the async runtime's own.
 
 mod ahead;
+mod attributes;
 mod messages;
 mod sorted;
 
@@ -23,12 +24,14 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, TimeRange, TraceRows};
 use query::value::Static;
-use shard::blocks::{NameList, OpenBlock};
-use shard::decoded_cache::{Decoded, Key, Part, Traces, Trees};
+use shard::blocks::OpenBlock;
 
 pub(crate) use self::ahead::expect_of_all;
 use super::nested;
 use super::{SCOPE_NAME, SCOPE_VERSION, corrupt};
+use crate::caches::QueryCaches;
+use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
+use crate::caches::names::NameList;
 use crate::fair_scheduler::CpuSlot;
 
 /// If at most one in this many rows of a column is wanted, only those rows are decoded. Otherwise the whole column is
@@ -50,6 +53,7 @@ pub struct Fetching {
     pub slot: Arc<CpuSlot>,
     /// Charged for fetched bytes and for the memory of decoded columns.
     pub budget: Budget,
+    pub caches: Arc<QueryCaches>,
 }
 
 impl Fetching {
@@ -150,7 +154,7 @@ impl RowGroupChunk {
 
     /// A part from the block's cache, charged as if it were read; `None` on a miss.
     fn kept(&self, part: &Part) -> query::Result<Option<Decoded>> {
-        let Some((cache, key)) = self.block.decoded().zip(self.key(part)) else {
+        let Some((cache, key)) = self.cache_entry(part) else {
             return Ok(None);
         };
         let Some(kept) = cache.get(&key) else { return Ok(None) };
@@ -160,7 +164,7 @@ impl RowGroupChunk {
 
     /// A part that had to be decoded when [`RowGroupChunk::decoded_bytes`] were `before`.
     fn keep(&self, part: &Part, decoded: Decoded, before: u64) {
-        if let Some((cache, key)) = self.block.decoded().zip(self.key(part)) {
+        if let Some((cache, key)) = self.cache_entry(part) {
             cache.keep(key, decoded, self.decoded_bytes() - before);
         }
     }
@@ -169,13 +173,18 @@ impl RowGroupChunk {
         self.decoded.load(Ordering::Relaxed)
     }
 
-    fn key(&self, part: &Part) -> Option<Key> {
+    /// Where `part` is cached; `None` for a spooled block, which will soon be read under another name.
+    fn cache_entry(&self, part: &Part) -> Option<(&DecodedCache, Key)> {
+        if self.block.is_spooled() {
+            return None;
+        }
         let fence = self.block.index().fences().get(self.group)?;
-        Some(Key {
+        let key = Key {
             object: Arc::clone(self.block.block().object()),
             offset: fence.offset,
             part: part.clone(),
-        })
+        };
+        Some((&self.fetching.caches.decoded, key))
     }
 
     /// Fetches columns and decodes them; fetches them once more if they turn out to be damaged.
@@ -220,7 +229,7 @@ impl RowGroupChunk {
         if scope != Scope::Resource || **key != *"service.name" {
             return Ok(false);
         }
-        let owners = self.block.owner_values(scope, key).map_err(read_error)?;
+        let owners = self.owner_values(scope, key)?;
         Ok(owners.is_some_and(|owners| match &*owners {
             Dict::Values(values) => values.iter().all(|value| matches!(value, Some(Value::String(_)))),
             Dict::Bytes { .. } => false,
@@ -278,7 +287,7 @@ impl RowGroupChunk {
             }
             ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => self.field(Field::Service),
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                match self.block.owner_values(*scope, key).map_err(read_error)? {
+                match self.owner_values(*scope, key)? {
                     Some(owners) => self.resource_field(resource_of(*scope), &owners),
                     None => Ok(Vec::new()),
                 }
@@ -373,7 +382,7 @@ impl RowGroupChunk {
     }
 
     fn is_kept(&self, part: &Part) -> bool {
-        let place = self.block.decoded().zip(self.key(part));
+        let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
     }
 
@@ -407,7 +416,7 @@ impl RowGroupChunk {
             }
             ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => &[Field::Service],
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                let Some(owners) = self.block.owner_values(*scope, key).map_err(read_error)? else {
+                let Some(owners) = self.owner_values(*scope, key)? else {
                     return Ok(Some(Vec::new()));
                 };
                 let field = resource_of(*scope);
@@ -663,7 +672,7 @@ impl Chunk for RowGroupChunk {
                 !index.catalogue_is_whole() || types.iter().any(holds)
             }
             (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => {
-                let Ok(values) = self.block.owner_values(*scope, key) else {
+                let Ok(values) = self.owner_values(*scope, key) else {
                     return true;
                 };
                 values.is_some_and(|dict| match &*dict {
@@ -733,7 +742,7 @@ impl Chunk for RowGroupChunk {
             Scope::Span if !index.lists_span_keys() => self.group,
             Scope::Span | Scope::Resource | Scope::Instrumentation => 0,
         };
-        if let Some(known) = self.block.known_keys(group, scope) {
+        if let Some(known) = self.known_keys(group, scope) {
             return Ok(known);
         }
         let mut keys = match scope {
@@ -750,6 +759,6 @@ impl Chunk for RowGroupChunk {
         };
         keys.sort_unstable();
         keys.dedup();
-        Ok(self.block.know_keys(group, scope, keys))
+        Ok(self.know_keys(group, scope, keys))
     }
 }

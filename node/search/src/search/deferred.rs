@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use query::Find;
 use query::answer::Place;
-
 use shard::blocks::OpenBlock;
 
 /// Finds of one row group.

@@ -21,6 +21,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest, SeriesSet};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
+use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::metrics_query::{MetricsAnswer, measure};
@@ -35,7 +36,6 @@ use shard::catalog_client::{CatalogClient, LocalCatalog};
 use shard::circuit_breaker::WatchedReader;
 use shard::command::ShardCommand;
 use shard::compaction::{Compactor, CompactorOptions};
-use shard::decoded_cache::DecodedCache;
 use shard::flush::Flusher;
 use shard::shard_state::{Appended, Shard, ShardOptions};
 use shard::store::Store;
@@ -63,6 +63,7 @@ pub(crate) struct Fixture {
     pub(crate) flusher: Flusher,
     pub(crate) catalog: Arc<LocalCatalog>,
     pub(crate) blocks: Arc<Blocks>,
+    caches: Arc<QueryCaches>,
     pub(crate) tenant: TenantId,
     /// Who else looks at blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
@@ -123,6 +124,7 @@ impl Fixture {
             flusher,
             catalog,
             blocks,
+            caches: empty_caches(),
             tenant: TenantId::single(),
             scanners: None,
             day_sums: DaySums::new(128 << 20),
@@ -136,6 +138,7 @@ impl Fixture {
     pub(crate) fn close_blocks(&mut self) {
         let reads = Arc::clone(&self.flusher.reads);
         self.blocks = open_blocks(&self.flusher.store, reads, &self.dir.path().join("spool"));
+        self.caches = empty_caches();
     }
 
     /// Forgets it too, and reads blocks another way from now on.
@@ -170,6 +173,7 @@ impl Fixture {
     pub(crate) fn context(&self, budget: Budget) -> QueryContext {
         QueryContext {
             blocks: Arc::clone(&self.blocks),
+            caches: Arc::clone(&self.caches),
             scheduler: FairScheduler::new(2, Arc::new(ManualClock::at(NOW))),
             threads: 3,
             budget,
@@ -314,10 +318,13 @@ impl Fixture {
     }
 }
 
+fn empty_caches() -> Arc<QueryCaches> {
+    Arc::new(QueryCaches::new(64 << 20, 64 << 20))
+}
+
 fn open_blocks(store: &Store, reads: Arc<WatchedReader>, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(JoiningReader::new(reads));
-    let decoded = Arc::new(DecodedCache::new(64 << 20));
-    Arc::new(Blocks::new(store.clone(), reader, decoded, spool_dir, 64 << 20).unwrap())
+    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20).unwrap())
 }
 
 /// A plan without exemplars.

@@ -42,6 +42,6 @@ mod trace_indexes;
 
 // The fixture belongs to `shard`, whose modules it names as its own.
 use shard::{
-    Error, Result, blocks, catalog_checkpoint, catalog_client, compaction, decoded_cache, flush, garbage_collector,
-    housekeeping, retention, spool, store, trace_index,
+    Error, Result, blocks, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector, housekeeping,
+    retention, spool, store, trace_index,
 };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use query::budget::{Budget, Limits};
 use query::source::TimeRange;
+use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::scan::scan;
@@ -44,6 +45,7 @@ async fn one_block_is_looked_at_by_as_many_threads_as_may_compute() {
     let snapshot = Arc::new(Snapshot::take(&*fixture.catalog, &[], &calm).await.unwrap());
     let context = QueryContext {
         blocks: Arc::clone(&fixture.blocks),
+        caches: Arc::new(QueryCaches::new(64 << 20, 64 << 20)),
         scheduler: FairScheduler::new(at_once, fixture.clock.clone()),
         threads: 2 * at_once,
         budget: Budget::new(Limits::default()),

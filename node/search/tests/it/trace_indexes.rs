@@ -16,7 +16,6 @@ use search::snapshot::Snapshot;
 use search::trace::{TraceSources, WholeTrace, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
-use shard::decoded_cache::DecodedCache;
 use shard::trace_index::{ExistingIndex, Indexer, Outcome, PlannedIndex, UNCOVERED_MAX, choose};
 use tokio::sync::oneshot;
 
@@ -212,7 +211,6 @@ fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<InStep>) {
     let blocks = Blocks::new(
         fixture.store.clone(),
         Arc::clone(&reader) as _,
-        Arc::new(DecodedCache::new(1 << 20)),
         fixture.dir.path(),
         64 << 20,
     );

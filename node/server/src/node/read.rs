@@ -64,7 +64,7 @@ impl ReadPath {
             Arc::clone(ring),
             Arc::clone(&tails),
             Arc::clone(router),
-            Arc::clone(&storage.stored.blocks),
+            &storage.stored,
             transport,
         ));
         Self {

@@ -115,7 +115,7 @@ impl Storage {
                 blocks: Arc::clone(&stored.blocks),
                 reads: Arc::clone(&stored.reads),
                 columns: Arc::clone(&stored.columns),
-                decoded: Arc::clone(&stored.decoded),
+                query_caches: Arc::clone(&stored.query_caches),
                 on_disk: stored.on_disk.clone(),
                 wal: self.wal.clone(),
                 damaged_log: Arc::clone(&self.damaged_log),

@@ -10,7 +10,6 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::blocks::Blocks;
-use crate::decoded_cache::DecodedCache;
 use crate::disk_cache::{DiskCache, FreeBytes};
 use crate::housekeeping::fixture::faults::{Lose, Refuse};
 use crate::housekeeping::fixture::{DAY, Fixture, GROUP, HOUR, SECOND, START, Span, tenant, trace};
@@ -485,9 +484,8 @@ async fn cached_parts_of_what_was_forgotten_go_too() {
     let free: FreeBytes = Arc::new(|| Ok(u64::MAX));
     let cache = DiskCache::open(Arc::new(StoreReader::new(store)), dir.path(), 1 << 30, free).unwrap();
     let cache = Arc::new(cache);
-    let decoded = Arc::new(DecodedCache::new(1 << 20));
     let reader = Arc::clone(&cache) as _;
-    let blocks = Blocks::new(fixture.store.clone(), reader, decoded, fixture.dir.path(), 1 << 20).unwrap();
+    let blocks = Blocks::new(fixture.store.clone(), reader, fixture.dir.path(), 1 << 20).unwrap();
     for record in fixture.view().blocks_of(&a) {
         blocks.open(&fixture.view(), record).await.unwrap();
     }

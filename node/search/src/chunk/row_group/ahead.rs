@@ -7,8 +7,8 @@ use futures::StreamExt as _;
 use model::Scope;
 use query::source::{ColumnRef, Expected};
 
-use super::{HINTS_OF_SHARED_IDS, RowGroupChunk, read_error};
-use shard::decoded_cache::Part;
+use super::{HINTS_OF_SHARED_IDS, RowGroupChunk};
+use crate::caches::decoded_cache::Part;
 
 /// Row groups of which columns are fetched side by side.
 const READS_AT_ONCE: usize = 16;
@@ -124,7 +124,7 @@ impl RowGroupChunk {
             }
             ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => Field::Service,
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                if self.block.owner_values(*scope, key).map_err(read_error)?.is_none() {
+                if self.owner_values(*scope, key)?.is_none() {
                     return Ok(());
                 }
                 match scope {

@@ -8,9 +8,9 @@ use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
 use query::source::{Chunk as _, ColumnRef};
-use shard::blocks::NameList;
 
 use super::{RowGroupChunk, TailAttributes};
+use crate::caches::names::NameList;
 use crate::chunk::corrupt;
 use crate::chunk::nested::{self, Nested, RawRows, ResourceField};
 
@@ -46,7 +46,7 @@ impl RowGroupChunk {
         if let Some(listed) = self.listed_keys(scope) {
             return listed.binary_search_by(|known| (**known).cmp(key.as_bytes())).is_err();
         }
-        let known = self.block.known_keys(self.group, scope);
+        let known = self.known_keys(self.group, scope);
         known.is_some_and(|keys| !keys.contains(key))
     }
 
@@ -63,12 +63,12 @@ impl RowGroupChunk {
     pub(super) fn nested_keys(&self, scope: Scope) -> query::Result<NameList> {
         let listed = self.listed_keys(scope);
         let group = if listed.is_some() { 0 } else { self.group };
-        if let Some(known) = self.block.known_keys(group, scope) {
+        if let Some(known) = self.known_keys(group, scope) {
             return Ok(known);
         }
         if let Some(listed) = listed {
             let texts = listed.iter().filter_map(|key| std::str::from_utf8(key).ok());
-            return Ok(self.block.know_keys(group, scope, texts.map(Arc::from).collect()));
+            return Ok(self.know_keys(group, scope, texts.map(Arc::from).collect()));
         }
         let (field, nested) = match scope {
             Scope::Event => (Field::Events, Nested::Events),
@@ -86,7 +86,7 @@ impl RowGroupChunk {
             nested::nested_keys(raw, nested).map_err(|error| corrupt("events or links of a block", error))?;
         keys.sort_unstable();
         keys.dedup();
-        Ok(self.block.know_keys(group, scope, keys))
+        Ok(self.know_keys(group, scope, keys))
     }
 
     /// Keys in the tail, if some of them found no room in the block's catalogue.

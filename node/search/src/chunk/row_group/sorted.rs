@@ -8,8 +8,8 @@ use model::Scope;
 use model::column::{Dict, Seconds, Sorted, Verdict};
 use query::source::{ColumnRef, Distinct};
 
-use super::{RowGroupChunk, read_error, resource_of};
-use shard::decoded_cache::{Decoded, Part};
+use super::{RowGroupChunk, resource_of};
+use crate::caches::decoded_cache::{Decoded, Part};
 
 type Judge<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
 
@@ -42,7 +42,7 @@ impl RowGroupChunk {
             }
             ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => Field::Service,
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                let Some(owners) = self.block.owner_values(*scope, key).map_err(read_error)? else {
+                let Some(owners) = self.owner_values(*scope, key)? else {
                     return Ok(Some(self.no_rows()));
                 };
                 let field = resource_of(*scope);

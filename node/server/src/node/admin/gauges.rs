@@ -7,11 +7,11 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
+use search::caches::QueryCaches;
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient;
 use shard::circuit_breaker::WatchedReader;
 use shard::column_cache::ColumnCache;
-use shard::decoded_cache::DecodedCache;
 use shard::disk_cache::DiskCache;
 use shard::housekeeping::HousekeepingMetrics;
 use wal::Wal;
@@ -26,7 +26,7 @@ pub(crate) struct Gauges {
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) reads: Arc<WatchedReader>,
     pub(crate) columns: Arc<ColumnCache>,
-    pub(crate) decoded: Arc<DecodedCache>,
+    pub(crate) query_caches: Arc<QueryCaches>,
     /// None where the store is on this node's disk.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
     pub(crate) wal: Wal,
@@ -88,7 +88,7 @@ impl Collector for Gauges {
             (
                 "block_cache_bytes",
                 "Indexes and filters of blocks in memory",
-                self.blocks.cached_bytes(),
+                self.blocks.cached_bytes() + self.query_caches.name_bytes(),
             ),
             (
                 "column_cache_bytes",
@@ -98,7 +98,7 @@ impl Collector for Gauges {
             (
                 "decoded_cache_bytes",
                 "Decoded columns of blocks in memory",
-                self.decoded.kept_bytes(),
+                self.query_caches.decoded.kept_bytes(),
             ),
             (
                 "read_cache_bytes",
@@ -262,12 +262,12 @@ impl Collector for Gauges {
             (
                 "decoded_cache_hits",
                 "Columns of row groups that were decoded before",
-                self.decoded.hits(),
+                self.query_caches.decoded.hits(),
             ),
             (
                 "decoded_cache_misses",
                 "Columns of row groups that had to be decoded",
-                self.decoded.misses(),
+                self.query_caches.decoded.misses(),
             ),
             (
                 "read_cache_hits",

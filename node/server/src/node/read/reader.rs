@@ -18,6 +18,7 @@ use model::{TenantId, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
 use query::metrics::MetricsPartial;
+use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::remote_scan::{RemoteScanRequest, RemoteScanners};
@@ -35,6 +36,7 @@ use super::scan_peers::{PeerBackoff, ScanPeers};
 use crate::api_error::{ApiError, Kind};
 use crate::app::NodeContext;
 use crate::node::membership::ring::RingClient;
+use crate::node::storage::stored_blocks::StoredBlocks;
 use crate::node::write::router::Router;
 use crate::peer::PeerTransport;
 use crate::progress::OnProgress;
@@ -64,6 +66,7 @@ pub(crate) struct Reader {
     /// Knows the leader of each shard.
     pub(super) router: Arc<Router>,
     pub(crate) blocks: Arc<Blocks>,
+    pub(crate) caches: Arc<QueryCaches>,
     pub(super) scheduler: Arc<FairScheduler>,
     threads: usize,
     /// The memory pool shared by all queries.
@@ -109,7 +112,7 @@ impl Reader {
         ring: Arc<RingClient>,
         tails: Arc<LiveTails>,
         router: Arc<Router>,
-        blocks: Arc<Blocks>,
+        stored: &StoredBlocks,
         peers: Option<PeerTransport>,
     ) -> Self {
         let settings = &common.settings;
@@ -117,7 +120,8 @@ impl Reader {
             ring,
             tails,
             router,
-            blocks,
+            blocks: Arc::clone(&stored.blocks),
+            caches: Arc::clone(&stored.query_caches),
             scheduler,
             threads: (at_once(settings) * THREADS_PER_CPU).min(THREADS_MAX),
             memory: Arc::new(SharedMemory::new(common.budgets.queries.bytes(), "memory.queries")),
@@ -210,6 +214,7 @@ impl Reader {
         let cancel = CancelOnDrop(budget.clone());
         let context = QueryContext {
             blocks: Arc::clone(&self.blocks),
+            caches: Arc::clone(&self.caches),
             scheduler: Arc::clone(&self.scheduler),
             threads: self.threads,
             budget,

@@ -80,6 +80,7 @@ impl Host for Reader {
         };
         QueryContext {
             blocks: Arc::clone(&self.blocks),
+            caches: Arc::clone(&self.caches),
             scheduler: Arc::clone(&self.scheduler),
             threads: BACKGROUND_THREADS,
             budget: Budget::sharing(limits, vec![Arc::clone(&self.memory)]),

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use block::{JoiningReader, RangeReader};
 use object_store::ObjectStore;
+use search::caches::QueryCaches;
 use settings::storage::StorageType;
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
 use shard::circuit_breaker::WatchedReader;
 use shard::column_cache::ColumnCache;
-use shard::decoded_cache::DecodedCache;
 use shard::disk_cache::DiskCache;
 use shard::store::Store;
 
@@ -30,7 +30,7 @@ pub(crate) struct StoredBlocks {
     pub(crate) columns: Arc<ColumnCache>,
     /// `None` where the store is on this node's disk.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
-    pub(crate) decoded: Arc<DecodedCache>,
+    pub(crate) query_caches: Arc<QueryCaches>,
     pub(crate) blocks: Arc<Blocks>,
 }
 
@@ -58,11 +58,9 @@ impl StoredBlocks {
             on_disk.clone().map_or(joining, |cache| cache as _),
             stored_max,
         ));
-        let decoded = Arc::new(DecodedCache::new(decoded_max));
         let blocks = Arc::new(Blocks::new(
             store.clone(),
             Arc::clone(&columns) as _,
-            Arc::clone(&decoded),
             spool_dir,
             common.budgets.block_cache.bytes(),
         )?);
@@ -71,7 +69,7 @@ impl StoredBlocks {
             reads,
             columns,
             on_disk,
-            decoded,
+            query_caches: Arc::new(QueryCaches::new(decoded_max, common.budgets.block_cache.bytes())),
             blocks,
         })
     }

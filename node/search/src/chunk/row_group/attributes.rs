@@ -7,8 +7,8 @@ use model::Scope;
 use model::column::Dict;
 use parking_lot::Mutex;
 
-use super::OpenBlock;
-use super::names::{NameList, NameLists, Remembered};
+use super::{RowGroupChunk, read_error};
+use crate::caches::names::{NameList, Remembered};
 
 /// Per scope and key: one value per owner, or `None` when no owner has the attribute.
 type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
@@ -21,33 +21,29 @@ const OWNER_KEYS_MAX: usize = 256;
 /// … and their values together, 32 bytes or more each: a block may have as many resources as spans.
 const OWNER_VALUES_MAX: usize = 64 * 1024;
 
-/// See the module's documentation.
-#[derive(Debug)]
-pub(super) struct KnownAttributes {
+/// Attached to an open block, and shared by all its row groups.
+#[derive(Debug, Default)]
+struct KnownAttributes {
     owner_values: Mutex<OwnerValues>,
     keys: Mutex<KnownKeys>,
-    lists: Arc<NameLists>,
 }
 
-impl KnownAttributes {
-    /// An empty cache.
-    pub(super) fn new(lists: Arc<NameLists>) -> Self {
-        Self {
-            owner_values: Mutex::default(),
-            keys: Mutex::default(),
-            lists,
-        }
+impl RowGroupChunk {
+    fn known(&self) -> &KnownAttributes {
+        self.block.attachment()
     }
-}
 
-impl OpenBlock {
     /// Values of a resource or scope attribute per owner, decoded once.
-    pub fn owner_values(&self, scope: Scope, key: &Arc<str>) -> block::Result<Option<Arc<Dict>>> {
-        if let Some(known) = self.attributes.owner_values.lock().get(&(scope, Arc::clone(key))) {
+    pub(super) fn owner_values(&self, scope: Scope, key: &Arc<str>) -> query::Result<Option<Arc<Dict>>> {
+        if let Some(known) = self.known().owner_values.lock().get(&(scope, Arc::clone(key))) {
             return Ok(known.clone());
         }
-        let values = self.index().owner_values(scope, key.as_bytes())?;
-        let mut known = self.attributes.owner_values.lock();
+        let values = self
+            .block
+            .index()
+            .owner_values(scope, key.as_bytes())
+            .map_err(read_error)?;
+        let mut known = self.known().owner_values.lock();
         // Queries choose the keys, so the cache must be bounded against ever new ones.
         let owners = values.as_ref().map_or(1, |values| values.view().len().max(1));
         if known.len() >= OWNER_KEYS_MAX.min(OWNER_VALUES_MAX / owners) {
@@ -58,15 +54,15 @@ impl OpenBlock {
     }
 
     /// Keys of the attributes that a scope has in a row group, ascending, if they were looked through before.
-    pub fn known_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
-        let known = self.attributes.keys.lock().get(&(group, scope)).map(Weak::clone)?;
-        self.attributes.lists.find(&known)
+    pub(super) fn known_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
+        let known = self.known().keys.lock().get(&(group, scope)).map(Weak::clone)?;
+        self.fetching.caches.names.find(&known)
     }
 
     /// Remembers such keys as long as there is room.
-    pub fn know_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
-        let (list, known) = self.attributes.lists.keep(self.index().tenant(), keys);
-        self.attributes.keys.lock().insert((group, scope), known);
+    pub(super) fn know_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
+        let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
+        self.known().keys.lock().insert((group, scope), known);
         list
     }
 }

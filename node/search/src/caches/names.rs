@@ -14,7 +14,7 @@ use model::TenantId;
 use parking_lot::Mutex;
 
 /// Names, ascending and each once.
-pub type NameList = Arc<[Arc<str>]>;
+pub(crate) type NameList = Arc<[Arc<str>]>;
 
 /// Memory overhead per name: its list slot, reference counts and allocator overhead.
 const NAME_BYTES: usize = 48;
@@ -22,14 +22,14 @@ const LIST_BYTES: usize = 256;
 
 /// A list that is kept, with when it was used last.
 #[derive(Debug)]
-pub(super) struct Remembered {
+pub(crate) struct Remembered {
     names: NameList,
     used: AtomicU64,
 }
 
 /// See the module's documentation.
 #[derive(Debug)]
-pub(super) struct NameLists {
+pub(crate) struct NameLists {
     bytes_max: usize,
     kept: Mutex<Kept>,
     /// Counts uses.
@@ -68,7 +68,7 @@ impl TenantLists {
 
 impl NameLists {
     /// Keeps at most `bytes_max`.
-    pub(super) fn new(bytes_max: u64) -> Self {
+    pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
             kept: Mutex::default(),
@@ -77,13 +77,13 @@ impl NameLists {
     }
 
     /// Bytes of all lists.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.kept.lock().bytes
     }
 
     /// Keeps a list of a tenant's, or finds that the same is there already. One that has no room is given back all the same,
     /// and forgotten with its last user.
-    pub(super) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<Remembered>) {
+    pub(crate) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<Remembered>) {
         let now = self.now.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.kept.lock();
         let Kept { tenants, bytes } = &mut *kept;
@@ -114,7 +114,7 @@ impl NameLists {
     }
 
     /// A list that was kept, if it still is.
-    pub(super) fn find(&self, known: &Weak<Remembered>) -> Option<NameList> {
+    pub(crate) fn find(&self, known: &Weak<Remembered>) -> Option<NameList> {
         let known = known.upgrade()?;
         known
             .used
