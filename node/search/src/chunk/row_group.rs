@@ -5,9 +5,10 @@
 //! column; longer in the [`crate::caches::decoded_cache`], where other queries find them. Fetching waits for the object store:
 //! a chunk is therefore used on a thread that may block, never on the async runtime's own.
 
-mod ahead;
 mod attributes;
 mod messages;
+mod prefetch;
+mod pruning;
 mod sorted;
 
 use std::borrow::Cow;
@@ -15,20 +16,19 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use block::{AttributeKey, Columns, Field, RowGroup};
+use block::{Columns, Field, RowGroup};
 use futures::FutureExt as _;
 use hashbrown::HashMap;
 use model::column::{Column, ColumnCow, ColumnView, Dict, OwnedValues, Rows, Seconds, Sorted, Values, Verdict};
-use model::{Scope, TraceId, Value, ValueType};
+use model::{Scope, Value};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, TimeRange, TraceRows};
 use query::value::Static;
 use shard::blocks::OpenBlock;
 
-pub(crate) use self::ahead::expect_of_all;
-use super::nested;
-use super::{SCOPE_NAME, SCOPE_VERSION, corrupt};
+pub(crate) use self::prefetch::expect_of_all;
+use super::{SCOPE_NAME, SCOPE_VERSION};
 use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
 use crate::caches::names::NameList;
@@ -434,20 +434,6 @@ impl RowGroupChunk {
     }
 }
 
-/// False only if a stored value and one that a query wants cannot be equal.
-fn may_equal(held: &Value, wanted: &Static) -> bool {
-    match (held, wanted) {
-        (Value::String(held), Static::Str(wanted)) => **held == **wanted,
-        (Value::Bool(held), Static::Bool(wanted)) => held == wanted,
-        (Value::Empty, _)
-        | (Value::String(_), Static::Int(_) | Static::Float(_) | Static::Bool(_))
-        | (Value::Int(_) | Value::Double(_), Static::Str(_) | Static::Bool(_))
-        | (Value::Bool(_), Static::Str(_) | Static::Int(_) | Static::Float(_)) => false,
-        // Lists hold values; maps and bytes are texts to a query.
-        _ => true,
-    }
-}
-
 /// The column that says which resource or instrumentation scope a row belongs to.
 fn resource_of(scope: Scope) -> Field {
     match scope {
@@ -641,73 +627,11 @@ impl Chunk for RowGroupChunk {
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
-        let (index, filters) = (self.block.index(), self.block.filters());
-        match (column, value) {
-            (ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key), _) => !self.lacks_nested(*scope, key),
-            (ColumnRef::Attribute(Scope::Span, key), _)
-                if RowGroup::attribute_columns(index, self.group, key.as_bytes()).is_empty() =>
-            {
-                false
-            }
-            (ColumnRef::TraceId, Static::Str(text)) => TraceId::parse_hex(text).is_none_or(|trace| {
-                index.groups_of_trace(&trace).contains(&self.group) && filters.may_contain_trace(&trace)
-            }),
-            (ColumnRef::Attribute(Scope::Span, key), Static::Str(text)) => {
-                let attribute = AttributeKey::new(key.as_bytes(), ValueType::String);
-                let raw = AttributeKey::new(key.as_bytes(), ValueType::Raw);
-                // An array may hold the text; arrays have no filter.
-                filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
-            }
-            // Numbers have no filter: only whether there are any is known.
-            (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
-                let types: &[ValueType] = match value {
-                    Static::Bool(_) => &[ValueType::Bool, ValueType::Raw],
-                    _ => &[ValueType::Int, ValueType::Double, ValueType::Raw],
-                };
-                let holds = |value_type: &ValueType| {
-                    index
-                        .catalogue_entry(&AttributeKey::new(key.as_bytes(), *value_type))
-                        .is_some()
-                };
-                !index.catalogue_is_whole() || types.iter().any(holds)
-            }
-            (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => {
-                let Ok(values) = self.owner_values(*scope, key) else {
-                    return true;
-                };
-                values.is_some_and(|dict| match &*dict {
-                    Dict::Values(values) => values.iter().flatten().any(|held| may_equal(held, value)),
-                    Dict::Bytes { .. } => true,
-                })
-            }
-            (ColumnRef::Name, Static::Str(text)) => index
-                .names()
-                .is_none_or(|names| names.binary_search_by(|name| (**name).cmp(text.as_bytes())).is_ok()),
-            _ => true,
-        }
+        self.may_hold(column, value)
     }
 
     fn listed_values(&self, column: &ColumnRef) -> Option<Vec<Static>> {
-        let index = self.block.index();
-        let texts = |values: &[Box<[u8]>]| {
-            let texts = values.iter().map(|value| String::from_utf8_lossy(value));
-            texts.map(|text| Static::Str(Arc::from(&*text))).collect()
-        };
-        match column {
-            ColumnRef::Name => index.names().map(texts),
-            ColumnRef::Attribute(Scope::Span, key) if index.catalogue_is_whole() => {
-                let others = [ValueType::Int, ValueType::Double, ValueType::Bool, ValueType::Raw];
-                let entry = |value_type| index.catalogue_entry(&AttributeKey::new(key.as_bytes(), value_type));
-                if others.into_iter().any(|value_type| entry(value_type).is_some()) {
-                    return None;
-                }
-                match entry(ValueType::String) {
-                    Some((_, entry)) => entry.listed.as_deref().map(texts),
-                    None => Some(Vec::new()),
-                }
-            }
-            _ => None,
-        }
+        self.values_in_index(column)
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
@@ -726,39 +650,6 @@ impl Chunk for RowGroupChunk {
     }
 
     fn attribute_key_list(&self, scope: Scope) -> query::Result<NameList> {
-        let index = self.block.index();
-        let texts = |keys: Vec<&[u8]>| -> Vec<Arc<str>> {
-            let texts = keys.into_iter().filter_map(|key| std::str::from_utf8(key).ok());
-            texts.map(Arc::from).collect()
-        };
-        let resource_keys = |owners: &block::Text, number| {
-            let view = owners.view();
-            let blobs = (0..view.len()).map(|id| view.get(id));
-            nested::resource_keys(blobs, number).map_err(|error| corrupt("owners of a block", error))
-        };
-        // Mostly the same for all row groups: worked out once, and kept with the first.
-        let group = match scope {
-            Scope::Event | Scope::Link => return self.nested_keys(scope),
-            Scope::Span if !index.lists_span_keys() => self.group,
-            Scope::Span | Scope::Resource | Scope::Instrumentation => 0,
-        };
-        if let Some(known) = self.known_keys(group, scope) {
-            return Ok(known);
-        }
-        let mut keys = match scope {
-            Scope::Resource => resource_keys(&index.owners().resources, super::RESOURCE_ATTRIBUTES)?,
-            Scope::Instrumentation => resource_keys(&index.owners().scopes, super::SCOPE_ATTRIBUTES)?,
-            _ => match index.span_keys() {
-                Some(keys) => texts(keys),
-                None => {
-                    let mut keys = texts(index.known_span_keys());
-                    keys.extend(self.open_tail_keys()?);
-                    keys
-                }
-            },
-        };
-        keys.sort_unstable();
-        keys.dedup();
-        Ok(self.know_keys(group, scope, keys))
+        self.keys(scope)
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{NameList, Remembered};
+use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 
 /// Per scope and key: one value per owner, or `None` when no owner has the attribute.
 type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
@@ -64,5 +65,43 @@ impl RowGroupChunk {
         let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
         self.known().keys.lock().insert((group, scope), known);
         list
+    }
+
+    /// See [`query::source::Chunk::attribute_key_list`].
+    pub(super) fn keys(&self, scope: Scope) -> query::Result<NameList> {
+        let index = self.block.index();
+        let texts = |keys: Vec<&[u8]>| -> Vec<Arc<str>> {
+            let texts = keys.into_iter().filter_map(|key| std::str::from_utf8(key).ok());
+            texts.map(Arc::from).collect()
+        };
+        let resource_keys = |owners: &block::Text, number| {
+            let view = owners.view();
+            let blobs = (0..view.len()).map(|id| view.get(id));
+            nested::resource_keys(blobs, number).map_err(|error| corrupt("owners of a block", error))
+        };
+        // Mostly the same for all row groups: worked out once, and kept with the first.
+        let group = match scope {
+            Scope::Event | Scope::Link => return self.nested_keys(scope),
+            Scope::Span if !index.lists_span_keys() => self.group,
+            Scope::Span | Scope::Resource | Scope::Instrumentation => 0,
+        };
+        if let Some(known) = self.known_keys(group, scope) {
+            return Ok(known);
+        }
+        let mut keys = match scope {
+            Scope::Resource => resource_keys(&index.owners().resources, RESOURCE_ATTRIBUTES)?,
+            Scope::Instrumentation => resource_keys(&index.owners().scopes, SCOPE_ATTRIBUTES)?,
+            _ => match index.span_keys() {
+                Some(keys) => texts(keys),
+                None => {
+                    let mut keys = texts(index.known_span_keys());
+                    keys.extend(self.open_tail_keys()?);
+                    keys
+                }
+            },
+        };
+        keys.sort_unstable();
+        keys.dedup();
+        Ok(self.know_keys(group, scope, keys))
     }
 }

@@ -1,0 +1,99 @@
+//! Row group pruning: answers from the block's index and Bloom filters, without reading a column.
+
+use std::sync::Arc;
+
+use block::{AttributeKey, RowGroup};
+use model::column::Dict;
+use model::{Scope, TraceId, Value, ValueType};
+use query::source::ColumnRef;
+use query::value::Static;
+
+use super::RowGroupChunk;
+
+impl RowGroupChunk {
+    /// See [`query::source::Chunk::may_contain`].
+    pub(super) fn may_hold(&self, column: &ColumnRef, value: &Static) -> bool {
+        let (index, filters) = (self.block.index(), self.block.filters());
+        match (column, value) {
+            (ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key), _) => !self.lacks_nested(*scope, key),
+            (ColumnRef::Attribute(Scope::Span, key), _)
+                if RowGroup::attribute_columns(index, self.group, key.as_bytes()).is_empty() =>
+            {
+                false
+            }
+            (ColumnRef::TraceId, Static::Str(text)) => TraceId::parse_hex(text).is_none_or(|trace| {
+                index.groups_of_trace(&trace).contains(&self.group) && filters.may_contain_trace(&trace)
+            }),
+            (ColumnRef::Attribute(Scope::Span, key), Static::Str(text)) => {
+                let attribute = AttributeKey::new(key.as_bytes(), ValueType::String);
+                let raw = AttributeKey::new(key.as_bytes(), ValueType::Raw);
+                // An array may hold the text; arrays have no filter.
+                filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
+            }
+            // Numbers have no filter: only whether there are any is known.
+            (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
+                let types: &[ValueType] = match value {
+                    Static::Bool(_) => &[ValueType::Bool, ValueType::Raw],
+                    _ => &[ValueType::Int, ValueType::Double, ValueType::Raw],
+                };
+                let holds = |value_type: &ValueType| {
+                    index
+                        .catalogue_entry(&AttributeKey::new(key.as_bytes(), *value_type))
+                        .is_some()
+                };
+                !index.catalogue_is_whole() || types.iter().any(holds)
+            }
+            (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => {
+                let Ok(values) = self.owner_values(*scope, key) else {
+                    return true;
+                };
+                values.is_some_and(|dict| match &*dict {
+                    Dict::Values(values) => values.iter().flatten().any(|held| may_equal(held, value)),
+                    Dict::Bytes { .. } => true,
+                })
+            }
+            (ColumnRef::Name, Static::Str(text)) => index
+                .names()
+                .is_none_or(|names| names.binary_search_by(|name| (**name).cmp(text.as_bytes())).is_ok()),
+            _ => true,
+        }
+    }
+
+    /// See [`query::source::Chunk::listed_values`].
+    pub(super) fn values_in_index(&self, column: &ColumnRef) -> Option<Vec<Static>> {
+        let index = self.block.index();
+        let texts = |values: &[Box<[u8]>]| {
+            let texts = values.iter().map(|value| String::from_utf8_lossy(value));
+            texts.map(|text| Static::Str(Arc::from(&*text))).collect()
+        };
+        match column {
+            ColumnRef::Name => index.names().map(texts),
+            ColumnRef::Attribute(Scope::Span, key) if index.catalogue_is_whole() => {
+                let others = [ValueType::Int, ValueType::Double, ValueType::Bool, ValueType::Raw];
+                let entry = |value_type| index.catalogue_entry(&AttributeKey::new(key.as_bytes(), value_type));
+                if others.into_iter().any(|value_type| entry(value_type).is_some()) {
+                    return None;
+                }
+                match entry(ValueType::String) {
+                    Some((_, entry)) => entry.listed.as_deref().map(texts),
+                    None => Some(Vec::new()),
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
+/// False only if a stored value and one that a query wants cannot be equal.
+fn may_equal(held: &Value, wanted: &Static) -> bool {
+    match (held, wanted) {
+        (Value::String(held), Static::Str(wanted)) => **held == **wanted,
+        (Value::Bool(held), Static::Bool(wanted)) => held == wanted,
+        (Value::Empty, _)
+        | (Value::String(_), Static::Int(_) | Static::Float(_) | Static::Bool(_))
+        | (Value::Int(_) | Value::Double(_), Static::Str(_) | Static::Bool(_))
+        | (Value::Bool(_), Static::Str(_) | Static::Int(_) | Static::Float(_)) => false,
+        // Lists hold values; maps and bytes are texts to a query.
+        _ => true,
+    }
+}
