@@ -28,7 +28,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
-        if let Some(reason) = reason_of_files(cause) {
+        if let Some(reason) = filesystem_reason(cause) {
             return format!("{text}: {reason}");
         }
         text = format!("{text}: {cause}");
@@ -38,7 +38,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 }
 
 /// The message of a filesystem store's error, without its paths; `None` for every other error.
-fn reason_of_files(cause: &(dyn std::error::Error + 'static)) -> Option<String> {
+fn filesystem_reason(cause: &(dyn std::error::Error + 'static)) -> Option<String> {
     use object_store::Error::{AlreadyExists, Generic, NotFound};
     let shared = cause.downcast_ref::<Arc<object_store::Error>>().map(|error| &**error);
     let error = shared.or_else(|| cause.downcast_ref())?;

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
 use crate::chunk::joined::Place;
-use crate::chunk::row_group::{Fetching, RowGroupChunk};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 use crate::chunk::{TableChunk, hidden};
 use crate::context::QueryContext;
 use crate::error::{Result, chain};
@@ -64,7 +64,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     type Part: Default + Send;
 
     /// Whether the job cannot matter any more.
-    fn is_over(&self, job: &Job) -> bool {
+    fn can_skip(&self, job: &Job) -> bool {
         let _ = job;
         false
     }
@@ -76,17 +76,22 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Looks at one chunk.
-    fn look(&self, job: &Job, chunk: &dyn Chunk, part: &mut Self::Part, budget: &Budget)
-    -> query::Result<ChunkOutcome>;
+    fn scan_chunk(
+        &self,
+        job: &Job,
+        chunk: &dyn Chunk,
+        part: &mut Self::Part,
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome>;
 
     /// Whether the answer so far is wanted now. Asked once after every job.
-    fn is_watched(&self) -> bool {
+    fn wants_progress(&self) -> bool {
         false
     }
 
     /// Performs deferred reads: when a thread has scanned its last chunk, and whenever the answer so far is wanted.
-    fn settle(&self, later: &mut DeferredReads) -> query::Result<()> {
-        let _ = later;
+    fn read_deferred(&self, deferred: &mut DeferredReads) -> query::Result<()> {
+        let _ = deferred;
         Ok(())
     }
 
@@ -117,13 +122,13 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Shows the answer so far, when it is wanted.
-    fn progress(
+    fn report_progress(
         &self,
         part: &mut Self::Part,
         budget: &Budget,
-        standing: &dyn Fn() -> ScanProgress,
+        progress: &dyn Fn() -> ScanProgress,
     ) -> query::Result<()> {
-        let _ = (part, budget, standing);
+        let _ = (part, budget, progress);
         Ok(())
     }
 }
@@ -135,7 +140,7 @@ struct Shared<W> {
     jobs: Vec<Job>,
     state: Mutex<State>,
     /// A job has ended, or all have to.
-    news: Notify,
+    job_events: Notify,
     runtime: tokio::runtime::Handle,
     threads: Mutex<Threads>,
 }
@@ -144,22 +149,22 @@ struct Shared<W> {
 struct Threads {
     /// Not waited for yet.
     running: Vec<tokio::task::JoinHandle<()>>,
-    at_work: usize,
+    active: usize,
     /// Most at once.
-    most: usize,
+    max: usize,
 }
 
 struct State {
     open: PendingJobs,
-    under_way: BTreeSet<usize>,
+    in_flight: BTreeSet<usize>,
     stats: ScanStats,
     failure: Option<query::Error>,
 }
 
 /// A thread's context for reading again from row groups that it has scanned.
 pub(crate) struct DeferredReads {
-    fetching: Fetching,
-    took: JobStats,
+    fetching: FetchContext,
+    cost: JobStats,
 }
 
 impl DeferredReads {
@@ -176,12 +181,12 @@ impl DeferredReads {
     ///
     /// Errors: all others.
     pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
-        self.took.bytes += chunk.fetched_bytes();
-        self.took.reads += chunk.fetches();
+        self.cost.bytes += chunk.fetched_bytes();
+        self.cost.reads += chunk.fetches();
         match outcome {
             Ok(done) => Ok(Some(done)),
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => {
-                self.took.missing.push(chain(&error));
+                self.cost.missing.push(chain(&error));
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -212,18 +217,18 @@ pub(crate) async fn run<W: ScanOperator>(
             ..context.clone()
         },
         jobs,
-        news: Notify::new(),
+        job_events: Notify::new(),
         state: Mutex::new(State {
             open,
-            under_way: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
             stats: std::mem::take(stats),
             failure: None,
         }),
         runtime: tokio::runtime::Handle::current(),
         threads: Mutex::new(Threads {
             running: Vec::new(),
-            at_work: 0,
-            most: count,
+            active: 0,
+            max: count,
         }),
     });
     let start = || (0..context.scheduler.at_once().min(count)).for_each(|_| shared.start_thread());
@@ -231,13 +236,13 @@ pub(crate) async fn run<W: ScanOperator>(
     let mut sharing = std::pin::pin!(futures::future::maybe_done(shared.share()));
     let _ = futures::poll!(sharing.as_mut());
     start();
-    futures::join!(sharing, shared.threads_end());
+    futures::join!(sharing, shared.join_threads());
     // Wait for the threads that took over jobs returned by other nodes. The last such jobs may have arrived when all
     // threads were exiting.
-    shared.threads_end().await;
-    while shared.is_left() {
+    shared.join_threads().await;
+    while shared.has_pending_jobs() {
         start();
-        shared.threads_end().await;
+        shared.join_threads().await;
     }
     let mut state = shared.state.lock();
     *stats = std::mem::take(&mut state.stats);
@@ -258,24 +263,24 @@ pub(crate) async fn run<W: ScanOperator>(
 
 impl<W: ScanOperator> Shared<W> {
     /// Whether there is something left to take up.
-    fn is_left(&self) -> bool {
+    fn has_pending_jobs(&self) -> bool {
         let state = self.state.lock();
         state.failure.is_none() && !state.open.is_empty()
     }
 
     /// A thread is waited for after it has started the last of its stand-ins, so when none is left, none of them starts one.
-    async fn threads_end(&self) {
+    async fn join_threads(&self) {
         while let Some(thread) = { self.threads.lock().running.pop() } {
-            thread.await.expect("looking at chunks does not panic");
+            thread.await.expect("scanning a chunk does not panic");
         }
     }
 
     /// Starts a thread if there is something left for it to do and there are not too many.
     fn start_thread(self: &Arc<Self>) {
-        let is_left = self.is_left();
+        let has_pending_jobs = self.has_pending_jobs();
         let mut threads = self.threads.lock();
-        if is_left && threads.at_work < threads.most {
-            threads.at_work += 1;
+        if has_pending_jobs && threads.active < threads.max {
+            threads.active += 1;
             let shared = Arc::clone(self);
             threads
                 .running
@@ -284,11 +289,14 @@ impl<W: ScanOperator> Shared<W> {
     }
 
     fn work(self: &Arc<Self>) {
-        let stand_in = {
+        let start_replacement = {
             let shared = Arc::clone(self);
             Box::new(move || shared.start_thread())
         };
-        let slot = self.context.scheduler.of_one_who_calls(&self.snapshot.tenant, stand_in);
+        let slot = self
+            .context
+            .scheduler
+            .of_one_who_calls(&self.snapshot.tenant, start_replacement);
         let budget = {
             let slot = Arc::clone(&slot);
             self.context.budget.pausing(Arc::new(move || slot.yield_if_due()))
@@ -296,7 +304,7 @@ impl<W: ScanOperator> Shared<W> {
         let mut part = W::Part::default();
         while let Some(at) = self.take_job() {
             let job = &self.jobs[at];
-            let outcome = if self.work.is_over(job) {
+            let outcome = if self.work.can_skip(job) {
                 Ok(JobStats::default())
             } else {
                 self.run_job(job, &mut part, &budget, &slot)
@@ -305,41 +313,41 @@ impl<W: ScanOperator> Shared<W> {
             if !ended {
                 break;
             }
-            if self.work.is_watched() {
-                let settled = self.settle(&budget, &slot);
-                let shown = settled.and_then(|()| self.work.progress(&mut part, &budget, &|| self.standing()));
+            if self.work.wants_progress() {
+                let read = self.read_deferred(&budget, &slot);
+                let shown = read.and_then(|()| self.work.report_progress(&mut part, &budget, &|| self.progress()));
                 if let Err(error) = shown {
                     self.fail(error);
                     break;
                 }
             }
         }
-        if let Err(error) = self.settle(&budget, &slot) {
+        if let Err(error) = self.read_deferred(&budget, &slot) {
             self.fail(error);
         }
         slot.take();
         // No yielding here: the merge holds a lock for which other threads may be waiting.
-        let handed_in = self.work.merge_part(part, &self.context.budget);
+        let merged = self.work.merge_part(part, &self.context.budget);
         slot.give_back();
-        if let Err(error) = handed_in {
+        if let Err(error) = merged {
             self.fail(error);
         }
-        self.threads.lock().at_work -= 1;
+        self.threads.lock().active -= 1;
         // Jobs returned meanwhile found only exiting threads, and a remote scan is not abandoned while local jobs
         // remain, so a new thread is needed.
         self.start_thread();
     }
 
-    fn settle(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> query::Result<()> {
-        let mut later = DeferredReads {
+    fn read_deferred(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> query::Result<()> {
+        let mut deferred = DeferredReads {
             fetching: self.fetching(budget, slot),
-            took: JobStats::default(),
+            cost: JobStats::default(),
         };
         slot.take();
-        let settled = self.work.settle(&mut later);
+        let read = self.work.read_deferred(&mut deferred);
         slot.give_back();
-        self.state.lock().stats.count(later.took);
-        settled
+        self.state.lock().stats.count(deferred.cost);
+        read
     }
 
     fn take_job(&self) -> Option<usize> {
@@ -348,24 +356,24 @@ impl<W: ScanOperator> Shared<W> {
             return None;
         }
         let at = state.open.take()?;
-        state.under_way.insert(at);
+        state.in_flight.insert(at);
         Some(at)
     }
 
     /// Whether the query goes on.
     fn end_job(&self, at: usize, outcome: query::Result<JobStats>) -> bool {
-        let is_going_on = self.count_job(at, outcome);
-        self.news.notify_waiters();
-        is_going_on
+        let continues = self.count_job(at, outcome);
+        self.job_events.notify_waiters();
+        continues
     }
 
     fn count_job(&self, at: usize, outcome: query::Result<JobStats>) -> bool {
         let mut state = self.state.lock();
-        state.under_way.remove(&at);
+        state.in_flight.remove(&at);
         match outcome {
-            Ok(took) => {
+            Ok(cost) => {
                 state.stats.jobs_done += 1;
-                state.stats.count(took);
+                state.stats.count(cost);
                 true
             }
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => {
@@ -384,30 +392,30 @@ impl<W: ScanOperator> Shared<W> {
         self.state.lock().failure.get_or_insert(error);
         // The other threads can abandon their current jobs.
         self.context.budget.cancel();
-        self.news.notify_waiters();
+        self.job_events.notify_waiters();
     }
 
-    fn standing(&self) -> ScanProgress {
+    fn progress(&self) -> ScanProgress {
         let state = self.state.lock();
         let first = state
-            .under_way
+            .in_flight
             .first()
             .copied()
             .into_iter()
             .chain(state.open.first())
             .min();
-        let ahead = first
+        let remaining = first
             .and_then(|first| self.jobs.get(first..))
             .unwrap_or_default()
             .iter();
         ScanProgress {
             stats: state.stats.clone(),
-            horizon: ahead.map(Job::latest_start).max(),
+            horizon: remaining.map(Job::latest_start).max(),
         }
     }
 
-    fn fetching(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> Fetching {
-        Fetching {
+    fn fetching(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> FetchContext {
+        FetchContext {
             runtime: self.runtime.clone(),
             slot: Arc::clone(slot),
             caches: Arc::clone(&self.context.caches),
@@ -423,19 +431,19 @@ impl<W: ScanOperator> Shared<W> {
         slot: &Arc<CpuSlot>,
     ) -> query::Result<JobStats> {
         budget.check()?;
-        let mut took = JobStats::default();
+        let mut cost = JobStats::default();
         match job {
             Job::Live(chunk) => {
                 slot.take();
                 let table = chunk.table();
                 // Without pauses: while the table is borrowed, nothing can be appended to it.
                 let (place, budget) = (Place::Table(TableChunk::new(&table)), &self.context.budget);
-                let look = |chunk: &dyn Chunk| self.work.look(job, chunk, part, budget);
-                let seen = hidden::without(&self.snapshot.hidden, place, budget, look);
+                let visit = |chunk: &dyn Chunk| self.work.scan_chunk(job, chunk, part, budget);
+                let seen = hidden::without(&self.snapshot.hidden, place, budget, visit);
                 drop(table);
                 slot.give_back();
                 if let ChunkOutcome::Inspected(inspected) = seen? {
-                    took.inspected = inspected;
+                    cost.inspected = inspected;
                 }
             }
             Job::RowGroup { block, group, .. } => {
@@ -450,15 +458,15 @@ impl<W: ScanOperator> Shared<W> {
                 };
                 let seen = is_wanted.and_then(|is_wanted| match is_wanted {
                     true => hidden::without(erased, Place::Group(&chunk), budget, |chunk| {
-                        self.work.look(job, chunk, part, budget)
+                        self.work.scan_chunk(job, chunk, part, budget)
                     }),
                     false => Ok(ChunkOutcome::Skipped),
                 });
                 slot.give_back();
-                (took.bytes, took.reads) = (chunk.fetched_bytes(), chunk.fetches());
+                (cost.bytes, cost.reads) = (chunk.fetched_bytes(), chunk.fetches());
                 match seen? {
-                    ChunkOutcome::Skipped => took.row_groups_skipped = 1,
-                    ChunkOutcome::Inspected(inspected) => (took.row_groups, took.inspected) = (1, inspected),
+                    ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
+                    ChunkOutcome::Inspected(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
                 }
             }
             Job::Trace(trace) => {
@@ -472,17 +480,17 @@ impl<W: ScanOperator> Shared<W> {
                     slot.give_back();
                     polled
                 }));
-                (took.bytes, took.reads, took.joined) = (whole.inspected_bytes, whole.reads, 1);
-                took.missing = whole.missing;
+                (cost.bytes, cost.reads, cost.joined) = (whole.inspected_bytes, whole.reads, 1);
+                cost.missing = whole.missing;
                 budget.spend_bytes(usize::try_from(whole.inspected_bytes).unwrap_or(usize::MAX))?;
                 let held = whole.spans.heap_bytes();
                 budget.hold(held)?;
                 slot.take();
-                let seen = self.work.look(job, &TableChunk::new(&whole.spans), part, budget);
+                let seen = self.work.scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
                 slot.give_back();
                 budget.release(held);
                 if let ChunkOutcome::Inspected(inspected) = seen? {
-                    took.inspected = inspected;
+                    cost.inspected = inspected;
                 }
             }
             Job::Whole { traces, places, .. } => {
@@ -493,21 +501,21 @@ impl<W: ScanOperator> Shared<W> {
                     snapshot: &self.snapshot,
                     blocks: &blocks,
                     fetching: &fetching,
-                    at_once: self.threads.lock().most,
+                    at_once: self.threads.lock().max,
                 };
                 let joined = joiner.run(traces, |chunk| {
-                    if let ChunkOutcome::Inspected(inspected) = self.work.look(job, chunk, part, budget)? {
-                        took.inspected.add(inspected);
+                    if let ChunkOutcome::Inspected(inspected) = self.work.scan_chunk(job, chunk, part, budget)? {
+                        cost.inspected.add(inspected);
                     }
                     Ok(())
                 });
                 slot.give_back();
                 let joined = joined?;
-                (took.bytes, took.reads, took.missing) = (joined.bytes, joined.reads, joined.missing);
-                took.missing.extend(missing);
-                took.joined = traces.len() as u64;
+                (cost.bytes, cost.reads, cost.missing) = (joined.bytes, joined.reads, joined.missing);
+                cost.missing.extend(missing);
+                cost.joined = traces.len() as u64;
             }
         }
-        Ok(took)
+        Ok(cost)
     }
 }

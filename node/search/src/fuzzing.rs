@@ -59,8 +59,8 @@ pub fn remote_scan(bytes: &[u8]) {
         let again = remote_scan.encode();
         assert_eq!(RemoteScanRequest::decode(&again).expect("we wrote it").encode(), again);
     }
-    if let Ok(brought) = RemoteScanResponse::decode(bytes) {
-        let again = brought.encode();
+    if let Ok(response) = RemoteScanResponse::decode(bytes) {
+        let again = response.encode();
         assert_eq!(RemoteScanResponse::decode(&again).expect("we wrote it").encode(), again);
     }
 }

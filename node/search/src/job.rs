@@ -10,7 +10,7 @@ use query::source::Chunk as _;
 use shard::blocks::OpenBlock;
 use shard::head::HeadChunk;
 
-use crate::chunk::row_group::{Fetching, RowGroupChunk};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 
 /// One piece of work.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub(crate) struct OutsideParts {
 
 impl OutsideParts {
     /// Whether a trace that was found outside may stand inside.
-    pub(crate) fn may_stand_inside(&self, trace: &TraceId) -> bool {
+    pub(crate) fn may_be_inside(&self, trace: &TraceId) -> bool {
         let is_inside = || self.inside.iter().any(|block| block.may_contain_trace(trace));
         self.live.contains(trace) || self.listed.contains(trace) || (self.is_unlisted && is_inside())
     }
@@ -129,9 +129,9 @@ impl OutsideParts {
 
     /// Whether the row group really holds a trace that stands inside, by the ids on both sides. Filters and lists may be
     /// wrong about it; this look costs a column of ids and saves a scan.
-    pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetching: &Fetching) -> query::Result<bool> {
+    pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetching: &FetchContext) -> query::Result<bool> {
         let mut groups: HashMap<(usize, usize), RowGroupChunk> = HashMap::new();
-        for trace in chunk.traces()?.ids.iter().filter(|trace| self.may_stand_inside(trace)) {
+        for trace in chunk.traces()?.ids.iter().filter(|trace| self.may_be_inside(trace)) {
             if self.live.contains(trace) {
                 return Ok(true);
             }

@@ -39,7 +39,7 @@ pub struct MetricsAnswer {
 /// Receives a running metrics query's aggregates over the chunks scanned so far.
 pub type MetricsObserver = Arc<dyn ProgressObserver<MetricsAnswer>>;
 
-struct Measuring {
+struct MetricsScan {
     plan: Arc<MetricsPlan>,
     joining: SplitTraceHandling,
     stages: Stages,
@@ -56,19 +56,19 @@ type Packed = (u128, u64, i64);
 struct Counted {
     spans: HashSet<Packed>,
     /// Traces with a span that came a second time.
-    doubles: HashSet<TraceId>,
+    duplicates: HashSet<TraceId>,
     /// Bytes charged to the budget.
     held: usize,
 }
 
 impl Counted {
     /// Which of the spans are new.
-    fn take_in(&mut self, spans: &[SpanKey]) -> Vec<bool> {
+    fn insert_all(&mut self, spans: &[SpanKey]) -> Vec<bool> {
         let mut is_new = |(trace, span, kind): &SpanKey| {
             let packed = (trace.to_u128(), u64::from_be_bytes(span.0), *kind);
             let is_new = self.spans.insert(packed);
             if !is_new {
-                self.doubles.insert(*trace);
+                self.duplicates.insert(*trace);
             }
             is_new
         };
@@ -118,12 +118,12 @@ pub async fn measure(
     };
     let window = plan.intervals().window();
     let mut stats = ScanStats::default();
-    let measuring = Arc::new(Measuring::new(plan, joining, observer));
+    let measuring = Arc::new(MetricsScan::new(plan, joining, observer));
     let mut planner = ScanPlanner::new(snapshot, context, window, joining, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         measuring.stages.enter(stage);
         executor::run(snapshot, context, &measuring, jobs, &mut stats).await?;
-        planner.foresee(&context.budget)?;
+        planner.check_projected_bytes(&context.budget)?;
     }
     let compared = std::mem::take(&mut planner.compared);
     let jobs = measuring.joins(context.scheduler.at_once());
@@ -136,7 +136,7 @@ pub async fn measure(
         context
             .caches
             .shared_traces
-            .know_doubles(&compared, |trace| seen.doubles.contains(trace));
+            .record_duplicates(&compared, |trace| seen.duplicates.contains(trace));
     }
     stats.missing.extend(snapshot.thinned_note(window));
     let partial = std::mem::take(&mut measuring.sums.lock().partial);
@@ -148,7 +148,7 @@ pub async fn measure(
 }
 
 /// Aggregates row groups for another node, which joins the traces in `split` itself.
-pub(crate) async fn look(
+pub(crate) async fn measure_row_groups(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
     split: SplitSet,
@@ -161,7 +161,7 @@ pub(crate) async fn look(
         true => SplitTraceHandling::Whole,
         false => SplitTraceHandling::Apart,
     };
-    let measuring = Arc::new(Measuring::new(plan, joining, None));
+    let measuring = Arc::new(MetricsScan::new(plan, joining, None));
     measuring.stages.enter(Stage {
         split,
         ..Stage::default()
@@ -191,7 +191,7 @@ impl Part {
     }
 }
 
-impl Measuring {
+impl MetricsScan {
     fn new(plan: &Arc<MetricsPlan>, joining: SplitTraceHandling, observer: Option<MetricsObserver>) -> Self {
         Self {
             plan: Arc::clone(plan),
@@ -214,9 +214,9 @@ impl Measuring {
             (Job::Trace(_) | Job::Whole { .. }, _) | (_, SplitTraceHandling::Apart) => false,
             (_, SplitTraceHandling::Whole) => job.outside().is_some() || !split.is_empty(),
             (Job::RowGroup { block, group, id, .. }, SplitTraceHandling::Once) => {
-                split.has_suspects(*id, Some((block, *group)))
+                split.has_duplicate_candidates(*id, Some((block, *group)))
             }
-            (Job::Live(_), SplitTraceHandling::Once) => split.has_suspects(None, None),
+            (Job::Live(_), SplitTraceHandling::Once) => split.has_duplicate_candidates(None, None),
         }
     }
 
@@ -240,7 +240,7 @@ impl Measuring {
         jobs.collect()
     }
 
-    fn take_in(&self, part: &mut Part, budget: &Budget) -> query::Result<()> {
+    fn merge(&self, part: &mut Part, budget: &Budget) -> query::Result<()> {
         let part = std::mem::take(part);
         let mut sums = self.sums.lock();
         sums.partial.merge(part.partial, budget.limits().series_max);
@@ -256,14 +256,20 @@ impl Measuring {
     }
 }
 
-impl ScanOperator for Measuring {
+impl ScanOperator for MetricsScan {
     type Part = Part;
 
     fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {
         self.plan.may_match(chunk, self.has_split(job))
     }
 
-    fn look(&self, job: &Job, chunk: &dyn Chunk, part: &mut Part, budget: &Budget) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(
+        &self,
+        job: &Job,
+        chunk: &dyn Chunk,
+        part: &mut Part,
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
         let (home, has_split) = (job.home(), self.has_split(job));
         if !self.plan.may_match(chunk, has_split) {
             return Ok(ChunkOutcome::Skipped);
@@ -271,10 +277,10 @@ impl ScanOperator for Measuring {
         let stage = self.stages.current();
         let elsewhere = Elsewhere {
             is_split: &|trace| match self.joining {
-                SplitTraceHandling::Whole => stage.may_have_more(trace, job),
-                SplitTraceHandling::Once | SplitTraceHandling::Apart => stage.split.is_suspect(trace, home),
+                SplitTraceHandling::Whole => stage.may_be_split(trace, job),
+                SplitTraceHandling::Once | SplitTraceHandling::Apart => stage.split.may_have_duplicates(trace, home),
             },
-            are_first: &|spans| self.seen.lock().take_in(spans),
+            are_first: &|spans| self.seen.lock().insert_all(spans),
         };
         let found = metrics_chunk(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
         let grown = self.seen.lock().growth();
@@ -284,17 +290,17 @@ impl ScanOperator for Measuring {
         part.add(found.partial, found.held_bytes, budget)?;
         if self.observer.is_some() {
             // Merge before the job counts as done, so that progress reports include its results.
-            self.take_in(part, budget)?;
+            self.merge(part, budget)?;
         }
         Ok(ChunkOutcome::Inspected(found.inspected))
     }
 
-    fn is_watched(&self) -> bool {
+    fn wants_progress(&self) -> bool {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
     fn merge_part(&self, mut part: Part, budget: &Budget) -> query::Result<()> {
-        self.take_in(&mut part, budget)
+        self.merge(&mut part, budget)
     }
 
     fn runs_remotely(&self) -> bool {
@@ -311,7 +317,7 @@ impl ScanOperator for Measuring {
 
     fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
         Some(RemoteQuery {
-            asked: RemotePlan::Metrics(Arc::clone(&self.plan)),
+            plan: RemotePlan::Metrics(Arc::clone(&self.plan)),
             floor: None,
             split: match self.joining {
                 SplitTraceHandling::Whole => self.stages.current().split.listed_for(blocks)?,
@@ -332,12 +338,12 @@ impl ScanOperator for Measuring {
             held_exactly: held,
             joins: joins.into_iter().collect(),
         };
-        self.take_in(&mut part, budget).map(|()| true)
+        self.merge(&mut part, budget).map(|()| true)
     }
 
-    fn progress(&self, _: &mut Part, _: &Budget, standing: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, _: &mut Part, _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
-            let ScanProgress { stats, horizon } = standing();
+            let ScanProgress { stats, horizon } = progress();
             let partial = self.sums.lock().partial.clone();
             let unfinished_to = match self.joining {
                 SplitTraceHandling::Once | SplitTraceHandling::Apart => horizon.max(self.stages.current().later),

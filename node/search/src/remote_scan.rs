@@ -37,7 +37,7 @@ const FORMAT: u8 = 2;
 /// Nodes among which the blocks of a query are spread.
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
     /// Resolves when a query has taken so long that others are worth asking: most are answered before.
-    fn patience(&self) -> BoxFuture<'static, ()>;
+    fn share_delay(&self) -> BoxFuture<'static, ()>;
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
     /// Has an [`RemoteScanRequest`] run there, see [`crate::remote_worker`]. `None` when it could not be, or not in time.
@@ -45,7 +45,7 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     /// Cancel: dropping the future stops the work there soon after.
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>>;
     /// Resolves when a node has had long enough that alone keeps a query from its end. It is left alone for a while.
-    fn give_up_on(&self, node: NodeId) -> BoxFuture<'static, ()>;
+    fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()>;
 }
 
 #[derive(Debug, Clone)]
@@ -60,7 +60,7 @@ pub enum RemotePlan {
 #[derive(Debug, Clone)]
 pub struct RemoteScanRequest {
     pub tenant: TenantId,
-    pub asked: RemotePlan,
+    pub plan: RemotePlan,
     /// Series at most.
     pub series_max: usize,
     /// Bytes that the query may still read.
@@ -87,7 +87,7 @@ pub struct RemoteScanResponse {
     pub found: RemoteMatches,
     pub stats: ScanStats,
     /// Blocks that are not known there, or not any more.
-    pub left: Vec<BlockId>,
+    pub unknown_blocks: Vec<BlockId>,
 }
 
 impl RemoteScanRequest {
@@ -100,7 +100,7 @@ impl RemoteScanRequest {
         self.floor.write(&mut out);
         self.groups.write(&mut out);
         self.split.write(&mut out);
-        match &self.asked {
+        match &self.plan {
             RemotePlan::Search(plan) => {
                 0_u8.write(&mut out);
                 plan.write(&mut out);
@@ -115,19 +115,19 @@ impl RemoteScanRequest {
 
     /// As it was sent.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let from = &mut opened(bytes)?;
+        let from = &mut after_version(bytes)?;
         let tenant = TenantId::new(&String::read(from)?).map_err(|_| Malformed)?;
         let (series_max, bytes_max) = (Codec::read(from)?, Codec::read(from)?);
         let (floor, groups, split) = (Codec::read(from)?, Codec::read(from)?, Codec::read(from)?);
-        let asked = match u8::read(from)? {
+        let plan = match u8::read(from)? {
             0 => RemotePlan::Search(Arc::new(Codec::read(from)?)),
             1 => RemotePlan::Metrics(Arc::new(Codec::read(from)?)),
             _ => return Err(Malformed),
         };
-        closed(from)?;
+        expect_end(from)?;
         Ok(Self {
             tenant,
-            asked,
+            plan,
             series_max,
             bytes_max,
             floor,
@@ -164,7 +164,7 @@ impl RemoteScanResponse {
         (*row_groups, *row_groups_skipped).write(&mut out);
         (*jobs, *jobs_done).write(&mut out);
         missing.write(&mut out);
-        self.left.write(&mut out);
+        self.unknown_blocks.write(&mut out);
         match &self.found {
             RemoteMatches::Search(traces, split) => {
                 0_u8.write(&mut out);
@@ -182,7 +182,7 @@ impl RemoteScanResponse {
 
     /// As it was sent.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let from = &mut opened(bytes)?;
+        let from = &mut after_version(bytes)?;
         let inspected = Inspected::read(from)?;
         let ((bytes, reads), (row_groups, row_groups_skipped)) = Codec::read(from)?;
         let (jobs, jobs_done) = Codec::read(from)?;
@@ -197,29 +197,33 @@ impl RemoteScanResponse {
             missing: Codec::read(from)?,
             ..ScanStats::default()
         };
-        let left = Codec::read(from)?;
+        let unknown_blocks = Codec::read(from)?;
         let found = match u8::read(from)? {
             0 => RemoteMatches::Search(Codec::read(from)?, Codec::read(from)?),
             1 => RemoteMatches::Metrics(Codec::read(from)?, Codec::read(from)?),
             _ => return Err(Malformed),
         };
-        closed(from)?;
-        Ok(Self { found, stats, left })
+        expect_end(from)?;
+        Ok(Self {
+            found,
+            stats,
+            unknown_blocks,
+        })
     }
 }
 
-fn opened(bytes: &[u8]) -> Result<&[u8], Malformed> {
+fn after_version(bytes: &[u8]) -> Result<&[u8], Malformed> {
     let (format, rest) = bytes.split_first().ok_or(Malformed)?;
     if *format == FORMAT { Ok(rest) } else { Err(Malformed) }
 }
 
-fn closed(rest: &[u8]) -> Result<(), Malformed> {
+fn expect_end(rest: &[u8]) -> Result<(), Malformed> {
     if rest.is_empty() { Ok(()) } else { Err(Malformed) }
 }
 
 /// The query state that another node needs to scan some blocks.
 pub(crate) struct RemoteQuery {
-    pub(crate) asked: RemotePlan,
+    pub(crate) plan: RemotePlan,
     pub(crate) floor: Option<Place>,
     pub(crate) split: Vec<TraceId>,
 }

@@ -23,7 +23,7 @@ pub async fn run(
     view: Arc<CatalogView>,
     context: &QueryContext,
 ) -> Result<RemoteScanResponse> {
-    let mut left = Vec::new();
+    let mut unknown_blocks = Vec::new();
     let mut jobs = Vec::new();
     let mut stats = ScanStats::default();
     let opening = futures::stream::iter(remote_scan.groups).map(|(id, groups)| {
@@ -44,7 +44,7 @@ pub async fn run(
             Some(block) if groups.iter().all(|group| *group < block.index().fences().len()) => {
                 jobs.extend(row_group_jobs(&block, Some(id), groups));
             }
-            Some(_) | None => left.push(id),
+            Some(_) | None => unknown_blocks.push(id),
         }
     }
     jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
@@ -56,11 +56,17 @@ pub async fn run(
         missing: Vec::new(),
     });
     let split = SplitSet::of(remote_scan.split);
-    let found = match &remote_scan.asked {
+    let found = match &remote_scan.plan {
         RemotePlan::Search(plan) => {
-            search::look(&snapshot, plan, split, remote_scan.floor, jobs, context, &mut stats).await?
+            search::search_row_groups(&snapshot, plan, split, remote_scan.floor, jobs, context, &mut stats).await?
         }
-        RemotePlan::Metrics(plan) => metrics_query::look(&snapshot, plan, split, jobs, context, &mut stats).await?,
+        RemotePlan::Metrics(plan) => {
+            metrics_query::measure_row_groups(&snapshot, plan, split, jobs, context, &mut stats).await?
+        }
     };
-    Ok(RemoteScanResponse { found, stats, left })
+    Ok(RemoteScanResponse {
+        found,
+        stats,
+        unknown_blocks,
+    })
 }

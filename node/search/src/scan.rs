@@ -82,12 +82,12 @@ where
 {
     type Part = T;
 
-    fn look(&self, _: &Job, chunk: &dyn Chunk, part: &mut T, budget: &Budget) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, _: &Job, chunk: &dyn Chunk, part: &mut T, budget: &Budget) -> query::Result<ChunkOutcome> {
         (self.work)(chunk, part, budget)?;
         Ok(ChunkOutcome::Inspected(Inspected::default()))
     }
 
-    fn is_watched(&self) -> bool {
+    fn wants_progress(&self) -> bool {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
@@ -96,13 +96,13 @@ where
         Ok(())
     }
 
-    fn progress(&self, part: &mut T, _: &Budget, standing: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, part: &mut T, _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
         let Some(observer) = &self.observer else {
             return Ok(());
         };
         let mut parts = std::mem::take(&mut *self.parts.lock());
         parts.push(std::mem::take(part));
-        let stats = standing().stats;
+        let stats = progress().stats;
         observer.show(Scanned {
             parts,
             stats,

@@ -29,7 +29,7 @@ use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
 use crate::snapshot::Snapshot;
-use crate::split_set::{PossiblySplit, SplitSet};
+use crate::split_set::{DuplicateCandidates, SplitSet};
 use crate::stage::Stage;
 use crate::stats::ScanStats;
 use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_parts};
@@ -67,7 +67,7 @@ pub(crate) struct ScanPlanner<'a> {
     stages: usize,
     /// Whether every block within an hour is asked for parts of traces. Older records may lack the times of a third block, and
     /// a deletion must not depend on them.
-    asks_all_neighbours: bool,
+    checks_all_neighbours: bool,
     /// Traces in several parts of the tails.
     split_tails: HashSet<TraceId>,
     /// Blocks outside the window of which something was scanned.
@@ -110,7 +110,7 @@ impl<'a> ScanPlanner<'a> {
             split_tails: HashSet::new(),
             scanned_outside: HashSet::new(),
             compared: Vec::new(),
-            asks_all_neighbours: false,
+            checks_all_neighbours: false,
         }
     }
 
@@ -142,9 +142,9 @@ impl<'a> ScanPlanner<'a> {
         }
         match self.joining {
             SplitTraceHandling::Apart => {}
-            SplitTraceHandling::Once => stage.split = self.doubles(&inside, &mut missing).await,
+            SplitTraceHandling::Once => stage.split = self.duplicate_candidates(&inside, &mut missing).await,
             SplitTraceHandling::Whole => {
-                let (split, records, outside) = self.shared(&inside, &mut missing).await;
+                let (split, records, outside) = self.split_traces(&inside, &mut missing).await;
                 for (record, block, parts) in outside {
                     stats.blocks_outside -= u32::from(self.scanned_outside.insert(record.id));
                     let groups = parts.groups(&block);
@@ -174,11 +174,11 @@ impl<'a> ScanPlanner<'a> {
     pub(crate) fn only(&mut self, blocks: &[BlockId]) {
         let wanted: HashSet<&BlockId> = blocks.iter().collect();
         self.inside.retain(|record| wanted.contains(&record.id));
-        self.asks_all_neighbours = true;
+        self.checks_all_neighbours = true;
     }
 
     /// Refuses a query that has to scan what is left too, and would read far more than it may, judged by the stages so far.
-    pub(crate) fn foresee(&self, budget: &Budget) -> query::Result<()> {
+    pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
         let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum();
         budget.foresee_bytes(bytes(&self.inside[..self.taken]), bytes(&self.inside))
     }
@@ -235,7 +235,7 @@ impl<'a> ScanPlanner<'a> {
 
     /// Which traces of the opened blocks, and of the tails, may have parts elsewhere; the records of all blocks that
     /// may hold such parts; and those outside the window, opened, with the traces that they may share.
-    async fn shared(
+    async fn split_traces(
         &self,
         inside: &[Opened],
         missing: &mut Vec<String>,
@@ -252,7 +252,8 @@ impl<'a> ScanPlanner<'a> {
         );
         let known: HashSet<BlockId> = inside.iter().map(|(record, _)| record.id).collect();
         let is_related = |record: &&Arc<BlockRecord>| {
-            let shares = || self.asks_all_neighbours || inside.iter().any(|(other, _)| other.may_share_traces(record));
+            let shares =
+                || self.checks_all_neighbours || inside.iter().any(|(other, _)| other.may_share_traces(record));
             !known.contains(&record.id)
                 && record.overlaps(from, to)
                 && ((is_live_inside && record.is_joined_with(&live)) || (record.is_joined_with(&times) && shares()))
@@ -264,9 +265,9 @@ impl<'a> ScanPlanner<'a> {
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
 
         let known = self.shared_traces;
-        let tail_homes = shared_with_blocks(self.snapshot, &both, known);
+        let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
         let mut tail = self.split_tails.clone();
-        tail.extend(tail_homes.values().flatten().copied());
+        tail.extend(tail_by_block.values().flatten().copied());
         let mut unlisted: HashMap<BlockId, Vec<FilteredBlock>> = HashMap::new();
         if records.iter().any(|record| record.split_traces == SplitTraces::All) {
             for block in &scanned {
@@ -289,7 +290,7 @@ impl<'a> ScanPlanner<'a> {
             if is_live_inside {
                 parts
                     .live
-                    .extend(tail_homes.get(&block.record.id).into_iter().flatten());
+                    .extend(tail_by_block.get(&block.record.id).into_iter().flatten());
             }
             for ((record, open), other) in inside.iter().zip(&scanned) {
                 if !record.may_share_traces(&block.record) {
@@ -312,7 +313,7 @@ impl<'a> ScanPlanner<'a> {
         let split = SplitSet {
             listed: known.listed(&records),
             tail,
-            tail_homes,
+            tail_by_block,
             unlisted,
             scanned: scanned.into_iter().map(|block| (block.record.id, block)).collect(),
             ..SplitSet::default()
@@ -321,7 +322,7 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// Per opened block the traces of which another block in the window, or the tail, may hold spans of the same time.
-    async fn doubles(&mut self, inside: &[Opened], missing: &mut Vec<String>) -> SplitSet {
+    async fn duplicate_candidates(&mut self, inside: &[Opened], missing: &mut Vec<String>) -> SplitSet {
         let (window, known) = (self.window, self.shared_traces);
         let is_covered = |record: &BlockRecord| {
             window.covers(&TimeRange {
@@ -348,10 +349,10 @@ impl<'a> ScanPlanner<'a> {
         let others = self.filtered(others, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&others).cloned().collect();
-        let tail_homes = shared_with_blocks(self.snapshot, &both, known);
-        let mut suspects: HashMap<BlockId, PossiblySplit> = HashMap::new();
-        for (block, traces) in &tail_homes {
-            suspects
+        let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
+        let mut duplicate_candidates: HashMap<BlockId, DuplicateCandidates> = HashMap::new();
+        for (block, traces) in &tail_by_block {
+            duplicate_candidates
                 .entry(*block)
                 .or_default()
                 .listed
@@ -363,7 +364,7 @@ impl<'a> ScanPlanner<'a> {
                     continue;
                 }
                 let pair = pair(&one.record, &other.record);
-                let shared = known.doubles_of(pair).or_else(|| {
+                let shared = known.duplicates_of(pair).or_else(|| {
                     if is_covered(&one.record) && is_covered(&other.record) {
                         self.compared.push(pair);
                     }
@@ -372,20 +373,24 @@ impl<'a> ScanPlanner<'a> {
                 for (id, twin) in [(one.record.id, other), (other.record.id, one)] {
                     match &shared {
                         Some(shared) if shared.is_empty() => {}
-                        Some(shared) => suspects.entry(id).or_default().listed.extend(shared.iter().copied()),
-                        None => suspects.entry(id).or_default().unlisted.push(twin.clone()),
+                        Some(shared) => duplicate_candidates
+                            .entry(id)
+                            .or_default()
+                            .listed
+                            .extend(shared.iter().copied()),
+                        None => duplicate_candidates.entry(id).or_default().unlisted.push(twin.clone()),
                     }
                 }
             }
             // Traces too long for one row group stand in several of the same block, but no span of theirs does.
         }
-        suspects.retain(|_, suspects| !suspects.is_empty());
+        duplicate_candidates.retain(|_, duplicate_candidates| !duplicate_candidates.is_empty());
         let mut tail = self.split_tails.clone();
-        tail.extend(tail_homes.values().flatten().copied());
+        tail.extend(tail_by_block.values().flatten().copied());
         SplitSet {
             tail,
-            tail_homes,
-            suspects,
+            tail_by_block,
+            duplicate_candidates,
             ..SplitSet::default()
         }
     }

@@ -31,7 +31,7 @@ use shard::blocks::OpenBlock;
 
 pub use self::cross_tenant::{SearchPage, search_tenants};
 use self::deferred::{DeferredFinds, RowGroupFinds};
-use crate::chunk::row_group::{RowGroupChunk, expect_of_all};
+use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
@@ -68,7 +68,7 @@ struct Search {
     found: Mutex<Found>,
     observer: Option<SearchObserver>,
     /// Whether finds are read where they are found, instead of when most are overtaken.
-    reads_at_once: bool,
+    reads_eagerly: bool,
 }
 
 struct Found {
@@ -115,11 +115,11 @@ async fn search_once(
     plan: &Arc<SearchPlan>,
     context: &QueryContext,
     observer: Option<SearchObserver>,
-    reads_at_once: bool,
+    reads_eagerly: bool,
 ) -> Result<Option<SearchAnswer>> {
     let mut stats = ScanStats::default();
     let search = Arc::new(Search {
-        reads_at_once,
+        reads_eagerly,
         ..Search::new(plan, None, observer)
     });
     if let Some(trace) = plan.only_trace() {
@@ -136,7 +136,7 @@ async fn search_once(
             }
             // A search that has found something may end before it has seen everything.
             if plan.order() == Order::Slowest || !search.has_found() {
-                planner.foresee(&context.budget)?;
+                planner.check_projected_bytes(&context.budget)?;
             }
         }
     }
@@ -157,7 +157,7 @@ async fn search_once(
 }
 
 /// Searches row groups for another node, which joins the traces in `split` itself and needs no matches behind `floor`.
-pub(crate) async fn look(
+pub(crate) async fn search_row_groups(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
     split: SplitSet,
@@ -216,7 +216,7 @@ impl Search {
                 split: BTreeMap::new(),
             }),
             observer,
-            reads_at_once: false,
+            reads_eagerly: false,
         }
     }
 
@@ -277,12 +277,12 @@ impl Search {
     }
 
     /// Remembers finds of a row group, to be read if they are not overtaken.
-    fn put_off(&self, block: &Arc<OpenBlock>, group: usize, finds: Vec<Find>, budget: &Budget) -> query::Result<()> {
+    fn defer(&self, block: &Arc<OpenBlock>, group: usize, finds: Vec<Find>, budget: &Budget) -> query::Result<()> {
         budget.hold(finds.iter().map(Find::held_bytes).sum())?;
         let mut found = self.found.lock();
         budget.release(found.deferred.add(block, group, finds));
         if let Some(floor) = found.floor(&self.plan) {
-            budget.release(found.deferred.let_go(floor));
+            budget.release(found.deferred.drop_behind(floor));
         }
         Ok(())
     }
@@ -292,7 +292,7 @@ impl Search {
         let open = |of: &RowGroupFinds| later.row_group(&of.block, of.group);
         let chunks: Vec<RowGroupChunk> = together.iter().map(open).collect();
         if chunks.len() > 1 {
-            match expect_of_all(chunks.iter(), &query::expected_of_finds()) {
+            match prefetch_all(chunks.iter(), &query::expected_of_finds()) {
                 // Read errors are reported when the data is used.
                 Err(error) if !matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => return Err(error),
                 Ok(()) | Err(_) => {}
@@ -313,17 +313,17 @@ impl Search {
                 traces,
                 ..ChunkFinds::default()
             };
-            self.take_in_read(&places, finds, later.budget())?;
+            self.merge_read(&places, finds, later.budget())?;
         }
         Ok(())
     }
 
-    fn take_in(&self, finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
-        self.take_in_read(&[], finds, budget)
+    fn merge(&self, finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
+        self.merge_read(&[], finds, budget)
     }
 
     /// Takes in finds, which stood at `places` as long as they were not read.
-    fn take_in_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
+    fn merge_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         found.deferred.read(places);
         let held = |found: &Found| found.top.held_bytes() + found.split.len() * self.candidate_bytes();
@@ -355,19 +355,19 @@ impl Search {
     }
 
     /// The finds that nothing can come before any more.
-    fn certain(&self, standing: ScanProgress) -> SearchAnswer {
+    fn final_results(&self, progress: ScanProgress) -> SearchAnswer {
         let found = self.found.lock();
         // A trace that is still to be joined starts no later than the piece that was seen.
         let joined_later = found.split.values().map(|candidate| candidate.start_unix_nanos).max();
         let read_later = found.deferred.places().next().map(|place| place.start_unix_nanos());
-        let scanned_later = standing.horizon.max(self.stages.current().later);
+        let scanned_later = progress.horizon.max(self.stages.current().later);
         let horizon = scanned_later.max(joined_later).max(read_later);
         let is_certain = |trace: &&TraceMatch| {
             self.plan.order() == Order::Newest && horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon)
         };
         SearchAnswer {
             traces: found.top.iter().take_while(is_certain).cloned().collect(),
-            stats: standing.stats,
+            stats: progress.stats,
         }
     }
 }
@@ -378,7 +378,7 @@ const READ_TOGETHER: usize = 8;
 impl ScanOperator for Search {
     type Part = ();
 
-    fn is_over(&self, job: &Job) -> bool {
+    fn can_skip(&self, job: &Job) -> bool {
         self.is_behind(job.latest_start())
     }
 
@@ -387,19 +387,19 @@ impl ScanOperator for Search {
         self.plan.may_match(chunk, has_split)
     }
 
-    fn look(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
         let floor = self.floor();
         if !self.may_match(job, chunk) {
             return Ok(ChunkOutcome::Skipped);
         }
         let stage = self.stages.current();
-        let is_split = |trace: &TraceId| stage.may_have_more(trace, job);
+        let is_split = |trace: &TraceId| stage.may_be_split(trace, job);
         let (block, group) = match job {
-            Job::RowGroup { block, group, .. } if !self.reads_at_once && !chunk.is_subset() => (block, *group),
+            Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => (block, *group),
             _ => {
                 let finds = query::search_chunk(&self.plan, chunk, &is_split, floor, budget)?;
                 let inspected = finds.inspected;
-                self.take_in(finds, budget)?;
+                self.merge(finds, budget)?;
                 return Ok(ChunkOutcome::Inspected(inspected));
             }
         };
@@ -412,16 +412,16 @@ impl ScanOperator for Search {
             split,
             ..ChunkFinds::default()
         };
-        self.take_in(finds, budget)?;
-        self.put_off(block, group, whole, budget)?;
+        self.merge(finds, budget)?;
+        self.defer(block, group, whole, budget)?;
         Ok(ChunkOutcome::Inspected(inspected))
     }
 
-    fn is_watched(&self) -> bool {
+    fn wants_progress(&self) -> bool {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn settle(&self, later: &mut DeferredReads) -> query::Result<()> {
+    fn read_deferred(&self, later: &mut DeferredReads) -> query::Result<()> {
         loop {
             later.budget().check()?;
             let together = self.found.lock().deferred.take(READ_TOGETHER);
@@ -446,7 +446,7 @@ impl ScanOperator for Search {
 
     fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
         Some(RemoteQuery {
-            asked: RemotePlan::Search(Arc::clone(&self.plan)),
+            plan: RemotePlan::Search(Arc::clone(&self.plan)),
             floor: self.floor(),
             split: self.stages.current().split.listed_for(blocks)?,
         })
@@ -464,12 +464,12 @@ impl ScanOperator for Search {
             held_bytes,
             ..ChunkFinds::default()
         };
-        self.take_in(finds, budget).map(|()| true)
+        self.merge(finds, budget).map(|()| true)
     }
 
-    fn progress(&self, (): &mut (), _: &Budget, standing: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
-            observer.show(self.certain(standing()));
+            observer.show(self.final_results(progress()));
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ pub async fn select(
     });
     while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
         jobs.retain(|job| job.home().is_some() == matches!(target, Target::Blocks(_)));
-        let work = Arc::new(Selecting {
+        let work = Arc::new(SelectionScan {
             rules: Arc::clone(rules),
             stage,
             split: Mutex::default(),
@@ -130,7 +130,7 @@ fn combine(found: &mut Vec<(TraceId, u64)>) {
     });
 }
 
-struct Selecting {
+struct SelectionScan {
     rules: Arc<Rules>,
     stage: Stage,
     /// Traces to be joined.
@@ -138,11 +138,11 @@ struct Selecting {
     selection: Arc<Mutex<Selection>>,
 }
 
-impl ScanOperator for Selecting {
+impl ScanOperator for SelectionScan {
     type Part = ();
 
-    fn look(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
-        let is_split = |trace: &TraceId| self.stage.may_have_more(trace, job);
+    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
+        let is_split = |trace: &TraceId| self.stage.may_be_split(trace, job);
         let mut found = Vec::new();
         for (number, selector) in self.rules.selectors.iter().enumerate() {
             found.extend(

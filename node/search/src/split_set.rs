@@ -13,7 +13,7 @@ use crate::caches::shared_traces::FilteredBlock;
 
 /// Traces in several places that other nodes are told of with each remote scan: 16 bytes each, beside megabytes of columns
 /// that they read for it.
-const TOLD_MAX: usize = 20_000;
+const SENT_TRACES_MAX: usize = 20_000;
 
 /// Traces of which a chunk may hold only a part.
 #[derive(Debug, Clone, Default)]
@@ -23,24 +23,24 @@ pub struct SplitSet {
     /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
     /// Per block: the tail traces that it may also hold.
-    pub(crate) tail_homes: HashMap<BlockId, Vec<TraceId>>,
+    pub(crate) tail_by_block: HashMap<BlockId, Vec<TraceId>>,
     /// Per block: other blocks with which it may share unlisted traces. Each trace is checked against their filters.
     pub(crate) unlisted: HashMap<BlockId, Vec<FilteredBlock>>,
     /// The blocks that are scanned, for [`SplitSet::listed_for`].
     pub(crate) scanned: HashMap<BlockId, FilteredBlock>,
     /// Per block: traces whose spans may be duplicated elsewhere. Filled only for queries that need it.
-    pub(crate) suspects: HashMap<BlockId, PossiblySplit>,
+    pub(crate) duplicate_candidates: HashMap<BlockId, DuplicateCandidates>,
 }
 
 /// Traces of one block whose spans may be duplicated elsewhere.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PossiblySplit {
+pub(crate) struct DuplicateCandidates {
     pub(crate) listed: HashSet<TraceId>,
     /// Any trace that passes one of these blocks' filters counts too.
     pub(crate) unlisted: Vec<FilteredBlock>,
 }
 
-impl PossiblySplit {
+impl DuplicateCandidates {
     pub(crate) fn is_empty(&self) -> bool {
         self.listed.is_empty() && self.unlisted.is_empty()
     }
@@ -83,36 +83,38 @@ impl SplitSet {
         let is_there = |trace: &&TraceId| scanned().any(|block| block.may_hold(trace));
         let of_tails = blocks.iter().flat_map(|block| self.tail_traces_in(*block));
         let traces = self.listed.iter().filter(is_there).chain(of_tails);
-        let traces: Vec<TraceId> = traces.copied().take(TOLD_MAX + 1).collect();
-        (traces.len() <= TOLD_MAX).then_some(traces)
+        let traces: Vec<TraceId> = traces.copied().take(SENT_TRACES_MAX + 1).collect();
+        (traces.len() <= SENT_TRACES_MAX).then_some(traces)
     }
 
     /// Whether spans of the trace may be duplicated elsewhere.
-    pub(crate) fn is_suspect(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
+    pub(crate) fn may_have_duplicates(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
         match block {
             None => self.tail.contains(trace),
             Some(block) => self
-                .suspects
+                .duplicate_candidates
                 .get(&block)
-                .is_some_and(|suspects| suspects.contains(trace)),
+                .is_some_and(|duplicate_candidates| duplicate_candidates.contains(trace)),
         }
     }
 
     /// Whether any trace of this row group may have spans that are duplicated elsewhere.
-    pub(crate) fn has_suspects(&self, block: Option<BlockId>, group: Option<(&OpenBlock, usize)>) -> bool {
+    pub(crate) fn has_duplicate_candidates(&self, block: Option<BlockId>, group: Option<(&OpenBlock, usize)>) -> bool {
         let is_here =
             |trace: &TraceId| group.is_none_or(|(open, group)| open.index().groups_of_trace(trace).contains(&group));
         match block {
             None => self.tail.iter().any(is_here),
             Some(block) => self
-                .suspects
+                .duplicate_candidates
                 .get(&block)
-                .is_some_and(|suspects| !suspects.unlisted.is_empty() || suspects.listed.iter().any(is_here)),
+                .is_some_and(|duplicate_candidates| {
+                    !duplicate_candidates.unlisted.is_empty() || duplicate_candidates.listed.iter().any(is_here)
+                }),
         }
     }
 
     /// Traces of live and spooled spans that may also be in this block.
     pub fn tail_traces_in(&self, block: BlockId) -> &[TraceId] {
-        self.tail_homes.get(&block).map_or(&[], Vec::as_slice)
+        self.tail_by_block.get(&block).map_or(&[], Vec::as_slice)
     }
 }

@@ -25,7 +25,7 @@ use shard::blocks::{Blocks, OpenBlock};
 
 use crate::chunk::TableChunk;
 use crate::chunk::joined::{JoinedChunk, Place, Run, Source};
-use crate::chunk::row_group::{Fetching, RowGroupChunk, expect_of_all};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::error::chain;
 use crate::job::JoinedPlaces;
 use crate::scan_plan::OPENED_AT_ONCE;
@@ -49,7 +49,7 @@ pub(crate) struct Joiner<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// Every block that may hold a part.
     pub(crate) blocks: &'a [Arc<OpenBlock>],
-    pub(crate) fetching: &'a Fetching,
+    pub(crate) fetching: &'a FetchContext,
     /// Joiners that share the budget's memory.
     pub(crate) at_once: usize,
 }
@@ -60,7 +60,7 @@ pub(crate) fn open_places(
     blocks: &Blocks,
     places: &JoinedPlaces,
     traces: &[TraceId],
-    fetching: &Fetching,
+    fetching: &FetchContext,
 ) -> (Vec<Arc<OpenBlock>>, Vec<String>) {
     let hashes: Vec<TraceHash> = traces.iter().map(TraceHash::from).collect();
     let opening = futures::stream::iter(&places.records).map(|record| {
@@ -112,18 +112,18 @@ type Found = BTreeMap<Option<Group>, Vec<Run>>;
 struct Groups {
     open: BTreeMap<Group, RowGroupChunk>,
     unreadable: BTreeSet<Group>,
-    took: JoinCost,
+    cost: JoinCost,
 }
 
 impl Joiner<'_> {
-    /// Passes `traces` to `look`, each whole and once, as many at a time as fit. Unreadable data is reported and left
+    /// Passes `traces` to `visit`, each whole and once, as many at a time as fit. Unreadable data is reported and left
     /// out.
     ///
-    /// Errors: those of `look` and of the budget.
+    /// Errors: those of `visit` and of the budget.
     pub(crate) fn run(
         &self,
         traces: &[TraceId],
-        mut look: impl FnMut(&dyn Chunk) -> query::Result<()>,
+        mut visit: impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<JoinCost> {
         let mut traces = traces.to_vec();
         traces.sort_unstable();
@@ -134,10 +134,10 @@ impl Joiner<'_> {
             let (some, later) = rest.split_at(count);
             rest = later;
             groups.open_only(&wanted, self);
-            self.look_at(some, &mut groups, &mut look)?;
+            self.join_batch(some, &mut groups, &mut visit)?;
         }
         groups.open_only(&BTreeSet::new(), self);
-        Ok(groups.took)
+        Ok(groups.cost)
     }
 
     /// How many of the first traces are scanned together, and the row groups that may hold parts of them.
@@ -154,31 +154,31 @@ impl Joiner<'_> {
                 .filter(|(_, block)| block.may_contain_trace(trace))
                 .flat_map(|(number, block)| block.index().groups_of_trace(trace).map(move |group| (number, group)))
                 .collect();
-            let news: u64 = of_trace.iter().filter(|group| !groups.contains(*group)).map(cost).sum();
-            if count > 0 && news > 0 && taken + news > memory {
+            let added: u64 = of_trace.iter().filter(|group| !groups.contains(*group)).map(cost).sum();
+            if count > 0 && added > 0 && taken + added > memory {
                 return (count, groups);
             }
-            taken += news;
+            taken += added;
             groups.extend(of_trace);
         }
         (traces.len(), groups)
     }
 
-    fn look_at(
+    fn join_batch(
         &self,
         traces: &[TraceId],
         groups: &mut Groups,
-        look: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
+        visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
         let budget = &self.fetching.budget;
         let mut found = groups.find(traces, budget)?;
         let live = live_traces(self.snapshot, traces, u64::MAX);
-        groups.took.missing.extend(live.missing);
+        groups.cost.missing.extend(live.missing);
         found.insert(None, runs_in_table(&live.spans, traces));
         let held = live.spans.heap_bytes();
         budget.hold(held)?;
         let mut parts = parts(traces.len(), &found).into_iter();
-        let outcome = parts.try_for_each(|part| groups.show(part, traces, &found, &live.spans, budget, look));
+        let outcome = parts.try_for_each(|part| groups.visit_part(part, traces, &found, &live.spans, budget, visit));
         budget.release(held);
         outcome
     }
@@ -187,11 +187,11 @@ impl Joiner<'_> {
 impl Groups {
     /// Opens the `wanted` row groups and closes all others.
     fn open_only(&mut self, wanted: &BTreeSet<Group>, joiner: &Joiner<'_>) {
-        let Self { open, unreadable, took } = self;
+        let Self { open, unreadable, cost } = self;
         open.retain(|group, chunk| {
             let stays = wanted.contains(group) && !unreadable.contains(group);
             if !stays {
-                took.count(chunk);
+                cost.count(chunk);
             }
             stays
         });
@@ -209,7 +209,7 @@ impl Groups {
             traces: true,
             ..Expected::default()
         };
-        expect_of_all(self.open.values(), &expected)?;
+        prefetch_all(self.open.values(), &expected)?;
         let mut found = Found::new();
         for (group, chunk) in &self.open {
             budget.check()?;
@@ -217,8 +217,8 @@ impl Groups {
                 Ok(runs) => {
                     found.insert(Some(*group), runs);
                 }
-                Err(error) if is_of_storage(&error) => {
-                    self.took.missing.push(chain(&error));
+                Err(error) if is_unreadable(&error) => {
+                    self.cost.missing.push(chain(&error));
                     self.unreadable.insert(*group);
                 }
                 Err(error) => return Err(error),
@@ -227,15 +227,15 @@ impl Groups {
         Ok(found)
     }
 
-    /// Passes some of `traces` to `look` as one chunk. If a row group proves unreadable, retries without it.
-    fn show(
+    /// Passes some of `traces` to `visit` as one chunk. If a row group proves unreadable, retries without it.
+    fn visit_part(
         &mut self,
         part: Range<u32>,
         traces: &[TraceId],
         found: &Found,
         live: &SpanTable,
         budget: &Budget,
-        look: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
+        visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
         loop {
             let (mut places, mut sources) = (Vec::new(), Vec::new());
@@ -256,11 +256,11 @@ impl Groups {
             }
             let ids = number_traces(&mut sources, traces);
             let mut chunk = JoinedChunk::new(sources, ids, budget);
-            let stats = chunk.leave_out_doubles().and_then(|()| look(&chunk));
+            let stats = chunk.remove_duplicates().and_then(|()| visit(&chunk));
             let unreadable = chunk.unreadable().and_then(|source| places[source]);
             match (stats, unreadable) {
-                (Err(error), Some(group)) if is_of_storage(&error) => {
-                    self.took.missing.push(chain(&error));
+                (Err(error), Some(group)) if is_unreadable(&error) => {
+                    self.cost.missing.push(chain(&error));
                     self.unreadable.insert(group);
                 }
                 (stats, _) => return stats,
@@ -269,7 +269,7 @@ impl Groups {
     }
 }
 
-fn is_of_storage(error: &query::Error) -> bool {
+fn is_unreadable(error: &query::Error) -> bool {
     matches!(error.kind(), Kind::Unavailable | Kind::Corrupt)
 }
 

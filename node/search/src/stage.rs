@@ -23,9 +23,9 @@ pub(crate) struct Stage {
 
 impl Stage {
     /// Whether a trace found by `job` may also be elsewhere.
-    pub(crate) fn may_have_more(&self, trace: &TraceId, job: &Job) -> bool {
+    pub(crate) fn may_be_split(&self, trace: &TraceId, job: &Job) -> bool {
         match job.outside() {
-            Some(parts) => parts.may_stand_inside(trace),
+            Some(parts) => parts.may_be_inside(trace),
             None => !job.is_whole() && self.split.contains(trace, job.home()),
         }
     }

@@ -36,14 +36,14 @@ pub struct ScanStats {
 }
 
 impl ScanStats {
-    pub(crate) fn count(&mut self, took: JobStats) {
-        self.inspected.add(took.inspected);
-        self.bytes += took.bytes;
-        self.reads += took.reads;
-        self.row_groups += took.row_groups;
-        self.row_groups_skipped += took.row_groups_skipped;
-        self.joined += took.joined;
-        self.missing.extend(took.missing);
+    pub(crate) fn count(&mut self, cost: JobStats) {
+        self.inspected.add(cost.inspected);
+        self.bytes += cost.bytes;
+        self.reads += cost.reads;
+        self.row_groups += cost.row_groups;
+        self.row_groups_skipped += cost.row_groups_skipped;
+        self.joined += cost.joined;
+        self.missing.extend(cost.missing);
     }
 
     /// Adds the statistics of another part of the query.

@@ -29,10 +29,10 @@ impl TailPart<'_> {
     }
 
     /// The part's trace ids, in a stable order. Blocks appends to a live table during the call.
-    fn with_traces(&self, look: impl FnOnce(&[TraceId])) {
+    fn with_traces(&self, visit: impl FnOnce(&[TraceId])) {
         match self {
-            Self::Live(chunk) => look(chunk.table().traces()),
-            Self::Spooled(block, section) => look(block.traces(*section)),
+            Self::Live(chunk) => visit(chunk.table().traces()),
+            Self::Spooled(block, section) => visit(block.traces(*section)),
         }
     }
 }

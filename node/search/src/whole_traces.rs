@@ -56,7 +56,7 @@ pub async fn scan(
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
-        planner.foresee(&context.budget)?;
+        planner.check_projected_bytes(&context.budget)?;
     }
     let mut joins: Vec<_> = std::mem::take(&mut *scan.joins.lock()).into_iter().collect();
     joins.sort_by_key(|(_, stages)| stages.first());
@@ -82,12 +82,12 @@ impl ScanOperator for WholeTraces {
         chunk.row_count() > 0 && chunk.time_range().overlaps(&self.window)
     }
 
-    fn look(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
         if !self.may_match(job, chunk) {
             return Ok(ChunkOutcome::Skipped);
         }
         let stage = self.stages.current();
-        let split = (self.visitor)(chunk, &|trace| stage.may_have_more(trace, job), budget)?;
+        let split = (self.visitor)(chunk, &|trace| stage.may_be_split(trace, job), budget)?;
         let seen_in = StageRange::of(stage.number);
         let mut joins = self.joins.lock();
         let before = joins.len();

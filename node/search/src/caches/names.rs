@@ -22,7 +22,7 @@ const LIST_BYTES: usize = 256;
 
 /// A list that is kept, with when it was used last.
 #[derive(Debug)]
-pub(crate) struct Remembered {
+pub(crate) struct CachedList {
     names: NameList,
     used: AtomicU64,
 }
@@ -44,7 +44,7 @@ struct Kept {
 
 #[derive(Debug, Default)]
 struct TenantLists {
-    lists: HashMap<NameList, Arc<Remembered>>,
+    lists: HashMap<NameList, Arc<CachedList>>,
     bytes: usize,
 }
 
@@ -54,8 +54,8 @@ fn bytes_of(list: &[Arc<str>]) -> usize {
 
 impl TenantLists {
     /// Forgets the list that was unused for longest, and says how many bytes it had.
-    fn forget_one(&mut self) -> usize {
-        let used = |list: &Arc<Remembered>| list.used.load(Ordering::Relaxed);
+    fn evict_oldest(&mut self) -> usize {
+        let used = |list: &Arc<CachedList>| list.used.load(Ordering::Relaxed);
         let oldest = self.lists.values().min_by_key(|list| used(list)).map(Arc::clone);
         let bytes = oldest.map_or(0, |oldest| {
             self.lists.remove(&oldest.names);
@@ -83,7 +83,7 @@ impl NameLists {
 
     /// Keeps a list of a tenant's, or finds that the same is there already. One that has no room is given back all the same,
     /// and forgotten with its last user.
-    pub(crate) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<Remembered>) {
+    pub(crate) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<CachedList>) {
         let now = self.now.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.kept.lock();
         let Kept { tenants, bytes } = &mut *kept;
@@ -92,7 +92,7 @@ impl NameLists {
             return (Arc::clone(&known.names), Arc::downgrade(known));
         }
         let (new, names) = (bytes_of(&list), NameList::from(list));
-        let remembered = Arc::new(Remembered {
+        let remembered = Arc::new(CachedList {
             names: Arc::clone(&names),
             used: AtomicU64::new(now),
         });
@@ -107,14 +107,14 @@ impl NameLists {
         while *bytes > self.bytes_max {
             let largest = tenants.iter_mut().max_by_key(|(_, of)| of.bytes);
             let Some((_, of)) = largest else { break };
-            *bytes -= of.forget_one();
+            *bytes -= of.evict_oldest();
         }
         tenants.retain(|_, of| !of.lists.is_empty());
         (names, weak)
     }
 
     /// A list that was kept, if it still is.
-    pub(crate) fn find(&self, known: &Weak<Remembered>) -> Option<NameList> {
+    pub(crate) fn find(&self, known: &Weak<CachedList>) -> Option<NameList> {
         let known = known.upgrade()?;
         known
             .used

@@ -75,7 +75,7 @@ pub(crate) struct SharedTraces {
     /// Traces that two blocks share.
     pairs: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
     /// For block pairs compared span by span: the traces with a span in both blocks. Usually none.
-    doubles: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
+    duplicates: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
 }
 
 impl Default for SharedTraces {
@@ -84,7 +84,7 @@ impl Default for SharedTraces {
             listed: Cache::with_weighter(256, LISTED_BYTES_MAX, ListedByBytes),
             checked: Mutex::default(),
             pairs: Mutex::default(),
-            doubles: Mutex::default(),
+            duplicates: Mutex::default(),
         }
     }
 }
@@ -170,20 +170,20 @@ impl SharedTraces {
     }
 
     /// Traces of which two blocks have a span in common, if a query has compared them.
-    pub(crate) fn doubles_of(&self, pair: Pair) -> Option<Arc<[TraceId]>> {
-        self.doubles.lock().get(&pair).map(Arc::clone)
+    pub(crate) fn duplicates_of(&self, pair: Pair) -> Option<Arc<[TraceId]>> {
+        self.duplicates.lock().get(&pair).map(Arc::clone)
     }
 
     /// Remembers that the traces which these blocks share were compared span by span, and which may have a span in common.
-    pub(crate) fn know_doubles(&self, pairs: &[Pair], has_double: impl Fn(&TraceId) -> bool) {
+    pub(crate) fn record_duplicates(&self, pairs: &[Pair], has_duplicate: impl Fn(&TraceId) -> bool) {
         let shared = self.pairs.lock();
-        let mut known = self.doubles.lock();
+        let mut known = self.duplicates.lock();
         if known.len() + pairs.len() > PAIRS_MAX {
             known.clear();
         }
         for pair in pairs {
             if let Some(traces) = shared.get(pair) {
-                let of_pair = traces.iter().copied().filter(&has_double);
+                let of_pair = traces.iter().copied().filter(&has_duplicate);
                 known.insert(*pair, of_pair.collect());
             }
         }

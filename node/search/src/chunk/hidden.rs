@@ -20,15 +20,15 @@ pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: 
     if may_be { hidden } else { &[] }
 }
 
-/// Shows `look` the rows of all other traces; the chunk itself if it has none of `hidden`.
+/// Shows `visit` the rows of all other traces; the chunk itself if it has none of `hidden`.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
     place: Place<'_>,
     budget: &Budget,
-    look: impl FnOnce(&dyn Chunk) -> query::Result<T>,
+    visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
     if hidden.is_empty() {
-        return look(place.chunk());
+        return visit(place.chunk());
     }
     let traces = place.chunk().traces()?;
     let mut ids = Vec::new();
@@ -39,7 +39,7 @@ pub(crate) fn without<T>(
     };
     let numbers: Vec<Option<u32>> = traces.ids.iter().map(number).collect();
     if ids.len() == numbers.len() {
-        return look(place.chunk());
+        return visit(place.chunk());
     }
     let (mut runs, mut end) = (Vec::new(), 0);
     for run in traces.ordinals.chunk_by(|a, b| a == b) {
@@ -47,5 +47,5 @@ pub(crate) fn without<T>(
         end = rows.end;
         runs.extend(numbers[run[0] as usize].map(|trace| Run { trace, rows }));
     }
-    look(&JoinedChunk::new(vec![Source { place, runs }], ids, budget))
+    visit(&JoinedChunk::new(vec![Source { place, runs }], ids, budget))
 }

@@ -26,7 +26,7 @@ use query::value::Static;
 
 use super::TableChunk;
 use super::gather::{ColumnGather, RowRun};
-use super::row_group::{RowGroupChunk, expect_of_all};
+use super::row_group::{RowGroupChunk, prefetch_all};
 
 /// The chunk that holds a source's rows.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Drop for JoinedChunk<'_> {
 type SpanName = (u32, [u8; 8]);
 
 impl<'a> JoinedChunk<'a> {
-    /// The rows of `sources`, whose runs are of traces of `ids`. [`JoinedChunk::leave_out_doubles`] comes next.
+    /// The rows of `sources`, whose runs are of traces of `ids`. [`JoinedChunk::remove_duplicates`] comes next.
     pub(crate) fn new(sources: Vec<Source<'a>>, ids: Vec<TraceId>, budget: &'a Budget) -> Self {
         let mut joined = Self {
             sources,
@@ -136,7 +136,7 @@ impl<'a> JoinedChunk<'a> {
 
     /// Drops spans that an earlier source also has: they were resent after their first copy was written. Repeats within
     /// one source are kept, because its writer found them distinct.
-    pub(crate) fn leave_out_doubles(&mut self) -> query::Result<()> {
+    pub(crate) fn remove_duplicates(&mut self) -> query::Result<()> {
         let mut homes: Vec<Option<usize>> = vec![None; self.ids.len()];
         let mut is_spread = vec![false; self.ids.len()];
         for (number, source) in self.sources.iter().enumerate() {
@@ -150,8 +150,8 @@ impl<'a> JoinedChunk<'a> {
         let spread: Vec<u32> = spread
             .filter_map(|(row, ordinal)| is_spread[*ordinal as usize].then_some(row))
             .collect();
-        let doubles = self.doubles(&self.doubtful(&spread)?)?;
-        if doubles.is_empty() {
+        let duplicates = self.duplicates(&self.repeated_ids(&spread)?)?;
+        if duplicates.is_empty() {
             return Ok(());
         }
         let mut row = 0;
@@ -160,7 +160,7 @@ impl<'a> JoinedChunk<'a> {
             for Run { trace, rows } in all {
                 let mut from = rows.start;
                 for at in rows.clone() {
-                    if doubles.contains(&row) {
+                    if duplicates.contains(&row) {
                         source.runs.push(Run { trace, rows: from..at });
                         from = at + 1;
                     }
@@ -176,7 +176,7 @@ impl<'a> JoinedChunk<'a> {
     }
 
     /// The subset of `rows` whose trace id and span id also occur in another source; usually empty.
-    fn doubtful(&self, rows: &[u32]) -> query::Result<Vec<u32>> {
+    fn repeated_ids(&self, rows: &[u32]) -> query::Result<Vec<u32>> {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
@@ -200,10 +200,10 @@ impl<'a> JoinedChunk<'a> {
     }
 
     /// The subset of `rows` that duplicate a span of an earlier source (same id, kind and start).
-    fn doubles(&self, rows: &[u32]) -> query::Result<BTreeSet<u32>> {
-        let mut doubles = BTreeSet::new();
+    fn duplicates(&self, rows: &[u32]) -> query::Result<BTreeSet<u32>> {
+        let mut duplicates = BTreeSet::new();
         if rows.is_empty() {
-            return Ok(doubles);
+            return Ok(duplicates);
         }
         let names = self.span_ids(rows)?;
         let (kinds, starts) = (
@@ -216,10 +216,10 @@ impl<'a> JoinedChunk<'a> {
             source = self.source_of(*row, source);
             let home = homes.entry((names[at], kinds[at], starts[at])).or_insert(source);
             if *home != source {
-                doubles.insert(*row);
+                duplicates.insert(*row);
             }
         }
-        Ok(doubles)
+        Ok(duplicates)
     }
 
     /// The source of a row, at or behind `from`.
@@ -297,11 +297,11 @@ impl<'a> JoinedChunk<'a> {
         some
     }
 
-    /// Calls `look` with each source that has wanted rows, and their positions.
+    /// Calls `visit` with each source that has wanted rows, and their positions.
     fn each_source(
         &self,
         wanted: Option<&[u32]>,
-        mut look: impl FnMut(&dyn Chunk, &[RowRun], &[u32]) -> query::Result<()>,
+        mut visit: impl FnMut(&dyn Chunk, &[RowRun], &[u32]) -> query::Result<()>,
     ) -> query::Result<()> {
         for (number, source) in self.sources.iter().enumerate() {
             let runs = self.runs(number, wanted);
@@ -309,7 +309,7 @@ impl<'a> JoinedChunk<'a> {
                 continue;
             }
             let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
-            look(source.chunk(), &runs, &rows).inspect_err(|error| {
+            visit(source.chunk(), &runs, &rows).inspect_err(|error| {
                 if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) {
                     *self.unreadable.lock() = Some(number);
                 }
@@ -439,7 +439,7 @@ impl Chunk for JoinedChunk<'_> {
             Place::Group(group) => Some(group),
             Place::Table(_) => None,
         });
-        expect_of_all(groups, expected)
+        prefetch_all(groups, expected)
     }
 
     fn traces(&self) -> query::Result<TraceRows<'_>> {

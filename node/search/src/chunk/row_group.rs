@@ -27,7 +27,7 @@ use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, TimeRa
 use query::value::Static;
 use shard::blocks::OpenBlock;
 
-pub(crate) use self::prefetch::expect_of_all;
+pub(crate) use self::prefetch::prefetch_all;
 use super::{SCOPE_NAME, SCOPE_VERSION};
 use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
@@ -39,14 +39,14 @@ use crate::fair_scheduler::CpuSlot;
 const FEW_ROWS: usize = 16;
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
-const HINTS_OF_SHARED_IDS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
+const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
 
 /// Attributes without a column of their own, by their keys.
 type TailAttributes = HashMap<Vec<u8>, Vec<Column>>;
 
 /// How a chunk gets at its bytes.
 #[derive(Debug, Clone)]
-pub struct Fetching {
+pub struct FetchContext {
     /// Drives the fetches.
     pub runtime: tokio::runtime::Handle,
     /// Given up while a fetch is waited for.
@@ -56,7 +56,7 @@ pub struct Fetching {
     pub caches: Arc<QueryCaches>,
 }
 
-impl Fetching {
+impl FetchContext {
     /// Waits for a read, releasing the CPU slot unless the data is cached.
     pub(crate) fn wait<T>(&self, reading: impl Future<Output = T>) -> T {
         let mut reading = std::pin::pin!(reading);
@@ -77,16 +77,16 @@ impl Fetching {
 pub struct RowGroupChunk {
     block: Arc<OpenBlock>,
     group: usize,
-    fetching: Fetching,
+    fetching: FetchContext,
     traces: OnceLock<Arc<Traces>>,
     trees: OnceLock<Arc<Trees>>,
     seconds: OnceLock<Option<Arc<Seconds>>>,
     columns: Mutex<BTreeMap<ColumnRef, Arc<[Arc<Column>]>>>,
     tail: OnceLock<TailAttributes>,
     /// How many attributes of the tail were wanted.
-    tail_asked: AtomicUsize,
+    tail_requests: AtomicUsize,
     /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
-    ahead: Mutex<Vec<(Vec<usize>, RowGroup)>>,
+    prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
     /// Bytes fetched.
     fetched: AtomicU64,
     fetches: AtomicU64,
@@ -104,7 +104,7 @@ impl Drop for RowGroupChunk {
 
 impl RowGroupChunk {
     /// Row group `group` of a block's section.
-    pub fn new(block: Arc<OpenBlock>, group: usize, fetching: Fetching) -> Self {
+    pub fn new(block: Arc<OpenBlock>, group: usize, fetching: FetchContext) -> Self {
         Self {
             block,
             group,
@@ -114,8 +114,8 @@ impl RowGroupChunk {
             seconds: OnceLock::new(),
             columns: Mutex::default(),
             tail: OnceLock::new(),
-            tail_asked: AtomicUsize::new(0),
-            ahead: Mutex::default(),
+            tail_requests: AtomicUsize::new(0),
+            prefetched: Mutex::default(),
             fetched: AtomicU64::new(0),
             fetches: AtomicU64::new(0),
             decoded: AtomicU64::new(0),
@@ -153,17 +153,17 @@ impl RowGroupChunk {
     }
 
     /// A part from the block's cache, charged as if it were read; `None` on a miss.
-    fn kept(&self, part: &Part) -> query::Result<Option<Decoded>> {
+    fn cached(&self, part: &Part) -> query::Result<Option<Decoded>> {
         let Some((cache, key)) = self.cache_entry(part) else {
             return Ok(None);
         };
-        let Some(kept) = cache.get(&key) else { return Ok(None) };
-        self.spend(kept.read_bytes)?;
-        Ok(Some(kept.decoded))
+        let Some(cached) = cache.get(&key) else { return Ok(None) };
+        self.spend(cached.read_bytes)?;
+        Ok(Some(cached.decoded))
     }
 
     /// A part that had to be decoded when [`RowGroupChunk::decoded_bytes`] were `before`.
-    fn keep(&self, part: &Part, decoded: Decoded, before: u64) {
+    fn store_in_cache(&self, part: &Part, decoded: Decoded, before: u64) {
         if let Some((cache, key)) = self.cache_entry(part) {
             cache.keep(key, decoded, self.decoded_bytes() - before);
         }
@@ -193,10 +193,10 @@ impl RowGroupChunk {
         let ranges = block.ranges(self.group, wanted).map_err(read_error)?;
         let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
         self.decoded.fetch_add(bytes, Ordering::Relaxed);
-        let is_ahead = |(_, ahead): &&(Vec<usize>, RowGroup)| ahead.has(columns);
-        let ahead = self.ahead.lock().iter().find(is_ahead).cloned();
-        let first = decode(&match ahead {
-            Some((_, ahead)) => ahead,
+        let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);
+        let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
+        let first = decode(&match prefetched {
+            Some((_, prefetched)) => prefetched,
             None => self.wait(block.row_group(self.group, wanted))?,
         });
         match first {
@@ -310,7 +310,7 @@ impl RowGroupChunk {
         if !self.block.index().servers_stand_below_clients() {
             let traces = &self.loaded_traces()?.ordinals;
             let may_share = |row_group: &RowGroup| row_group.may_share_ids(traces, &descendants, &parent_distance);
-            if self.fetch_fields(&HINTS_OF_SHARED_IDS, may_share)? {
+            if self.fetch_fields(&SHARED_ID_HINTS, may_share)? {
                 let fields = [Field::Kind, Field::SpanId, Field::ParentDistance, Field::ParentSpanId];
                 let parent_ids = self.fetch_fields(&fields, |row_group| match row_group.shares_ids(traces)? {
                     true => row_group.parent_ids().map(Some),
@@ -342,12 +342,12 @@ impl RowGroupChunk {
 
     fn loaded_traces(&self) -> query::Result<&Traces> {
         if self.traces.get().is_none() {
-            let loaded = match self.kept(&Part::Traces)? {
+            let loaded = match self.cached(&Part::Traces)? {
                 Some(Decoded::Traces(traces)) => traces,
                 _ => {
                     let before = self.decoded_bytes();
                     let loaded = Arc::new(self.load_traces()?);
-                    self.keep(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
+                    self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
                     loaded
                 }
             };
@@ -364,24 +364,24 @@ impl RowGroupChunk {
     }
 
     /// A column that was decoded before, by this chunk or by another of the same row group.
-    fn whole_if_kept(&self, column: &ColumnRef) -> query::Result<Option<Arc<[Arc<Column>]>>> {
+    fn cached_column(&self, column: &ColumnRef) -> query::Result<Option<Arc<[Arc<Column>]>>> {
         if let Some(known) = self.columns.lock().get(column) {
             return Ok(Some(Arc::clone(known)));
         }
-        let Some(Decoded::Columns(columns)) = self.kept(&Part::Column(column.clone()))? else {
+        let Some(Decoded::Columns(columns)) = self.cached(&Part::Column(column.clone()))? else {
             return Ok(None);
         };
-        self.take_in(column, &columns)?;
+        self.retain(column, &columns)?;
         Ok(Some(columns))
     }
 
-    fn take_in(&self, column: &ColumnRef, columns: &Arc<[Arc<Column>]>) -> query::Result<()> {
+    fn retain(&self, column: &ColumnRef, columns: &Arc<[Arc<Column>]>) -> query::Result<()> {
         self.hold(columns.iter().map(|column| column.heap_bytes()).sum())?;
         self.columns.lock().insert(column.clone(), Arc::clone(columns));
         Ok(())
     }
 
-    fn is_kept(&self, part: &Part) -> bool {
+    fn is_cached(&self, part: &Part) -> bool {
         let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
     }
@@ -509,7 +509,7 @@ impl Chunk for RowGroupChunk {
         // Prefetching a single column gains nothing.
         if columns.len() > 1 {
             let fetched = self.wait(self.block.block().row_group(self.group, Columns::Some(&columns)))?;
-            self.keep_ahead(columns, fetched)?;
+            self.keep_prefetched(columns, fetched)?;
         }
         Ok(())
     }
@@ -525,12 +525,12 @@ impl Chunk for RowGroupChunk {
 
     fn preorder(&self) -> query::Result<Option<Preorder<'_>>> {
         if self.trees.get().is_none() {
-            let loaded = match self.kept(&Part::Trees)? {
+            let loaded = match self.cached(&Part::Trees)? {
                 Some(Decoded::Trees(trees)) => trees,
                 _ => {
                     let before = self.decoded_bytes();
                     let loaded = Arc::new(self.load_trees()?);
-                    self.keep(&Part::Trees, Decoded::Trees(Arc::clone(&loaded)), before);
+                    self.store_in_cache(&Part::Trees, Decoded::Trees(Arc::clone(&loaded)), before);
                     loaded
                 }
             };
@@ -570,11 +570,11 @@ impl Chunk for RowGroupChunk {
         if let Some(ids) = self.parent_ids(column) {
             return Ok(vec![ids]);
         }
-        if let Some(whole) = self.whole_if_kept(column)? {
+        if let Some(whole) = self.cached_column(column)? {
             return Ok(owned(&whole));
         }
         let part = Part::Rows(column.clone(), rows.into());
-        if let Some(Decoded::Columns(columns)) = self.kept(&part)? {
+        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
             return Ok(owned(&columns));
         }
         let before = self.decoded_bytes();
@@ -582,7 +582,7 @@ impl Chunk for RowGroupChunk {
             return self.columns(column);
         };
         let read: Arc<[Arc<Column>]> = read.into_iter().map(Arc::new).collect();
-        self.keep(&part, Decoded::Columns(Arc::clone(&read)), before);
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
         Ok(owned(&read))
     }
 
@@ -590,14 +590,14 @@ impl Chunk for RowGroupChunk {
         if let Some(ids) = self.parent_ids(column) {
             return Ok(vec![ids]);
         }
-        if let Some(columns) = self.whole_if_kept(column)? {
+        if let Some(columns) = self.cached_column(column)? {
             return Ok(owned(&columns));
         }
         let before = self.decoded_bytes();
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
         let part = Part::Column(column.clone());
-        self.keep(&part, Decoded::Columns(Arc::clone(&read)), before);
-        self.take_in(column, &read)?;
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
+        self.retain(column, &read)?;
         Ok(owned(&read))
     }
 
@@ -607,22 +607,22 @@ impl Chunk for RowGroupChunk {
             return Ok(owned(&known));
         }
         let part = Part::Column(column.clone());
-        if let Some(Decoded::Columns(columns)) = self.kept(&part)? {
+        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
             return Ok(owned(&columns));
         }
         let before = self.decoded_bytes();
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        self.keep(&part, Decoded::Columns(Arc::clone(&read)), before);
-        self.drop_ahead(column)?;
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
+        self.drop_prefetched(column)?;
         Ok(owned(&read))
     }
 
     fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        if let Some(columns) = self.whole_if_kept(column)? {
+        if let Some(columns) = self.cached_column(column)? {
             return Ok(owned(&columns));
         }
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        self.take_in(column, &read)?;
+        self.retain(column, &read)?;
         Ok(owned(&read))
     }
 
@@ -635,14 +635,14 @@ impl Chunk for RowGroupChunk {
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
-        Ok(match self.kept(&Part::Note(name.into()))? {
+        Ok(match self.cached(&Part::Note(name.into()))? {
             Some(Decoded::Note { note, .. }) => Some(note),
             _ => None,
         })
     }
 
     fn remember(&self, name: &str, note: Note, bytes: usize) {
-        self.keep(&Part::Note(name.into()), Decoded::Note { note, bytes }, 0);
+        self.store_in_cache(&Part::Note(name.into()), Decoded::Note { note, bytes }, 0);
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -31,7 +31,7 @@ enum RemoteOutcome {
     /// With this, a [`RemoteScanResponse`].
     Answered(Bytes),
     /// The scan was abandoned: enough newer matches were found, or the query ended.
-    Needless,
+    Abandoned,
     /// The jobs must run locally.
     Failed,
 }
@@ -90,24 +90,24 @@ impl<W: ScanOperator> Shared<W> {
         let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.work.runs_remotely()) else {
             return;
         };
-        let mut patience = scanners.patience();
+        let mut share_delay = scanners.share_delay();
         loop {
-            let news = self.news.notified();
-            if !self.is_left() {
+            let job_events = self.job_events.notified();
+            if !self.has_pending_jobs() {
                 return;
             }
             tokio::select! {
-                () = &mut patience => break,
-                () = news => {}
+                () = &mut share_delay => break,
+                () = job_events => {}
             }
         }
-        let nodes = self.give_out(&**scanners);
+        let nodes = self.assign_to_home_nodes(&**scanners);
         let lanes = nodes.iter().flat_map(|node| [*node; AT_ONCE]);
         futures::future::join_all(lanes.map(|node| self.lane(&**scanners, node))).await;
     }
 
     /// Assigns the open jobs to their home nodes. Returns the nodes that got any.
-    fn give_out(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
+    fn assign_to_home_nodes(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
         let open: Vec<usize> = self.state.lock().open.here.iter().copied().collect();
         let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
         let mut theirs: Vec<(usize, NodeId)> = Vec::new();
@@ -134,27 +134,30 @@ impl<W: ScanOperator> Shared<W> {
     async fn lane(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
         while let Some(taken) = self.take_remote_scan(node) {
             let ended = self.run_remote_scan(scanners, node, &taken).await;
-            let goes_on = match ended {
+            let continues = match ended {
                 RemoteOutcome::Answered(answer) => {
                     let shared = Arc::clone(self);
                     // Merging thousands of series under a contended lock and notifying the observer is too slow for the
                     // async runtime, which also serves peers.
-                    let taking = self.context.scheduler.spawn(move || shared.take_in(&answer, &taken));
-                    taking.await.expect("taking in what was found does not panic")
+                    let taking = self
+                        .context
+                        .scheduler
+                        .spawn(move || shared.merge_response(&answer, &taken));
+                    taking.await.expect("merging a remote response does not panic")
                 }
-                RemoteOutcome::Needless => taken.iter().all(|at| self.end_job(*at, Ok(JobStats::default()))),
+                RemoteOutcome::Abandoned => taken.iter().all(|at| self.end_job(*at, Ok(JobStats::default()))),
                 RemoteOutcome::Failed => {
-                    self.give_back(&taken);
+                    self.requeue(&taken);
                     false
                 }
             };
-            if !goes_on {
+            if !continues {
                 break;
             }
         }
         // The rest is for the threads here.
         let rest = self.state.lock().open.elsewhere.remove(&node);
-        self.give_back(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
+        self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
     }
 
     /// The node's next jobs that are still needed. Jobs that cannot run remotely go to the local threads.
@@ -166,29 +169,29 @@ impl<W: ScanOperator> Shared<W> {
                     Some(_) => Vec::new(),
                     None => state.open.take_for(node),
                 };
-                state.under_way.extend(taken.iter().copied());
+                state.in_flight.extend(taken.iter().copied());
                 taken
             };
             if taken.is_empty() {
                 return None;
             }
             // If these were the last pending jobs, the other lanes switch to the shorter timeout.
-            self.news.notify_waiters();
-            let (over, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.is_needless(*at));
+            self.job_events.notify_waiters();
+            let (over, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
             for at in over {
                 self.end_job(at, Ok(JobStats::default()));
             }
             let may_go = |at: &usize| self.jobs.get(*at).is_some_and(|job| self.work.may_run_remotely(job));
             let (going, staying): (Vec<_>, Vec<_>) = wanted.into_iter().partition(may_go);
-            self.give_back(&staying);
+            self.requeue(&staying);
             if !going.is_empty() {
                 return Some(going);
             }
         }
     }
 
-    fn is_needless(&self, at: usize) -> bool {
-        self.jobs.get(at).is_none_or(|job| self.work.is_over(job))
+    fn can_skip(&self, at: usize) -> bool {
+        self.jobs.get(at).is_none_or(|job| self.work.can_skip(job))
     }
 
     async fn run_remote_scan(&self, scanners: &dyn RemoteScanners, node: NodeId, taken: &[usize]) -> RemoteOutcome {
@@ -208,7 +211,7 @@ impl<W: ScanOperator> Shared<W> {
         let (budget, limits) = (&self.context.budget, self.context.budget.limits());
         let remote_scan = RemoteScanRequest {
             tenant: self.snapshot.tenant.clone(),
-            asked: remote_query.asked,
+            plan: remote_query.plan,
             series_max: limits.series_max,
             bytes_max: limits.bytes_max.saturating_sub(budget.bytes_spent()),
             floor: remote_query.floor,
@@ -217,41 +220,44 @@ impl<W: ScanOperator> Shared<W> {
         };
         let mut sending = scanners.send(node, remote_scan.encode());
         // While local work remains, this scan does not delay the query.
-        let mut giving_up = futures::future::pending().boxed();
+        let mut timeout = futures::future::pending().boxed();
         let mut is_waited_for = false;
         loop {
-            let news = self.news.notified();
+            let job_events = self.job_events.notified();
             let has_failed = self.state.lock().failure.is_some();
-            if has_failed || taken.iter().all(|at| self.is_needless(*at)) {
-                return RemoteOutcome::Needless;
+            if has_failed || taken.iter().all(|at| self.can_skip(*at)) {
+                return RemoteOutcome::Abandoned;
             }
-            if !is_waited_for && !self.is_left() {
+            if !is_waited_for && !self.has_pending_jobs() {
                 is_waited_for = true;
-                giving_up = scanners.give_up_on(node);
+                timeout = scanners.straggler_timeout(node);
             }
             tokio::select! {
-                () = &mut giving_up => return RemoteOutcome::Failed,
+                () = &mut timeout => return RemoteOutcome::Failed,
                 answer = &mut sending => return answer.map_or(RemoteOutcome::Failed, RemoteOutcome::Answered),
-                () = news => {}
+                () = job_events => {}
             }
         }
     }
 
     /// Merges a remote response; returns whether to send this node more jobs.
-    fn take_in(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
+    fn merge_response(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
         // Data unreadable there may be readable here. The whole response is discarded so that nothing counts twice.
-        let brought = RemoteScanResponse::decode(answer).ok();
-        let Some(RemoteScanResponse { found, stats, left }) =
-            brought.filter(|brought| brought.stats.missing.is_empty())
+        let response = RemoteScanResponse::decode(answer).ok();
+        let Some(RemoteScanResponse {
+            found,
+            stats,
+            unknown_blocks,
+        }) = response.filter(|response| response.stats.missing.is_empty())
         else {
-            self.give_back(taken);
+            self.requeue(taken);
             return false;
         };
-        let is_left = |at: &usize| {
+        let is_unknown = |at: &usize| {
             let home = self.jobs.get(*at).and_then(Job::home);
-            home.is_some_and(|block| left.contains(&block))
+            home.is_some_and(|block| unknown_blocks.contains(&block))
         };
-        let (left, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_left);
+        let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
         let budget = &self.context.budget;
         let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         let spent = budget.spend_bytes(count(stats.bytes));
@@ -262,12 +268,12 @@ impl<W: ScanOperator> Shared<W> {
                 return false;
             }
             Ok(false) => {
-                self.give_back(taken);
+                self.requeue(taken);
                 return false;
             }
             Ok(true) => {}
         }
-        let mut took = Some(JobStats {
+        let mut cost = Some(JobStats {
             inspected: stats.inspected,
             bytes: stats.bytes,
             reads: stats.reads,
@@ -276,25 +282,27 @@ impl<W: ScanOperator> Shared<W> {
             ..JobStats::default()
         });
         for at in done {
-            self.end_job(at, Ok(took.take().unwrap_or_default()));
+            self.end_job(at, Ok(cost.take().unwrap_or_default()));
         }
-        self.give_back(&left);
-        if !self.work.is_watched() {
+        self.requeue(&returned);
+        if !self.work.wants_progress() {
             return true;
         }
-        let shown = self.work.progress(&mut W::Part::default(), budget, &|| self.standing());
+        let shown = self
+            .work
+            .report_progress(&mut W::Part::default(), budget, &|| self.progress());
         shown.map_err(|error| self.fail(error)).is_ok()
     }
 
     /// For the threads here, which may all have gone home.
-    fn give_back(self: &Arc<Self>, jobs: &[usize]) {
+    fn requeue(self: &Arc<Self>, jobs: &[usize]) {
         if jobs.is_empty() {
             return;
         }
         {
             let mut state = self.state.lock();
             for at in jobs {
-                state.under_way.remove(at);
+                state.in_flight.remove(at);
                 state.open.here.insert(*at);
             }
         }

@@ -43,7 +43,7 @@ impl DeferredFinds {
     }
 
     /// Drops the matches behind `floor` and returns the bytes they held.
-    pub(super) fn let_go(&mut self, floor: Place) -> usize {
+    pub(super) fn drop_behind(&mut self, floor: Place) -> usize {
         let mut held = 0;
         while let Some(last) = self.by_place.last_entry().filter(|last| *last.key() > floor) {
             held += last.remove().map_or(0, |(_, _, find)| find.held_bytes());

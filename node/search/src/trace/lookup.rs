@@ -44,7 +44,7 @@ pub(super) type Found = Result<BlockSpans, String>;
 type Reading<'a> = BoxFuture<'a, Found>;
 
 /// An index, and the blocks that this lookup resolves through it, by their numbers in the index.
-struct Asked {
+struct IndexLookup {
     index: Arc<OpenIndex>,
     covered: HashMap<u32, Arc<BlockRecord>>,
 }
@@ -63,23 +63,23 @@ impl<'a> Lookup<'a> {
         let mut readings = Vec::new();
         let mut indexes = Vec::new();
         if places.recent {
-            self.ask_spooled(&mut readings);
+            self.read_spooled_blocks(&mut readings);
         }
         if places.blocks {
-            let closed = self.ask_open(places, &mut readings);
-            let closed = self.ask_indexes(closed, &mut indexes).await;
+            let closed = self.read_open_blocks(places, &mut readings);
+            let closed = self.assign_to_indexes(closed, &mut indexes).await;
             readings.extend(closed.into_iter().map(|record| self.closed(record)));
         }
         let directly = stream::iter(readings).buffered(READS_AT_ONCE);
         let through_indexes = stream::iter(indexes)
-            .map(move |asked| self.find(asked))
+            .map(move |lookup| self.find(lookup))
             .buffered(READS_AT_ONCE)
             .flat_map(stream::iter)
             .buffered(READS_AT_ONCE);
         stream::select(directly, through_indexes)
     }
 
-    fn ask_spooled(self, readings: &mut Vec<Reading<'a>>) {
+    fn read_spooled_blocks(self, readings: &mut Vec<Reading<'a>>) {
         let tenant = &self.snapshot.tenant;
         for spooled in self.snapshot.spooled() {
             let Some(section) = spooled.section_of(tenant) else {
@@ -100,7 +100,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Asks the blocks that are open. Returns the others.
-    fn ask_open(self, places: TraceSources, readings: &mut Vec<Reading<'a>>) -> Vec<Arc<BlockRecord>> {
+    fn read_open_blocks(self, places: TraceSources, readings: &mut Vec<Reading<'a>>) -> Vec<Arc<BlockRecord>> {
         let mut closed = Vec::new();
         for record in self.snapshot.blocks().map(Arc::clone) {
             let window = places.window;
@@ -122,7 +122,11 @@ impl<'a> Lookup<'a> {
 
     /// Divides `closed` among the indexes that cover them. Returns those that none covers. Reads nothing but directories
     /// that are not in memory.
-    async fn ask_indexes(self, mut closed: Vec<Arc<BlockRecord>>, asked: &mut Vec<Asked>) -> Vec<Arc<BlockRecord>> {
+    async fn assign_to_indexes(
+        self,
+        mut closed: Vec<Arc<BlockRecord>>,
+        lookups: &mut Vec<IndexLookup>,
+    ) -> Vec<Arc<BlockRecord>> {
         if closed.is_empty() {
             return closed;
         }
@@ -143,15 +147,15 @@ impl<'a> Lookup<'a> {
                 None => true,
             });
             if !covered.is_empty() {
-                asked.push(Asked { index, covered });
+                lookups.push(IndexLookup { index, covered });
             }
         }
         closed
     }
 
     /// The readings of an index's blocks.
-    async fn find(self, asked: Asked) -> Vec<Reading<'a>> {
-        let finding = self.traces.iter().map(|trace| asked.index.find(trace));
+    async fn find(self, lookup: IndexLookup) -> Vec<Reading<'a>> {
+        let finding = self.traces.iter().map(|trace| lookup.index.find(trace));
         let mut found: BTreeMap<_, Vec<TraceId>> = BTreeMap::new();
         for (trace, places) in self.traces.iter().zip(futures::future::join_all(finding).await) {
             match places {
@@ -160,17 +164,17 @@ impl<'a> Lookup<'a> {
                     .for_each(|at| found.entry(at).or_default().push(*trace)),
                 Err(error) => {
                     warn_of_index(&error);
-                    return asked.covered.into_values().map(|record| self.closed(record)).collect();
+                    return lookup.covered.into_values().map(|record| self.closed(record)).collect();
                 }
             }
         }
         let mut readings: Vec<Reading<'a>> = Vec::new();
         for (place, traces) in found {
             // The index may name a block that has left the catalog.
-            let Some(record) = asked.covered.get(&place.block).map(Arc::clone) else {
+            let Some(record) = lookup.covered.get(&place.block).map(Arc::clone) else {
                 continue;
             };
-            readings.push(match asked.index.row_group(place) {
+            readings.push(match lookup.index.row_group(place) {
                 Some(range) => Box::pin(async move {
                     let read = self.read_place(&record, place.row_group as usize, range, &traces);
                     found_in(&record, read.await)

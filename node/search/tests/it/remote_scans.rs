@@ -30,7 +30,7 @@ struct Twin {
 }
 
 impl RemoteScanners for Twin {
-    fn patience(&self) -> BoxFuture<'static, ()> {
+    fn share_delay(&self) -> BoxFuture<'static, ()> {
         std::future::ready(()).boxed()
     }
 
@@ -61,7 +61,7 @@ impl RemoteScanners for Twin {
         .boxed()
     }
 
-    fn give_up_on(&self, _: NodeId) -> BoxFuture<'static, ()> {
+    fn straggler_timeout(&self, _: NodeId) -> BoxFuture<'static, ()> {
         match self.hangs {
             true => std::future::ready(()).boxed(),
             false => std::future::pending().boxed(),
@@ -168,7 +168,7 @@ pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
     let groups: Vec<_> = blocks.map(|record| (record.id, vec![0])).collect();
     asked.map(|asked| RemoteScanRequest {
         tenant: world.tenant.clone(),
-        asked,
+        plan: asked,
         series_max: 10,
         bytes_max: u64::MAX,
         floor: None,
@@ -190,14 +190,14 @@ async fn what_another_node_does_not_know_is_left() {
     let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
-    assert_eq!((brought.left, brought.stats.jobs_done), (vec![BlockId(5)], 1));
+    assert_eq!((brought.unknown_blocks, brought.stats.jobs_done), (vec![BlockId(5)], 1));
     remote_scan.groups = vec![(known, vec![99])];
     let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
-    assert_eq!(brought.left, [known], "a row group that is not there");
+    assert_eq!(brought.unknown_blocks, [known], "a row group that is not there");
     remote_scan.groups = vec![(known, vec![0])];
     remote_scan.tenant = model::TenantId::new("another").unwrap();
     let brought = search::remote_worker::run(remote_scan, view, &context).await.unwrap();
-    assert_eq!((brought.left, brought.stats.jobs), (vec![known], 0));
+    assert_eq!((brought.unknown_blocks, brought.stats.jobs), (vec![known], 0));
 }

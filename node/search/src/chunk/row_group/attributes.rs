@@ -8,14 +8,14 @@ use model::column::Dict;
 use parking_lot::Mutex;
 
 use super::{RowGroupChunk, read_error};
-use crate::caches::names::{NameList, Remembered};
+use crate::caches::names::{CachedList, NameList};
 use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 
 /// Per scope and key: one value per owner, or `None` when no owner has the attribute.
 type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
 
 /// Lists of the keys that a scope has in a row group.
-type KnownKeys = HashMap<(usize, Scope), Weak<Remembered>>;
+type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
 
 /// Keys of resources and scopes, asked for and remembered at once, of one block …
 const OWNER_KEYS_MAX: usize = 256;
@@ -24,13 +24,13 @@ const OWNER_VALUES_MAX: usize = 64 * 1024;
 
 /// Attached to an open block, and shared by all its row groups.
 #[derive(Debug, Default)]
-struct KnownAttributes {
+struct AttributeCache {
     owner_values: Mutex<OwnerValues>,
-    keys: Mutex<KnownKeys>,
+    keys: Mutex<CachedKeys>,
 }
 
 impl RowGroupChunk {
-    fn known(&self) -> &KnownAttributes {
+    fn known(&self) -> &AttributeCache {
         self.block.attachment()
     }
 
@@ -55,13 +55,13 @@ impl RowGroupChunk {
     }
 
     /// Keys of the attributes that a scope has in a row group, ascending, if they were looked through before.
-    pub(super) fn known_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
+    pub(super) fn cached_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
         let known = self.known().keys.lock().get(&(group, scope)).map(Weak::clone)?;
         self.fetching.caches.names.find(&known)
     }
 
     /// Remembers such keys as long as there is room.
-    pub(super) fn know_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
+    pub(super) fn cache_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
         let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
         self.known().keys.lock().insert((group, scope), known);
         list
@@ -85,7 +85,7 @@ impl RowGroupChunk {
             Scope::Span if !index.lists_span_keys() => self.group,
             Scope::Span | Scope::Resource | Scope::Instrumentation => 0,
         };
-        if let Some(known) = self.known_keys(group, scope) {
+        if let Some(known) = self.cached_keys(group, scope) {
             return Ok(known);
         }
         let mut keys = match scope {
@@ -102,6 +102,6 @@ impl RowGroupChunk {
         };
         keys.sort_unstable();
         keys.dedup();
-        Ok(self.know_keys(group, scope, keys))
+        Ok(self.cache_keys(group, scope, keys))
     }
 }

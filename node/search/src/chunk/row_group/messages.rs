@@ -16,12 +16,12 @@ use crate::chunk::nested::{self, Nested, RawRows, ResourceField};
 
 /// Attributes of the tail that are looked for one by one, which reads all of it each time. A query that wants more, as
 /// compare() does, has it taken apart once: hundreds of keys would otherwise cost as many times the tail.
-const TAIL_KEYS_ALONE: usize = 4;
+const TAIL_PASSES_MAX: usize = 4;
 
 impl RowGroupChunk {
     /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
     pub(super) fn wants_whole_tail(&self) -> bool {
-        self.tail_asked.fetch_add(1, Ordering::Relaxed) >= TAIL_KEYS_ALONE
+        self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
     }
 
     /// The tail, taken apart.
@@ -46,7 +46,7 @@ impl RowGroupChunk {
         if let Some(listed) = self.listed_keys(scope) {
             return listed.binary_search_by(|known| (**known).cmp(key.as_bytes())).is_err();
         }
-        let known = self.known_keys(self.group, scope);
+        let known = self.cached_keys(self.group, scope);
         known.is_some_and(|keys| !keys.contains(key))
     }
 
@@ -63,12 +63,12 @@ impl RowGroupChunk {
     pub(super) fn nested_keys(&self, scope: Scope) -> query::Result<NameList> {
         let listed = self.listed_keys(scope);
         let group = if listed.is_some() { 0 } else { self.group };
-        if let Some(known) = self.known_keys(group, scope) {
+        if let Some(known) = self.cached_keys(group, scope) {
             return Ok(known);
         }
         if let Some(listed) = listed {
             let texts = listed.iter().filter_map(|key| std::str::from_utf8(key).ok());
-            return Ok(self.know_keys(group, scope, texts.map(Arc::from).collect()));
+            return Ok(self.cache_keys(group, scope, texts.map(Arc::from).collect()));
         }
         let (field, nested) = match scope {
             Scope::Event => (Field::Events, Nested::Events),
@@ -86,7 +86,7 @@ impl RowGroupChunk {
             nested::nested_keys(raw, nested).map_err(|error| corrupt("events or links of a block", error))?;
         keys.sort_unstable();
         keys.dedup();
-        Ok(self.know_keys(group, scope, keys))
+        Ok(self.cache_keys(group, scope, keys))
     }
 
     /// Keys in the tail, if some of them found no room in the block's catalogue.

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use model::Scope;
 use query::source::{ColumnRef, Expected};
 
-use super::{HINTS_OF_SHARED_IDS, RowGroupChunk};
+use super::{RowGroupChunk, SHARED_ID_HINTS};
 use crate::caches::decoded_cache::Part;
 
 /// Row groups of which columns are fetched side by side.
@@ -15,7 +15,7 @@ const READS_AT_ONCE: usize = 16;
 
 /// Prefetches the expected columns of chunks that one thread scans together, concurrently. A read error is reported
 /// later, when the column is used.
-pub(crate) fn expect_of_all<'c>(
+pub(crate) fn prefetch_all<'c>(
     chunks: impl Iterator<Item = &'c RowGroupChunk>,
     expected: &Expected,
 ) -> query::Result<()> {
@@ -40,7 +40,7 @@ pub(crate) fn expect_of_all<'c>(
     let reading = futures::stream::iter(reading).buffer_unordered(READS_AT_ONCE);
     for (chunk, columns, read) in fetching.wait(reading.collect::<Vec<_>>()) {
         if read.is_ok() {
-            chunk.keep_ahead(columns, chunk.take_fetched(read)?)?;
+            chunk.keep_prefetched(columns, chunk.take_fetched(read)?)?;
         }
     }
     Ok(())
@@ -48,22 +48,22 @@ pub(crate) fn expect_of_all<'c>(
 
 impl RowGroupChunk {
     /// Keeps prefetched columns and charges them to the budget.
-    pub(super) fn keep_ahead(&self, columns: Vec<usize>, fetched: RowGroup) -> query::Result<()> {
+    pub(super) fn keep_prefetched(&self, columns: Vec<usize>, fetched: RowGroup) -> query::Result<()> {
         self.hold(fetched.bytes())?;
-        self.ahead.lock().push((columns, fetched));
+        self.prefetched.lock().push((columns, fetched));
         Ok(())
     }
 
     /// Releases the prefetched bytes of a span attribute. Resource and scope attributes share one column, which is kept
     /// for the next attribute.
-    pub(super) fn drop_ahead(&self, column: &ColumnRef) -> query::Result<()> {
+    pub(super) fn drop_prefetched(&self, column: &ColumnRef) -> query::Result<()> {
         if !matches!(column, ColumnRef::Attribute(Scope::Span, _)) {
             return Ok(());
         }
         let mut its = Vec::new();
         self.stored_columns(column, &mut its)?;
         let mut bytes = 0;
-        self.ahead.lock().retain(|(columns, fetched)| {
+        self.prefetched.lock().retain(|(columns, fetched)| {
             let is_its = columns.iter().all(|column| its.contains(column));
             bytes += if is_its { fetched.bytes() } else { 0 };
             !is_its
@@ -76,27 +76,32 @@ impl RowGroupChunk {
     /// The file's columns that are still to be fetched for `expected`.
     pub(super) fn missing_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
         let mut columns = Vec::new();
-        if expected.traces && self.traces.get().is_none() && !self.is_kept(&Part::Traces) {
+        if expected.traces && self.traces.get().is_none() && !self.is_cached(&Part::Traces) {
             columns.extend([Field::TraceId.ordinal(), Field::TraceStart.ordinal()]);
         }
-        if expected.structure && self.trees.get().is_none() && !self.is_kept(&Part::Trees) {
+        if expected.structure && self.trees.get().is_none() && !self.is_cached(&Part::Trees) {
             columns.extend([Field::Descendants.ordinal(), Field::ParentDistance.ordinal()]);
             if !self.block.index().servers_stand_below_clients() {
-                columns.extend(HINTS_OF_SHARED_IDS.map(Field::ordinal));
+                columns.extend(SHARED_ID_HINTS.map(Field::ordinal));
             }
         }
-        if expected.seconds && self.seconds.get().is_none() && !self.is_kept(&Part::Seconds) {
+        if expected.seconds && self.seconds.get().is_none() && !self.is_cached(&Part::Seconds) {
             columns.push(Field::StartSeconds.ordinal());
         }
         for column in &expected.columns {
-            if !self.columns.lock().contains_key(column) && !self.is_kept(&Part::Column(column.clone())) {
+            if !self.columns.lock().contains_key(column) && !self.is_cached(&Part::Column(column.clone())) {
                 self.stored_columns(column, &mut columns)?;
             }
         }
         columns.sort_unstable();
         columns.dedup();
-        let is_ahead = |column: &usize| self.ahead.lock().iter().any(|(_, ahead)| ahead.has(&[*column]));
-        columns.retain(|column| !is_ahead(column));
+        let is_prefetched = |column: &usize| {
+            self.prefetched
+                .lock()
+                .iter()
+                .any(|(_, prefetched)| prefetched.has(&[*column]))
+        };
+        columns.retain(|column| !is_prefetched(column));
         Ok(columns)
     }
 

@@ -16,7 +16,7 @@ type Judge<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
 impl RowGroupChunk {
     /// See [`query::source::Chunk::sort_rows`].
     pub(super) fn sorted(&self, column: &ColumnRef, wanted: &[u64], judge: Judge<'_>) -> query::Result<Option<Sorted>> {
-        if self.columns.lock().contains_key(column) || self.is_kept(&Part::Column(column.clone())) {
+        if self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone())) {
             return Ok(None);
         }
         let values = |dict: &Dict| judge(Distinct::Values(dict.view()));
@@ -71,14 +71,14 @@ impl RowGroupChunk {
         if let Some(known) = self.seconds.get() {
             return Ok(known.clone());
         }
-        let seconds = match self.kept(&Part::Seconds)? {
+        let seconds = match self.cached(&Part::Seconds)? {
             Some(Decoded::Seconds(seconds)) => Some(seconds),
             _ => {
                 let before = self.decoded_bytes();
                 let read = self.fetch_fields(&[Field::StartSeconds], RowGroup::start_seconds)?;
                 let seconds = read.map(Arc::new);
                 if let Some(seconds) = &seconds {
-                    self.keep(&Part::Seconds, Decoded::Seconds(Arc::clone(seconds)), before);
+                    self.store_in_cache(&Part::Seconds, Decoded::Seconds(Arc::clone(seconds)), before);
                 }
                 seconds
             }

@@ -139,7 +139,7 @@ impl PeerServiceParts {
             },
             PeerRequest::Look(remote_scan) => match &self.shards {
                 None => self.not_leader(None),
-                Some(shards) => match shards.reader.look(&remote_scan).await {
+                Some(shards) => match shards.reader.serve_remote_scan(&remote_scan).await {
                     Ok(response) => PeerResponse::ScanStats(response),
                     Err(refusal) => PeerResponse::Refused(refusal),
                 },

@@ -233,7 +233,7 @@ impl Reader {
     }
 
     /// Serves a remote scan, within the tenant's limits on this node.
-    pub(crate) async fn look(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
+    pub(crate) async fn serve_remote_scan(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
         let remote_scan =
             RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
         let mut limits = budget_limits(&self.common.limits.load().of(remote_scan.tenant.as_str()));

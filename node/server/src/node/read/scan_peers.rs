@@ -54,7 +54,7 @@ pub(crate) struct ScanPeers {
     peers: PeerTransport,
     clock: Arc<dyn Clock>,
     /// A query that finishes within this time stays local: a network hop and parsing it again cost more than they save.
-    patience: Duration,
+    share_delay: Duration,
     resting: PeerBackoff,
 }
 
@@ -70,7 +70,7 @@ impl ScanPeers {
         view: &RingView,
         peers: PeerTransport,
         clock: Arc<dyn Clock>,
-        patience: Duration,
+        share_delay: Duration,
         resting: PeerBackoff,
     ) -> Option<Self> {
         let me = peers.identity().node;
@@ -83,7 +83,7 @@ impl ScanPeers {
             nodes,
             peers,
             clock,
-            patience,
+            share_delay,
             resting,
         })
     }
@@ -98,11 +98,11 @@ fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
 }
 
 impl RemoteScanners for ScanPeers {
-    fn patience(&self) -> BoxFuture<'static, ()> {
-        match self.patience.is_zero() {
+    fn share_delay(&self) -> BoxFuture<'static, ()> {
+        match self.share_delay.is_zero() {
             // Not a moment: the clock of the runtime has none that is over at once.
             true => std::future::ready(()).boxed(),
-            false => tokio::time::sleep(self.patience).boxed(),
+            false => tokio::time::sleep(self.share_delay).boxed(),
         }
     }
 
@@ -127,7 +127,7 @@ impl RemoteScanners for ScanPeers {
         .boxed()
     }
 
-    fn give_up_on(&self, node: NodeId) -> BoxFuture<'static, ()> {
+    fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()> {
         let (clock, resting) = (Arc::clone(&self.clock), self.resting.clone());
         async move {
             tokio::time::sleep(WAIT_WITHIN).await;
