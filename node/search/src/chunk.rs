@@ -1,8 +1,8 @@
 //! Chunks, the units that queries scan: adapters from blocks and the head to the `query` crate's columns.
 //!
-//! A [`TableChunk`] shows a live table, or a table into which the pieces of split traces were joined, in the form that
-//! the query crate reads. Dense columns and attribute columns are borrowed as they stand; nested columns are decoded on
-//! demand.
+//! A [`TableChunk`] presents a live table, or a table into which the pieces of split traces were joined, in the form
+//! that the query crate reads. Dense columns and attribute columns are borrowed without copying; nested columns are
+//! decoded on demand.
 
 mod gather;
 pub(crate) mod hidden;
@@ -23,9 +23,9 @@ use query::value::Static;
 
 use self::nested::{Nested, RawRows, ResourceField};
 
-/// Where `Resource` keeps its attributes.
+/// The field number of `Resource.attributes`.
 const RESOURCE_ATTRIBUTES: u32 = 1;
-/// Where `InstrumentationScope` keeps its attributes.
+/// The field number of `InstrumentationScope.attributes`.
 const SCOPE_ATTRIBUTES: u32 = 3;
 const SCOPE_NAME: u32 = 1;
 const SCOPE_VERSION: u32 = 2;
@@ -45,7 +45,6 @@ pub struct TableChunk<'a> {
 }
 
 impl<'a> TableChunk<'a> {
-    /// Shows `table`, which must not change meanwhile.
     pub fn new(table: &'a SpanTable) -> Self {
         Self { table }
     }
@@ -186,7 +185,7 @@ fn interned(interner: &model::table::Interner) -> impl Iterator<Item = &[u8]> {
     (0..interner.len()).map(move |id| model::column::slice_at(offsets, bytes, id))
 }
 
-/// A span's bytes contradict themselves although they passed ingest: the log or a block is damaged.
+/// The error for bytes that passed ingest and are malformed now: the log or a block is damaged.
 pub(crate) fn corrupt(what: &str, error: Malformed) -> query::Error {
     query::Error::Source {
         what: what.to_owned(),

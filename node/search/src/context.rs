@@ -1,4 +1,4 @@
-//! [`QueryContext`], which every kind of query is given.
+//! The context in which every kind of query runs.
 
 use std::sync::Arc;
 
@@ -12,12 +12,11 @@ use crate::remote_scan::RemoteScanners;
 /// Limits and shared resources of one query.
 #[derive(Debug, Clone)]
 pub struct QueryContext {
-    /// Blocks, opened.
     pub blocks: Arc<Blocks>,
     pub caches: Arc<QueryCaches>,
     /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
-    /// Threads, most of which wait for the object store.
+    /// Most threads of the query, including those that wait for the object store.
     pub threads: usize,
     pub budget: Budget,
     /// Other nodes that can scan blocks. `None`: scan locally only.

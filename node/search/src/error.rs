@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 
-/// See the variants.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The catalog, live spans or blocks cannot be read.
@@ -15,7 +14,6 @@ pub enum Error {
     Query(#[from] query::Error),
 }
 
-/// Shorthand.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The reason that a partial answer gives for a block that could not be read.
@@ -23,7 +21,7 @@ pub(crate) fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
     format!("block {}: {}", record.id, chain(error))
 }
 
-/// An error with its causes, on one line, as clients may see it: objects by their keys, and not where they lie on this machine.
+/// Formats an error and its causes on one line for clients. Objects are named by key; local paths are left out.
 pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -68,7 +66,7 @@ mod tests {
 
     use super::*;
 
-    /// Read through a local folder, gone and cut off.
+    /// Reads a missing and a truncated file from a local folder.
     #[tokio::test]
     async fn errors_name_the_key_and_not_where_it_lies() {
         let folder = tempfile::tempdir().unwrap();

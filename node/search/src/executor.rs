@@ -1,13 +1,12 @@
 //! The query executor: a query's threads scan its chunks in parallel, newest first, one job at a time.
 //!
-//! Every kind of query goes through [`run`]:
-//! searches, metrics, names and values of attributes differ only in their [`ScanOperator`]. Threads may block; a
-//! computing thread holds a [`crate::fair_scheduler::CpuSlot`]. There are as many threads as may compute, and one more
-//! whenever one of them has to wait for the object store: where everything is in memory, more of them would only mean
-//! more partial results to merge.
+//! Every kind of query goes through [`run`]: searches, metrics queries and tag lookups differ only in their
+//! [`ScanOperator`]. Threads may block; a computing thread holds a [`crate::fair_scheduler::CpuSlot`]. A query starts
+//! one thread per CPU slot, and another whenever a thread waits for the object store. For cached data, more threads
+//! would only produce more partial results to merge.
 //!
 //! Invariants: a chunk that cannot be read, and a trace that costs too much, are named in [`ScanStats::missing`] and
-//! the rest is scanned; every other error ends the query, and the other threads stop at their next look at the budget.
+//! the rest is scanned; every other error ends the query, and the other threads stop at their next budget check.
 
 mod remote;
 
@@ -38,16 +37,16 @@ use crate::trace::{TraceSources, whole_trace};
 
 /// Receives partial results while a query runs.
 pub trait ProgressObserver<T>: Send + Sync {
-    /// Whether the answer so far is wanted now. Cheap; asked after every job.
+    /// Whether to report a partial result now. Called after every job, so it must be cheap.
     fn wants_progress(&self) -> bool;
-    /// Shows the answer so far.
+    /// Receives the partial result.
     fn show(&self, so_far: T);
 }
 
-/// How far a query is.
+/// The progress of a running query.
 pub(crate) struct ScanProgress {
     pub(crate) stats: ScanStats,
-    /// No chunk that is still to be scanned holds a span that starts later. `None`: all were scanned.
+    /// An upper bound on the span start times in unscanned chunks. `None`: all chunks were scanned.
     pub(crate) horizon: Option<u64>,
 }
 
@@ -58,12 +57,12 @@ pub(crate) enum ChunkOutcome {
     Inspected(Inspected),
 }
 
-/// One kind of query at work. Called from several threads at once.
+/// The logic of one kind of query. Called from several threads at once.
 pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// One thread's partial result.
     type Part: Default + Send;
 
-    /// Whether the job cannot matter any more.
+    /// Whether the job can no longer change the result.
     fn can_skip(&self, job: &Job) -> bool {
         let _ = job;
         false
@@ -75,7 +74,6 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         true
     }
 
-    /// Looks at one chunk.
     fn scan_chunk(
         &self,
         job: &Job,
@@ -84,12 +82,12 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         budget: &Budget,
     ) -> query::Result<ChunkOutcome>;
 
-    /// Whether the answer so far is wanted now. Asked once after every job.
+    /// Whether to report a partial result now. Called once after every job.
     fn wants_progress(&self) -> bool {
         false
     }
 
-    /// Performs deferred reads: when a thread has scanned its last chunk, and whenever the answer so far is wanted.
+    /// Called after a thread's last chunk, and before each progress report.
     fn read_deferred(&self, deferred: &mut DeferredReads) -> query::Result<()> {
         let _ = deferred;
         Ok(())
@@ -98,18 +96,18 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// Merges a thread's partial result once the thread has no jobs left.
     fn merge_part(&self, part: Self::Part, budget: &Budget) -> query::Result<()>;
 
-    /// Whether other nodes may scan chunks in our place.
+    /// Whether other nodes may scan chunks for this query.
     fn runs_remotely(&self) -> bool {
         false
     }
 
-    /// Whether they may scan this one.
+    /// Whether another node may run this job.
     fn may_run_remotely(&self, job: &Job) -> bool {
         let _ = job;
         true
     }
 
-    /// The query that another node needs to scan row groups of these blocks. `None`: they are scanned here.
+    /// The query that another node needs to scan row groups of these blocks. `None`: they must be scanned locally.
     fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
         let _ = blocks;
         None
@@ -121,7 +119,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Shows the answer so far, when it is wanted.
+    /// Sends the partial result to the query's observer.
     fn report_progress(
         &self,
         part: &mut Self::Part,
@@ -139,18 +137,17 @@ struct Shared<W> {
     context: QueryContext,
     jobs: Vec<Job>,
     state: Mutex<State>,
-    /// A job has ended, or all have to.
+    /// Notified when a job ends or is claimed for another node, and when the query fails.
     job_events: Notify,
     runtime: tokio::runtime::Handle,
     threads: Mutex<Threads>,
 }
 
-/// The threads of a query.
 struct Threads {
-    /// Not waited for yet.
+    /// Threads that were not joined yet.
     running: Vec<tokio::task::JoinHandle<()>>,
     active: usize,
-    /// Most at once.
+    /// The limit of `active`.
     max: usize,
 }
 
@@ -179,7 +176,7 @@ impl DeferredReads {
 
     /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
     ///
-    /// Errors: all others.
+    /// Errors: every error of `outcome` other than unreadable data.
     pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
         self.cost.bytes += chunk.fetched_bytes();
         self.cost.reads += chunk.fetches();
@@ -197,7 +194,7 @@ impl DeferredReads {
 /// Runs `jobs`, which are ordered newest first, and adds their cost to `stats`.
 ///
 /// Cancel: dropping the future leaves the threads running until their next budget check; the caller that drops it
-/// cancels the budget. Errors: those of the work that are neither unavailable nor corrupt.
+/// cancels the budget. Errors: those of the operator that are neither unavailable nor corrupt.
 pub(crate) async fn run<W: ScanOperator>(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
@@ -262,20 +259,19 @@ pub(crate) async fn run<W: ScanOperator>(
 }
 
 impl<W: ScanOperator> Shared<W> {
-    /// Whether there is something left to take up.
     fn has_pending_jobs(&self) -> bool {
         let state = self.state.lock();
         state.failure.is_none() && !state.open.is_empty()
     }
 
-    /// A thread is waited for after it has started the last of its stand-ins, so when none is left, none of them starts one.
+    /// A thread starts its replacements before it exits, so no thread is started once the list is empty.
     async fn join_threads(&self) {
         while let Some(thread) = { self.threads.lock().running.pop() } {
             thread.await.expect("scanning a chunk does not panic");
         }
     }
 
-    /// Starts a thread if there is something left for it to do and there are not too many.
+    /// Starts a thread if jobs are pending and the thread limit allows it.
     fn start_thread(self: &Arc<Self>) {
         let has_pending_jobs = self.has_pending_jobs();
         let mut threads = self.threads.lock();
@@ -360,7 +356,7 @@ impl<W: ScanOperator> Shared<W> {
         Some(at)
     }
 
-    /// Whether the query goes on.
+    /// Returns whether the query continues.
     fn end_job(&self, at: usize, outcome: query::Result<JobStats>) -> bool {
         let continues = self.count_job(at, outcome);
         self.job_events.notify_waiters();
@@ -436,7 +432,7 @@ impl<W: ScanOperator> Shared<W> {
             Job::Live(chunk) => {
                 slot.take();
                 let table = chunk.table();
-                // Without pauses: while the table is borrowed, nothing can be appended to it.
+                // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let (place, budget) = (Place::Table(TableChunk::new(&table)), &self.context.budget);
                 let visit = |chunk: &dyn Chunk| self.work.scan_chunk(job, chunk, part, budget);
                 let seen = hidden::without(&self.snapshot.hidden, place, budget, visit);
@@ -471,7 +467,8 @@ impl<W: ScanOperator> Shared<W> {
             }
             Job::Trace(trace) => {
                 self.start_thread();
-                // Most of it is decoding: it goes on with the CPU slot in hand, and gives it up whenever it waits.
+                // The lookup mostly decodes, so it holds the CPU slot while it is polled and releases it while it
+                // waits.
                 let (blocks, all) = (&self.context.blocks, TraceSources::ALL);
                 let mut reading = std::pin::pin!(whole_trace(&self.snapshot, blocks, *trace, all, u64::MAX));
                 let whole = self.runtime.block_on(std::future::poll_fn(|context| {

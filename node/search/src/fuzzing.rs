@@ -65,7 +65,7 @@ pub fn remote_scan(bytes: &[u8]) {
     }
 }
 
-/// A log entry, applied. Its frame is `wire`'s.
+/// A decoded log entry must round-trip, and the head must hold the spans that it reports as applied.
 pub fn shard_command(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     let Ok(command) = ShardCommand::decode(&bytes) else {
@@ -78,7 +78,7 @@ pub fn shard_command(bytes: &[u8]) {
     }
 }
 
-/// The replicated state of a shard.
+/// A shard snapshot that installs must install again after it was re-encoded.
 pub fn shard_snapshot(bytes: &[u8]) {
     let shard = shard();
     if shard.install(LogIndex(9), Bytes::copy_from_slice(bytes)).is_ok() {

@@ -12,34 +12,30 @@ use shard::head::HeadChunk;
 
 use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 
-/// One piece of work.
 #[derive(Debug)]
 pub(crate) enum Job {
-    /// A live table.
     Live(Arc<HeadChunk>),
-    /// A row group of a block.
     RowGroup {
         block: Arc<OpenBlock>,
         group: usize,
-        /// `None` for spooled ones.
+        /// `None` for a spooled block.
         id: Option<BlockId>,
         /// Set for a block outside the window.
         outside: Option<Arc<OutsideParts>>,
     },
-    /// A trace that is asked for by its id.
+    /// A lookup by trace id.
     Trace(TraceId),
-    /// Traces that lie in several places.
+    /// Split traces to be joined.
     Whole {
         traces: Vec<TraceId>,
-        /// Latest start, at most, of any of them.
+        /// An upper bound on their start times.
         latest_start: u64,
-        /// Where they may lie, beside the live spans.
         places: Arc<JoinedPlaces>,
     },
 }
 
 impl Job {
-    /// No span in it starts later, and no trace.
+    /// An upper bound on the start times of the job's spans and traces.
     pub(crate) fn latest_start(&self) -> u64 {
         match self {
             Self::Live(chunk) => chunk.table().max_end_unix_nanos(),
@@ -61,7 +57,7 @@ impl Job {
         }
     }
 
-    /// Why it is scanned although it lies outside the window.
+    /// For a row group outside the window: the traces for which it is scanned.
     pub(crate) fn outside(&self) -> Option<&OutsideParts> {
         match self {
             Self::RowGroup { outside, .. } => outside.as_deref(),
@@ -69,13 +65,12 @@ impl Job {
         }
     }
 
-    /// Whether nothing of its traces is elsewhere.
+    /// Whether the job sees all spans of its traces.
     pub(crate) fn is_whole(&self) -> bool {
         matches!(self, Self::Trace(_) | Self::Whole { .. })
     }
 }
 
-/// These row groups of a block, as jobs.
 pub(crate) fn row_group_jobs(
     block: &Arc<OpenBlock>,
     id: Option<BlockId>,
@@ -90,28 +85,27 @@ pub(crate) fn row_group_jobs(
     })
 }
 
-/// Where parts of traces may lie that are to be joined, beside the live spans.
+/// The blocks that may hold parts of the traces to be joined. Live spans are always searched too.
 #[derive(Debug, Default)]
 pub(crate) struct JoinedPlaces {
     pub(crate) records: Vec<Arc<BlockRecord>>,
     pub(crate) spooled: Vec<Arc<OpenBlock>>,
 }
 
-/// Traces of a block outside the window that may also stand inside.
+/// Traces of a block outside the window that may also have spans inside it.
 #[derive(Debug, Default)]
 pub(crate) struct OutsideParts {
     /// Trace ids of live spans inside the window.
     pub(crate) live: HashSet<TraceId>,
-    /// As the records of both blocks list them.
+    /// Split traces listed in the records of this block and of those inside the window.
     pub(crate) listed: HashSet<TraceId>,
-    /// Whether one of them could not list its own, so that it may be any.
+    /// Whether one of those records has no explicit list, so that any trace may be shared.
     pub(crate) is_unlisted: bool,
     /// The blocks inside the window that may share them.
     pub(crate) inside: Vec<Arc<OpenBlock>>,
 }
 
 impl OutsideParts {
-    /// Whether a trace that was found outside may stand inside.
     pub(crate) fn may_be_inside(&self, trace: &TraceId) -> bool {
         let is_inside = || self.inside.iter().any(|block| block.may_contain_trace(trace));
         self.live.contains(trace) || self.listed.contains(trace) || (self.is_unlisted && is_inside())
@@ -127,8 +121,8 @@ impl OutsideParts {
         groups.into_iter().collect()
     }
 
-    /// Whether the row group really holds a trace that stands inside, by the ids on both sides. Filters and lists may be
-    /// wrong about it; this look costs a column of ids and saves a scan.
+    /// Whether the row group holds a trace with spans inside the window, by the trace ids on both sides. Filters and
+    /// lists give false positives; this check reads one id column and may save a scan.
     pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetching: &FetchContext) -> query::Result<bool> {
         let mut groups: HashMap<(usize, usize), RowGroupChunk> = HashMap::new();
         for trace in chunk.traces()?.ids.iter().filter(|trace| self.may_be_inside(trace)) {

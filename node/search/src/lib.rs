@@ -1,8 +1,9 @@
-//! Queries over the chunks of a shard's head and of the blocks in the object store.
+//! Query execution over the heads of shards and the blocks in the object store.
 //!
-//! Takes a [`snapshot::Snapshot`] of the catalog and the live spans, plans which chunks to read ([`scan_plan`]), and runs the
-//! scan on local threads ([`executor`]) and on other nodes ([`remote_scan`]). Introduces `block` and `query`, which do not
-//! depend on each other, in [`chunk`].
+//! Takes a [`snapshot::Snapshot`] of the catalog and the live spans, plans which chunks to read ([`scan_plan`]), and
+//! runs the scan on local threads ([`executor`]) and on other nodes ([`remote_scan`]). [`chunk`] adapts `block` to
+//! `query`; those crates do not depend on each other. The modules import each other without cycles, which a test
+//! checks.
 //!
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 

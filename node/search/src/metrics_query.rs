@@ -1,9 +1,8 @@
 //! Executes TraceQL metrics queries over every chunk of a snapshot.
 //!
-//! Each thread aggregates its own chunks; the partial aggregates are merged at the end, in any order. Only if the plan
-//! scans more than single spans are traces that lie in several places left out of the chunks, joined and measured once.
-//! Otherwise spans of such traces are remembered, because a span that was sent again after its first copy was flushed
-//! stands in two places.
+//! Each thread aggregates its own chunks; the partial aggregates are merged at the end, in any order. If the plan needs
+//! whole traces, split traces are left out of the chunks, joined and aggregated once. Otherwise their spans are
+//! deduplicated by id, because a span that was resent after its first copy was flushed is stored twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub struct MetricsAnswer {
     /// To be finished once the parts of all tenants are merged.
     pub partial: MetricsPartial,
     pub stats: ScanStats,
-    /// Spans that start up to here may still be added. `None`: none.
+    /// Spans that start at or before this time may still be added. `None`: the answer is final.
     pub unfinished_to: Option<u64>,
 }
 
@@ -43,26 +42,26 @@ struct MetricsScan {
     plan: Arc<MetricsPlan>,
     joining: SplitTraceHandling,
     stages: Stages,
-    /// Spans that were counted and may stand elsewhere too.
+    /// Counted spans that may have a duplicate in another chunk.
     seen: Mutex<Counted>,
     sums: Mutex<Sums>,
     observer: Option<MetricsObserver>,
 }
 
-/// A [`SpanKey`] in a few numbers, which are hashed and compared in a quarter of the time that bytes take.
+/// A [`SpanKey`] as integers, which hash and compare four times as fast as bytes.
 type Packed = (u128, u64, i64);
 
 #[derive(Default)]
 struct Counted {
     spans: HashSet<Packed>,
-    /// Traces with a span that came a second time.
+    /// Traces in which a duplicate span was found.
     duplicates: HashSet<TraceId>,
     /// Bytes charged to the budget.
     held: usize,
 }
 
 impl Counted {
-    /// Which of the spans are new.
+    /// Returns for each span whether it is new.
     fn insert_all(&mut self, spans: &[SpanKey]) -> Vec<bool> {
         let mut is_new = |(trace, span, kind): &SpanKey| {
             let packed = (trace.to_u128(), u64::from_be_bytes(span.0), *kind);
@@ -75,7 +74,7 @@ impl Counted {
         spans.iter().map(&mut is_new).collect()
     }
 
-    /// Bytes it has grown by since the last time.
+    /// Bytes allocated since the last call.
     fn growth(&mut self) -> usize {
         let before = self.held;
         self.held = self.spans.allocation_size();
@@ -87,7 +86,7 @@ struct Sums {
     partial: MetricsPartial,
     /// Bytes charged to the budget.
     held: usize,
-    /// Traces to be brought together, and where they were seen.
+    /// Split traces to be joined, with the stages in which they were seen.
     joins: BTreeMap<TraceId, StageRange>,
 }
 
@@ -102,7 +101,7 @@ struct Part {
     joins: BTreeSet<TraceId>,
 }
 
-/// Measures a snapshot.
+/// Runs a metrics query on a snapshot.
 ///
 /// Errors: those of the budget; unreadable data is named in the answer instead.
 pub async fn measure(
@@ -156,7 +155,7 @@ pub(crate) async fn measure_row_groups(
     context: &QueryContext,
     stats: &mut ScanStats,
 ) -> Result<remote_scan::RemoteMatches> {
-    // Row groups with spans that may stand twice stay with the node that was asked.
+    // Row groups with possible duplicates are never sent, so no deduplication is needed here.
     let joining = match plan.needs_whole_trace() {
         true => SplitTraceHandling::Whole,
         false => SplitTraceHandling::Apart,
@@ -207,7 +206,7 @@ impl MetricsScan {
         }
     }
 
-    /// Whether a chunk may hold traces of which something is elsewhere that matters.
+    /// Whether the job's chunk may hold traces that have to be joined or deduplicated.
     fn has_split(&self, job: &Job) -> bool {
         let split = &self.stages.current().split;
         match (job, self.joining) {
@@ -220,7 +219,8 @@ impl MetricsScan {
         }
     }
 
-    /// The traces that lie in several places. They ascend within a stage, so that each thread has row groups of its own.
+    /// Jobs that join the split traces. Each gets a range of trace ids within a stage, so threads read different row
+    /// groups.
     fn joins(&self, at_once: usize) -> Vec<Job> {
         let mut by_stage: BTreeMap<usize, Vec<(TraceId, StageRange)>> = BTreeMap::new();
         for (trace, stages) in std::mem::take(&mut self.sums.lock().joins) {

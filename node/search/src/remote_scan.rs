@@ -1,20 +1,20 @@
-//! Remote scans of a distributed query: another node scans the row groups of the blocks that it has cached.
+//! The messages of a distributed query, in which each node scans the row groups of the blocks that it caches.
 //!
 //! ```text
-//! the node that is asked                               the home of some blocks
-//! catalog, tails ─► jobs ─┬► threads here
-//!                         └► remote scans, by home ───────► the same query to those row groups ─► finds
-//! finds ◄─ merged ◄─ traces brought together ◄─────────────────────────────────────────────────────┘
+//! coordinating node                                    home node of some blocks
+//! catalog, tails ─► jobs ─┬► local threads
+//!                         └► remote scans, by home ───────► the same query on those row groups ─► matches
+//! result ◄─ merged ◄─ split traces joined ◄──────────────────────────────────────────────────────────┘
 //! ```
-//! Owns [`RemoteScanners`], the available nodes; [`RemoteScanRequest`] and [`RemoteScanResponse`], the messages;
-//! [`crate::remote_worker`], the serving side. `executor::remote` decides which jobs are sent, and when.
+//! [`RemoteScanners`] sends them and [`crate::remote_worker`] serves them. `executor::remote` decides which jobs are
+//! sent, and when.
 //!
 //! Invariants:
-//! - the answer is the same wherever a row group is scanned: traces that lie in several places are named in the remote scan, and
-//!   brought together by the node that was asked, which alone knows all places;
-//! - a node that fails, is too slow, does not know a block or is of another version costs time and nothing else: the
-//!   coordinating node scans the remaining row groups;
-//! - a block is of the tenant that is asked about, or it is left.
+//! - the answer is the same wherever a row group is scanned: the request names the split traces, and the coordinating
+//!   node, which alone knows all their locations, joins them;
+//! - a node that fails, is too slow, does not know a block or runs another version only adds latency: the coordinating
+//!   node scans the remaining row groups;
+//! - a block of another tenant is reported as unknown.
 //!
 //! Out of scope: node selection and transport (`server`); tag name and value lookups, which serve autocompletion and
 //! run locally.
@@ -34,25 +34,24 @@ use crate::stats::ScanStats;
 
 const FORMAT: u8 = 2;
 
-/// Nodes among which the blocks of a query are spread.
+/// The nodes that can scan blocks for a query.
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
-    /// Resolves when a query has taken so long that others are worth asking: most are answered before.
+    /// Resolves when the query has run long enough to be worth distributing. Most queries end earlier.
     fn share_delay(&self) -> BoxFuture<'static, ()>;
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
-    /// Has an [`RemoteScanRequest`] run there, see [`crate::remote_worker`]. `None` when it could not be, or not in time.
+    /// Sends an encoded [`RemoteScanRequest`] and returns the response; `None` on failure or timeout.
     ///
-    /// Cancel: dropping the future stops the work there soon after.
+    /// Cancel: dropping the future stops the remote work soon after.
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>>;
-    /// Resolves when a node has had long enough that alone keeps a query from its end. It is left alone for a while.
+    /// Called when the query waits only for this node. Resolves when the wait should end; the node then gets no scans
+    /// for a while.
     fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()>;
 }
 
 #[derive(Debug, Clone)]
 pub enum RemotePlan {
-    /// Traces.
     Search(Arc<SearchPlan>),
-    /// Series.
     Metrics(Arc<MetricsPlan>),
 }
 
@@ -61,37 +60,35 @@ pub enum RemotePlan {
 pub struct RemoteScanRequest {
     pub tenant: TenantId,
     pub plan: RemotePlan,
-    /// Series at most.
+    /// The query's limit on series.
     pub series_max: usize,
     /// Bytes that the query may still read.
     pub bytes_max: u64,
-    /// Traces behind this place are not wanted any more.
+    /// Traces ranked after this place cannot be in the result.
     pub floor: Option<Place>,
-    /// Which, by block.
+    /// Row group numbers, by block.
     pub groups: Vec<(BlockId, Vec<usize>)>,
-    /// Traces that may also be elsewhere.
+    /// Traces that may have spans in other chunks.
     pub split: Vec<TraceId>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum RemoteMatches {
-    /// The newest traces, and those to be brought together.
+    /// The best-ranked traces, and split traces to be joined.
     Search(Vec<TraceMatch>, Vec<SplitCandidate>),
-    /// Sums, and traces to be brought together.
+    /// Partial aggregates, and split traces to be joined.
     Metrics(MetricsPartial, Vec<TraceId>),
 }
 
-/// The result of a remote scan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RemoteScanResponse {
     pub found: RemoteMatches,
     pub stats: ScanStats,
-    /// Blocks that are not known there, or not any more.
+    /// Blocks that the remote node did not scan: it does not know them or could not open them.
     pub unknown_blocks: Vec<BlockId>,
 }
 
 impl RemoteScanRequest {
-    /// As it is sent.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![FORMAT];
         self.tenant.as_str().to_owned().write(&mut out);
@@ -113,7 +110,6 @@ impl RemoteScanRequest {
         out.into()
     }
 
-    /// As it was sent.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let from = &mut after_version(bytes)?;
         let tenant = TenantId::new(&String::read(from)?).map_err(|_| Malformed)?;
@@ -138,7 +134,6 @@ impl RemoteScanRequest {
 }
 
 impl RemoteScanResponse {
-    /// As it is sent.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![FORMAT];
         let ScanStats {
@@ -180,7 +175,6 @@ impl RemoteScanResponse {
         out.into()
     }
 
-    /// As it was sent.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let from = &mut after_version(bytes)?;
         let inspected = Inspected::read(from)?;

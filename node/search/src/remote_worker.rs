@@ -15,7 +15,7 @@ use crate::split_set::SplitSet;
 use crate::stats::ScanStats;
 use crate::{metrics_query, search};
 
-/// Looks at the row groups of a remote scan, on the node that it was sent to.
+/// Scans the row groups of a request.
 ///
 /// Errors: those of the budget; unreadable data is named in [`ScanStats::missing`].
 pub async fn run(

@@ -1,7 +1,7 @@
 //! A generic parallel scan: runs one function over every chunk of a snapshot.
 //!
-//! For queries that need no joining of split traces: names and values of attributes. Searching and measuring have their
-//! own work ([`crate::search`], [`crate::metrics_query`]) because they bring traces together.
+//! For queries that need no joining of split traces, such as tag names and values. [`crate::search`] and
+//! [`crate::metrics_query`] have their own operators because they join traces.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct Scanned<T> {
     pub cut: Option<query::Error>,
 }
 
-/// Watches a scan: is shown the parts that were collected since.
+/// Receives the parts collected since its last call.
 pub type ScanObserver<T> = Arc<dyn ProgressObserver<Scanned<T>>>;
 
 struct Scan<T, F> {

@@ -1,16 +1,14 @@
-//! The query planner's time-range pruning: which chunks a query has to scan: live tables, row groups of spooled and
-//! uploaded blocks, traces to be joined.
+//! The scan planner: prunes blocks by time range and lists a query's jobs, stage by stage.
 //!
 //! ```text
 //! records of the catalog ─► blocks in the window, newest first ─► some at a time: a stage ─► opened ─► jobs
 //!                                       └► blocks within an hour that share traces with them ─► jobs for those parts
 //! ```
 //! Invariants:
-//! - The time window determines the reads. A block outside of it matters only where it holds a part of a trace that
-//!   also stands inside; then only the row groups with that part are scanned, after a look at trace ids has confirmed
-//!   it.
-//! - A query holds the indexes of one stage, however many blocks its window has, and a search that has enough newer finds
-//!   never opens the others.
+//! - The time window determines the reads. A block outside it matters only if it holds part of a trace that also has
+//!   spans inside. Only the row groups with that part are scanned, after their trace ids have confirmed it.
+//! - A query holds the indexes of one stage, however many blocks its window has. A search that has enough newer matches
+//!   never opens the other blocks.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -38,7 +36,7 @@ use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_part
 pub(crate) const OPENED_AT_ONCE: usize = 32;
 /// A stage ends with the block that brings it to this size. Their indexes and filters take about two per cent of that.
 const STAGE_BYTES: u64 = 2 << 30;
-/// And with this many.
+/// Most blocks of one stage.
 const STAGE_BLOCKS_MAX: usize = 1024;
 
 /// How a query treats traces that lie in several places.
@@ -46,9 +44,9 @@ const STAGE_BLOCKS_MAX: usize = 1024;
 pub(crate) enum SplitTraceHandling {
     /// The parts of each trace are joined.
     Whole,
-    /// Every chunk answers for its own spans, but one that stands in two counts once.
+    /// Chunks are scanned independently, but a span stored in two of them counts once.
     Once,
-    /// Nothing: an answer twice is an answer.
+    /// Chunks are scanned independently, for queries whose result is not changed by duplicates.
     Apart,
 }
 
@@ -65,19 +63,20 @@ pub(crate) struct ScanPlanner<'a> {
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
     stages: usize,
-    /// Whether every block within an hour is asked for parts of traces. Older records may lack the times of a third block, and
-    /// a deletion must not depend on them.
+    /// Whether every block within an hour is checked for parts of traces. Older records may lack the times of a third
+    /// block, and a deletion must not depend on them.
     checks_all_neighbours: bool,
     /// Traces in several parts of the tails.
     split_tails: HashSet<TraceId>,
     /// Blocks outside the window of which something was scanned.
     scanned_outside: HashSet<BlockId>,
-    /// With [`SplitTraceHandling::Once`] blocks whose common traces a query about all their spans compares span by span.
+    /// With [`SplitTraceHandling::Once`]: pairs of blocks that lie wholly in the window, so that the query compares all
+    /// spans of their shared traces.
     pub(crate) compared: Vec<Pair>,
 }
 
 impl<'a> ScanPlanner<'a> {
-    /// For a query about `window`. Opens nothing.
+    /// Opens no block.
     pub(crate) fn new(
         snapshot: &'a Snapshot,
         context: &'a QueryContext,
@@ -161,7 +160,7 @@ impl<'a> ScanPlanner<'a> {
             }
         }
         jobs.sort_by_cached_key(|job| Reverse(job.latest_start()));
-        // Blocks that could not be opened were to be scanned too.
+        // Blocks that could not be opened count as jobs too.
         missing.sort();
         missing.dedup();
         stats.jobs += u32::try_from(missing.len()).unwrap_or(u32::MAX);
@@ -170,14 +169,16 @@ impl<'a> ScanPlanner<'a> {
         Some((jobs, stage))
     }
 
-    /// Leaves out all other blocks, before the first stage. They are still asked for parts of traces.
+    /// Restricts the scan to these blocks; call it before the first stage. Other blocks are still read for parts of
+    /// traces.
     pub(crate) fn only(&mut self, blocks: &[BlockId]) {
         let wanted: HashSet<&BlockId> = blocks.iter().collect();
         self.inside.retain(|record| wanted.contains(&record.id));
         self.checks_all_neighbours = true;
     }
 
-    /// Refuses a query that has to scan what is left too, and would read far more than it may, judged by the stages so far.
+    /// Extrapolates the bytes read so far to all blocks in the window, and fails early if the query would far exceed
+    /// its limit.
     pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
         let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum();
         budget.foresee_bytes(bytes(&self.inside[..self.taken]), bytes(&self.inside))
@@ -223,7 +224,7 @@ impl<'a> ScanPlanner<'a> {
         open
     }
 
-    /// When the spans of these blocks count, and those of the tails, if they are scanned in this stage.
+    /// The times covered by these blocks, and by the tails if this stage scans them.
     fn times(&self, inside: &[Opened]) -> (TimeCoverage, TimeCoverage) {
         let (mut times, mut live) = (TimeCoverage::default(), TimeCoverage::default());
         inside.iter().for_each(|(record, _)| times.add_all(&record.times()));
@@ -321,7 +322,7 @@ impl<'a> ScanPlanner<'a> {
         (split, records, outside)
     }
 
-    /// Per opened block the traces of which another block in the window, or the tail, may hold spans of the same time.
+    /// Per opened block: the traces whose spans may be duplicated in another block of the window or in a tail.
     async fn duplicate_candidates(&mut self, inside: &[Opened], missing: &mut Vec<String>) -> SplitSet {
         let (window, known) = (self.window, self.shared_traces);
         let is_covered = |record: &BlockRecord| {
@@ -330,7 +331,7 @@ impl<'a> ScanPlanner<'a> {
                 end_unix_nanos: record.max_unix_nanos,
             })
         };
-        // Spans of one time are in the times of both.
+        // Copies of a span have the same time, so blocks that hold both overlap.
         let overlap = |one: &BlockRecord, other: &BlockRecord| {
             let mut times = one.extent.times.intervals().iter();
             match one.extent.times.is_empty() {
@@ -382,7 +383,7 @@ impl<'a> ScanPlanner<'a> {
                     }
                 }
             }
-            // Traces too long for one row group stand in several of the same block, but no span of theirs does.
+            // A long trace may cover several row groups of one block, but a block holds no span twice.
         }
         duplicate_candidates.retain(|_, duplicate_candidates| !duplicate_candidates.is_empty());
         let mut tail = self.split_tails.clone();
@@ -395,7 +396,7 @@ impl<'a> ScanPlanner<'a> {
         }
     }
 
-    /// The trace filters of these blocks. One that cannot be read is named, as its parts of traces will be missing.
+    /// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
     async fn filtered(&self, records: Vec<Arc<BlockRecord>>, missing: &mut Vec<String>) -> Vec<FilteredBlock> {
         let reading = futures::stream::iter(records).map(|record| async move {
             let filter = self.blocks.trace_filter(&self.snapshot.view, &record).await;
@@ -413,7 +414,7 @@ impl<'a> ScanPlanner<'a> {
     }
 }
 
-/// No trace that counts for the window starts later in this block.
+/// An upper bound on the start times of the block's traces that count for the window.
 fn latest(record: &BlockRecord, window: TimeRange) -> u64 {
     let covered = record.extent.times.latest_until(window.end_unix_nanos);
     covered.unwrap_or(record.max_unix_nanos)

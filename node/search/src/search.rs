@@ -6,7 +6,7 @@
 //!                                               split candidates ◄───────────────────┤
 //!                               whole traces, newest first ─► the same plan ─► top N ◄┘
 //! ```
-//! A stage is not begun when enough is found that is newer than all of it.
+//! A stage is skipped if the result is already full of newer traces.
 //!
 //! Threads share the top list: a chunk whose spans all start before its last entry is skipped. Result columns are read last,
 //! when most matches have been displaced. An observer sees only final results, traces that start later than anything still
@@ -43,8 +43,8 @@ use crate::split_set::SplitSet;
 use crate::stage::{Stage, StageRange, Stages};
 use crate::stats::ScanStats;
 
-/// Traces to be joined in the first job. Few, because enough newer finds make the rest needless; where they do not, each
-/// job has three times as many as all before it, so that row groups are not read again and again.
+/// Traces joined by the first job: few, because newer matches often make the rest unnecessary. Each further job takes
+/// three times as many as all before it, which bounds how often a row group is read again.
 const JOINED_FIRST: usize = 16;
 
 /// One tenant's search results.
@@ -52,40 +52,38 @@ const JOINED_FIRST: usize = 16;
 pub struct SearchAnswer {
     /// In the plan's order.
     pub traces: Vec<TraceMatch>,
-    /// The cost of the scan.
     pub stats: ScanStats,
 }
 
-/// Watches a search.
+/// Receives the final results of a running search.
 pub type SearchObserver = Arc<dyn ProgressObserver<SearchAnswer>>;
 
 /// State shared by the threads of one search.
 struct Search {
     plan: Arc<SearchPlan>,
     stages: Stages,
-    /// For another node, which has found enough that is newer.
+    /// In a remote scan: the floor of the coordinating node.
     floor: Option<Place>,
     found: Mutex<Found>,
     observer: Option<SearchObserver>,
-    /// Whether finds are read where they are found, instead of when most are overtaken.
+    /// Whether the fields of a match are read at once instead of deferred.
     reads_eagerly: bool,
 }
 
 struct Found {
     top: TopTraces,
     deferred: DeferredFinds,
-    /// Whether some finds could not be read, for which others may have been left out.
+    /// Whether a deferred match proved unreadable. It may have displaced readable matches.
     has_lost: bool,
-    /// Traces that may have to be brought together.
+    /// Split traces that may have to be joined.
     split: BTreeMap<TraceId, Candidate>,
 }
 
-/// A trace of which parts were seen.
+/// A split trace of which parts were scanned.
 struct Candidate {
-    /// The earliest.
+    /// The earliest start among the scanned parts.
     start_unix_nanos: u64,
     marks: Marks,
-    /// In which stages.
     stages: StageRange,
 }
 
@@ -109,7 +107,7 @@ pub async fn search(
     }
 }
 
-/// `None` if finds could not be read that others had been left out for.
+/// Returns `None` if unreadable matches may have displaced readable ones.
 async fn search_once(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -134,7 +132,7 @@ async fn search_once(
             if later.is_some_and(|later| search.is_behind(later)) {
                 break;
             }
-            // A search that has found something may end before it has seen everything.
+            // A search with matches may end early, so its bytes are not extrapolated.
             if plan.order() == Order::Slowest || !search.has_found() {
                 planner.check_projected_bytes(&context.budget)?;
             }
@@ -186,7 +184,7 @@ pub(crate) async fn search_row_groups(
 }
 
 impl Found {
-    /// The last place that still counts, once there are enough finds.
+    /// The place of the last match within the limit; `None` while there are fewer matches.
     fn floor(&self, plan: &SearchPlan) -> Option<Place> {
         let mut read = self.top.iter().map(|found| plan.order().place(found)).peekable();
         let mut deferred = self.deferred.places().peekable();
@@ -220,7 +218,7 @@ impl Search {
         }
     }
 
-    /// A trace behind this place is not wanted.
+    /// Traces ranked after this place cannot be in the result.
     fn floor(&self) -> Option<Place> {
         let here = self.found.lock().floor(&self.plan);
         [here, self.floor].into_iter().flatten().min()
@@ -231,7 +229,7 @@ impl Search {
         !found.top.is_empty() || !found.split.is_empty() || found.deferred.places().next().is_some()
     }
 
-    /// Whether no trace that starts at this time or earlier is wanted any more.
+    /// Whether traces that start at or before this time can no longer be in the result.
     fn is_behind(&self, latest_start: u64) -> bool {
         self.plan.order() == Order::Newest
             && self
@@ -247,7 +245,7 @@ impl Search {
         }
     }
 
-    /// The traces that lie in several places, newest first by their scanned parts; a whole trace starts no later.
+    /// Jobs that join the split traces, newest first by their scanned parts; a whole trace starts no later.
     fn joins(&self) -> Vec<Job> {
         let mut found = self.found.lock();
         let mut candidates: Vec<(Place, StageRange)> = std::mem::take(&mut found.split)
@@ -276,7 +274,7 @@ impl Search {
         jobs
     }
 
-    /// Remembers finds of a row group, to be read if they are not overtaken.
+    /// Keeps the matches of a row group, to be read later unless they are displaced.
     fn defer(&self, block: &Arc<OpenBlock>, group: usize, finds: Vec<Find>, budget: &Budget) -> query::Result<()> {
         budget.hold(finds.iter().map(Find::held_bytes).sum())?;
         let mut found = self.found.lock();
@@ -287,7 +285,7 @@ impl Search {
         Ok(())
     }
 
-    /// Reads finds of some row groups side by side.
+    /// Reads the deferred matches of several row groups concurrently.
     fn read(&self, together: Vec<RowGroupFinds>, later: &mut DeferredReads) -> query::Result<()> {
         let open = |of: &RowGroupFinds| later.row_group(&of.block, of.group);
         let chunks: Vec<RowGroupChunk> = together.iter().map(open).collect();
@@ -322,7 +320,7 @@ impl Search {
         self.merge_read(&[], finds, budget)
     }
 
-    /// Takes in finds, which stood at `places` as long as they were not read.
+    /// Merges matches into the result, and removes the deferred entries at `places` that stood for them.
     fn merge_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         found.deferred.read(places);
@@ -347,14 +345,14 @@ impl Search {
             known.marks.add(marks);
             known.stages.add(stage);
         }
-        // From the finds of a chunk to the finds of the search; under the lock, so that nobody gives back what another
-        // has yet to count.
+        // Moves the charge from the chunk to the search. Under the lock, so that no thread releases bytes that another
+        // has yet to charge.
         let (before, after) = (before + finds.held_bytes, held(&found));
         budget.release(before.saturating_sub(after));
         budget.hold(after.saturating_sub(before))
     }
 
-    /// The finds that nothing can come before any more.
+    /// The matches whose rank can no longer change.
     fn final_results(&self, progress: ScanProgress) -> SearchAnswer {
         let found = self.found.lock();
         // A trace that is still to be joined starts no later than the piece that was seen.
@@ -372,7 +370,7 @@ impl Search {
     }
 }
 
-/// Row groups that one thread reads finds of side by side: each may wait for the object store.
+/// Row groups whose deferred matches one thread reads concurrently, since each may wait for the object store.
 const READ_TOGETHER: usize = 8;
 
 impl ScanOperator for Search {

@@ -1,7 +1,7 @@
-//! Names every trace of some blocks, or of the live spans, that rules find: the engine of searches without a limit.
+//! Lists every trace that retention rules match, in some blocks or in the live spans: a search without a limit.
 //!
-//! A trace that also lies elsewhere is judged whole, even if its part here matches nothing. So all blocks that hold parts of it
-//! within an hour of each other get the same verdict.
+//! A split trace is evaluated whole, even if its part in these blocks matches nothing. So all blocks that hold parts of
+//! it within an hour of each other get the same verdict.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::stats::ScanStats;
 /// The bit in [`Selection::found`] of traces in the sample.
 pub const SAMPLED: u64 = 1 << 63;
 
-/// Where traces are looked for.
+/// The spans to select from.
 #[derive(Debug, Clone, Copy)]
 pub enum Target<'a> {
     Blocks(&'a [BlockId]),
@@ -50,7 +50,7 @@ pub struct Selection {
     pub times: TimeCoverage,
     /// Traces that got a verdict, if there is a sample.
     pub traces: u64,
-    /// Of those, by whether it lies in several places and then by its hash, the first.
+    /// Of those traces, the first by (is split, sample hash).
     first: Option<(bool, u64, TraceId)>,
     /// Parts that could not be read; the selection may lack traces unless this is empty.
     pub missing: Vec<String>,
@@ -63,12 +63,13 @@ impl Selection {
     }
 }
 
-/// Whether a trace is in a sample of this share. Every release has to decide alike, or parts of one trace fare differently.
+/// Whether a trace is in a sample of this share. Every release must decide alike, or only some parts of a trace would
+/// be kept.
 pub fn is_sampled(trace: &TraceId, share: f64) -> bool {
     (sample_hash(trace) as f64) < share * (1_u64 << 53) as f64
 }
 
-/// Of 53 bits, which a double holds exactly.
+/// Returns 53 bits, which an `f64` holds exactly.
 fn sample_hash(trace: &TraceId) -> u64 {
     block::bloom::hash(u64::from_le_bytes(*b"sampling"), &trace.0) >> 11
 }

@@ -16,12 +16,11 @@ use shard::shard_state::Shard;
 use shard::spool::SpooledBlock;
 use shard::{Error, Result};
 
-/// How often a newer catalog is taken before giving up. A flush takes seconds and forgets once, so twice is already rare.
+/// Most catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second attempt is
+/// already rare.
 const ATTEMPTS: usize = 16;
-/// See the module's documentation.
 #[derive(Debug, Clone)]
 pub struct Snapshot {
-    /// The catalog.
     pub view: Arc<CatalogView>,
     pub tenant: TenantId,
     /// Per shard: the spans above the catalog's watermark.
@@ -35,7 +34,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// Takes the catalog, then the tails of `shards`.
     ///
-    /// Errors: [`Error::Stale`] when shards keep forgetting faster than catalogs arrive.
+    /// Errors: [`Error::Stale`] if the shards keep dropping flushed spans before the catalog view names their blocks.
     pub async fn take(catalog: &dyn CatalogClient, shards: &[Arc<Shard>], tenant: &TenantId) -> Result<Self> {
         let mut watch = catalog.watch();
         for _ in 0..ATTEMPTS {
@@ -99,7 +98,7 @@ impl Snapshot {
         thinned.map(|record| record.ages_from_unix_nanos()).max()
     }
 
-    /// Marks an answer that counts spans as partial: kept traces are no fair sample.
+    /// The reason that marks a count as partial: the traces of thinned blocks are not a representative sample.
     pub(crate) fn thinned_note(&self, window: TimeRange) -> Option<String> {
         let until = self.thinned_until(window)?;
         Some(format!("before {} only kept traces are counted", rfc3339(until)))

@@ -1,4 +1,4 @@
-//! Which traces of a query's chunks may have parts elsewhere.
+//! The split traces of a query: those that may have spans in more than one chunk.
 //!
 //! The set may have false positives, so its users confirm by trace id first ([`crate::split_traces`],
 //! [`crate::job::OutsideParts`]).
@@ -11,14 +11,13 @@ use shard::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
 
-/// Traces in several places that other nodes are told of with each remote scan: 16 bytes each, beside megabytes of columns
-/// that they read for it.
+/// Most split traces sent with a remote scan. They take 16 bytes each; the scan reads megabytes of columns.
 const SENT_TRACES_MAX: usize = 20_000;
 
 /// Traces of which a chunk may hold only a part.
 #[derive(Debug, Clone, Default)]
 pub struct SplitSet {
-    /// By the records of the blocks.
+    /// Listed in the records of the blocks.
     pub(crate) listed: Arc<HashSet<TraceId>>,
     /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
@@ -59,7 +58,6 @@ impl SplitSet {
             || others().is_some_and(|others| others.iter().any(|other| other.may_hold(trace)))
     }
 
-    /// Whether there is no such trace at all.
     pub fn is_empty(&self) -> bool {
         self.listed.is_empty() && self.tail.is_empty() && self.unlisted.is_empty()
     }
@@ -77,7 +75,7 @@ impl SplitSet {
         self.unlisted.is_empty()
     }
 
-    /// The traces that count as split in these blocks, if [`SplitSet::is_listed`]; `None` if they are too many to be told.
+    /// The traces that count as split in these blocks, if [`SplitSet::is_listed`]; `None` if they are too many to send.
     pub(crate) fn listed_for(&self, blocks: &[BlockId]) -> Option<Vec<TraceId>> {
         let scanned = || blocks.iter().filter_map(|block| self.scanned.get(block));
         let is_there = |trace: &&TraceId| scanned().any(|block| block.may_hold(trace));

@@ -32,7 +32,7 @@ use crate::scan_plan::OPENED_AT_ONCE;
 use crate::snapshot::Snapshot;
 use crate::trace::live_traces;
 
-/// Rows that one chunk brings together, unless a single trace has more: as many as a few row groups have.
+/// Most rows of a joined chunk, unless a single trace has more: the size of a few row groups.
 const ROWS_MAX: usize = 256 << 10;
 /// Estimated decoded size of the commonly queried columns of one row. Rows of long texts take more, as do their stored
 /// bytes.
@@ -40,17 +40,16 @@ const ROW_BYTES: u64 = 64;
 /// Fixed memory overhead of a row group.
 const GROUP_BYTES: u64 = 16 << 10;
 
-/// A block, by its place in the list, and a row group of it.
+/// An index into [`Joiner::blocks`], and a row group number.
 type Group = (usize, usize);
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Joiner<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// Every block that may hold a part.
     pub(crate) blocks: &'a [Arc<OpenBlock>],
     pub(crate) fetching: &'a FetchContext,
-    /// Joiners that share the budget's memory.
+    /// The number of joiners that share the budget's memory.
     pub(crate) at_once: usize,
 }
 
@@ -203,7 +202,7 @@ impl Groups {
         }
     }
 
-    /// The rows of `traces` in all that are open.
+    /// Locates the rows of `traces` in the open row groups.
     fn find(&mut self, traces: &[TraceId], budget: &Budget) -> query::Result<Found> {
         let expected = Expected {
             traces: true,
@@ -287,7 +286,7 @@ fn number_traces(sources: &mut [Source<'_>], traces: &[TraceId]) -> Vec<TraceId>
     named.iter().map(|trace| traces[*trace as usize]).collect()
 }
 
-/// The rows of `traces`, which ascend, in a row group.
+/// The rows of the sorted `traces` in a row group.
 fn runs_in(chunk: &RowGroupChunk, traces: &[TraceId]) -> query::Result<Vec<Run>> {
     let TraceRows { ordinals, ids, .. } = chunk.traces()?;
     let mut runs = Vec::new();
@@ -326,7 +325,7 @@ fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
     runs
 }
 
-/// Cuts so many traces where [`ROWS_MAX`] rows are full.
+/// Splits the traces into ranges of at most [`ROWS_MAX`] rows.
 fn parts(traces: usize, found: &Found) -> Vec<Range<u32>> {
     let mut rows = vec![0; traces];
     for run in found.values().flatten() {

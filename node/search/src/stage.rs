@@ -1,4 +1,4 @@
-//! The stages of a scan: some of a window's blocks at a time, with their split traces.
+//! The stages of a scan: batches of a window's blocks, with their split traces.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::split_set::SplitSet;
 /// The traces of one stage that may have parts elsewhere, and where.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
-    /// The first one is 0.
+    /// Counts from 0.
     pub(crate) number: usize,
     pub(crate) split: SplitSet,
-    /// Where parts of the traces may lie that have to be joined; empty where none are.
+    /// Empty if the query joins no traces.
     pub(crate) places: Arc<JoinedPlaces>,
-    /// No span of a later stage starts after this; `None`: there is none.
+    /// An upper bound on the span start times in later stages; `None` for the last stage.
     pub(crate) later: Option<u64>,
 }
 
@@ -31,7 +31,7 @@ impl Stage {
     }
 }
 
-/// Stages in which parts of a trace were seen: from the first to the last of them.
+/// The first and last stage in which parts of a trace were seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StageRange(usize, usize);
 
@@ -66,7 +66,7 @@ impl Stages {
         Arc::clone(&self.current.read())
     }
 
-    /// Where parts of traces may lie that were seen in these stages.
+    /// The blocks that may hold parts of traces seen in these stages.
     pub(crate) fn places(&self, seen: impl Iterator<Item = StageRange>) -> Arc<JoinedPlaces> {
         let all = self.places.read();
         let mut range: Option<StageRange> = None;

@@ -9,13 +9,13 @@ pub struct ScanStats {
     pub inspected: Inspected,
     /// Bytes read from blocks.
     pub bytes: u64,
-    /// Reads they took.
+    /// Read requests for those bytes.
     pub reads: u64,
     /// Blocks of the tenant inside the window.
     pub blocks: u32,
     /// Total size of those blocks.
     pub block_bytes: u64,
-    /// Blocks outside of it that were not scanned.
+    /// Blocks outside the window that were not scanned.
     pub blocks_outside: u32,
     /// Blocks inside the window that were answered from their summaries.
     pub blocks_summarised: u32,
@@ -25,11 +25,11 @@ pub struct ScanStats {
     pub row_groups_skipped: u32,
     /// Chunks that were to be scanned.
     pub jobs: u32,
-    /// Chunks that were, or that could not matter.
+    /// Chunks that were scanned or skipped.
     pub jobs_done: u32,
-    /// Traces that were brought together from several places.
+    /// Split traces that were joined.
     pub joined: u64,
-    /// The most memory that was held at once.
+    /// Peak memory.
     pub memory_bytes: u64,
     /// Human-readable descriptions of unreadable data; empty when the answer is complete.
     pub missing: Vec<String>,

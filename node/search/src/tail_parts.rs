@@ -10,14 +10,14 @@ use shard::spool::SpooledBlock;
 use crate::caches::shared_traces::{FilteredBlock, PartKey, SharedTraces};
 use crate::snapshot::Snapshot;
 
-/// A live table, or a block that waits for its upload.
+/// A live table, or a section of a spooled block.
 pub(crate) enum TailPart<'a> {
     Live(&'a Arc<HeadChunk>),
     Spooled(&'a Arc<SpooledBlock>, usize),
 }
 
 impl TailPart<'_> {
-    /// When its spans count.
+    /// The times that the part's spans cover.
     pub(crate) fn times(&self) -> TimeCoverage {
         match self {
             Self::Live(chunk) => chunk.table().times(),
@@ -88,7 +88,7 @@ pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
         if !is_replaced && snapshot.missing.is_empty() {
             continue;
         }
-        // While a former generation waits for its last flush, its traces go on in the next.
+        // While a sealed generation waits for its last flush, its traces continue in the next generation.
         for (_, next) in snapshot.tails.iter().filter(|(next, _)| next.group().may_follow(group)) {
             of_two_tails(snapshot, tail, next, &mut split);
         }

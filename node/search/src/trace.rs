@@ -17,7 +17,7 @@ use self::lookup::Lookup;
 use crate::error::chain;
 use crate::snapshot::Snapshot;
 
-/// A trace brought together.
+/// The result of a trace lookup.
 #[derive(Debug, Default)]
 pub struct WholeTrace {
     /// The trace's spans, in no particular order. Holds no other trace.
@@ -32,7 +32,7 @@ pub struct WholeTrace {
     pub is_cut: bool,
 }
 
-/// Which pieces to look for.
+/// The places that a lookup searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceSources {
     /// Blocks the catalog names.
@@ -44,7 +44,6 @@ pub struct TraceSources {
 }
 
 impl TraceSources {
-    /// Everywhere.
     pub const ALL: Self = Self {
         blocks: true,
         recent: true,
@@ -52,7 +51,7 @@ impl TraceSources {
     };
 }
 
-/// Brings `trace` together, up to about `bytes_max` of OTLP.
+/// Collects the spans of `trace`, up to about `bytes_max` of OTLP.
 ///
 /// A block that cannot be read is named in [`WholeTrace::missing`]; the rest is returned.
 pub async fn whole_trace(

@@ -10,7 +10,7 @@
 //! A row group's entries also include notes: results that queries derived from all its rows, such as an attribute's
 //! sorted values.
 //!
-//! Out of scope: bytes as they are stored (`column_cache`), indexes and filters (`blocks`).
+//! Out of scope: stored bytes ([`shard::column_cache`]), indexes and filters ([`shard::blocks`]).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,10 +23,10 @@ use quick_cache::sync::Cache;
 
 /// Memory overhead per entry.
 const ENTRY_BYTES: usize = 256;
-/// For the first guess of how many entries there will be: a column of 64k rows.
+/// Estimates the number of entries: the size of a column of 64k rows.
 const TYPICAL_BYTES: u64 = 256 << 10;
 
-/// Which trace each row of a row group belongs to, and when each starts.
+/// The trace of each row of a row group, and each trace's id and start time.
 #[derive(Debug)]
 pub struct Traces {
     pub ordinals: Vec<u32>,
@@ -37,12 +37,12 @@ pub struct Traces {
 /// The trees of a row group.
 #[derive(Debug)]
 pub enum Trees {
-    /// As its rows stand.
+    /// The rows are stored in preorder.
     Preorder {
         descendants: Vec<u32>,
         parent_distance: Vec<u32>,
     },
-    /// The rows stand by a former rule: by row the parent's id, zero for none, from which trees are built.
+    /// The block has an earlier row order, so trees are built from each row's parent id (zero for none).
     ParentIds(Vec<[u8; 8]>),
 }
 
@@ -64,7 +64,7 @@ impl Trees {
     }
 }
 
-/// Something decoded. Cloning shares it.
+/// A decoded part of a row group. Clones share the data.
 #[derive(Clone)]
 pub enum Decoded {
     Columns(Arc<[Arc<Column>]>),
@@ -102,7 +102,7 @@ pub struct CachedItem {
     pub read_bytes: u64,
 }
 
-/// Which thing of a row group.
+/// The part of a row group that an entry holds.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Part {
     Column(ColumnRef),
@@ -114,7 +114,7 @@ pub enum Part {
     Note(Arc<str>),
 }
 
-/// A part of a row group, which its place in the object names.
+/// Identifies the row group by its object and offset.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Key {
     pub object: Arc<str>,
@@ -131,7 +131,6 @@ impl Weighter<Key, CachedItem> for ByBytes {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct DecodedCache {
     kept: Cache<Key, CachedItem, ByBytes>,
@@ -150,12 +149,11 @@ impl DecodedCache {
         }
     }
 
-    /// Bytes kept.
     pub fn kept_bytes(&self) -> u64 {
         self.kept.weight()
     }
 
-    /// Parts of row groups that were in memory.
+    /// Parts of row groups that were found in the cache.
     pub fn hits(&self) -> u64 {
         self.hits.load(Ordering::Relaxed)
     }
@@ -172,7 +170,7 @@ impl DecodedCache {
         kept
     }
 
-    /// Whether `key` is kept; not counted, and no use of it.
+    /// Whether `key` is cached. Counts no hit and does not affect eviction.
     pub fn has(&self, key: &Key) -> bool {
         self.kept.contains_key(key)
     }
@@ -239,7 +237,7 @@ mod tests {
             "{}",
             cache.kept_bytes()
         );
-        // More than all the room there is.
+        // Larger than the whole cache.
         cache.keep(key("b", 0, Part::Traces), column(1 << 20), 0);
         assert!(cache.kept_bytes() <= capacity);
     }

@@ -1,10 +1,10 @@
-//! Lists of attribute names that were put together for open blocks.
+//! The cache of attribute name lists of open blocks.
 //!
 //! Building a list reads thousands of index entries, in older blocks the spans themselves, and autocompletion asks for
-//! it again and again. Most blocks of a tenant have the same names, so that each list is kept once.
+//! it repeatedly. Most blocks of a tenant have the same names, so equal lists are stored once.
 //!
-//! Invariants: the lists never take more than their budget; when it is full, the tenant whose lists take most of it loses the
-//! one that was unused for longest, so that a tenant with few names never pays for another with many.
+//! Invariants: the lists stay within their budget. When it is full, the tenant that uses most of it loses its least
+//! recently used list, so a tenant with few names never pays for one with many.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -13,26 +13,25 @@ use hashbrown::HashMap;
 use model::TenantId;
 use parking_lot::Mutex;
 
-/// Names, ascending and each once.
+/// Sorted, distinct names.
 pub(crate) type NameList = Arc<[Arc<str>]>;
 
 /// Memory overhead per name: its list slot, reference counts and allocator overhead.
 const NAME_BYTES: usize = 48;
 const LIST_BYTES: usize = 256;
 
-/// A list that is kept, with when it was used last.
+/// A cached list and the logical time of its last use.
 #[derive(Debug)]
 pub(crate) struct CachedList {
     names: NameList,
     used: AtomicU64,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct NameLists {
     bytes_max: usize,
     kept: Mutex<Kept>,
-    /// Counts uses.
+    /// A logical clock that advances with every use.
     now: AtomicU64,
 }
 
@@ -53,7 +52,7 @@ fn bytes_of(list: &[Arc<str>]) -> usize {
 }
 
 impl TenantLists {
-    /// Forgets the list that was unused for longest, and says how many bytes it had.
+    /// Evicts the least recently used list and returns its size in bytes.
     fn evict_oldest(&mut self) -> usize {
         let used = |list: &Arc<CachedList>| list.used.load(Ordering::Relaxed);
         let oldest = self.lists.values().min_by_key(|list| used(list)).map(Arc::clone);
@@ -67,7 +66,6 @@ impl TenantLists {
 }
 
 impl NameLists {
-    /// Keeps at most `bytes_max`.
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
@@ -76,13 +74,12 @@ impl NameLists {
         }
     }
 
-    /// Bytes of all lists.
     pub(crate) fn bytes(&self) -> usize {
         self.kept.lock().bytes
     }
 
-    /// Keeps a list of a tenant's, or finds that the same is there already. One that has no room is given back all the same,
-    /// and forgotten with its last user.
+    /// Caches a tenant's list, or returns the equal list that is cached already. A list larger than the budget is
+    /// returned without being cached.
     pub(crate) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<CachedList>) {
         let now = self.now.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.kept.lock();
@@ -113,7 +110,7 @@ impl NameLists {
         (names, weak)
     }
 
-    /// A list that was kept, if it still is.
+    /// Returns the list unless it was evicted.
     pub(crate) fn find(&self, known: &Weak<CachedList>) -> Option<NameList> {
         let known = known.upgrade()?;
         known
@@ -160,7 +157,7 @@ mod tests {
         let left: Vec<bool> = known.iter().map(|known| lists.find(known).is_some()).collect();
         assert_eq!(left.iter().filter(|left| **left).count(), 9);
         assert!(left[21..].iter().all(|left| *left), "the oldest went");
-        // More than there is room for at all.
+        // Larger than the whole cache.
         let (list, weak) = lists.keep(&tenant("many"), names("huge", 20_000));
         assert!(list.len() == 20_000 && lists.find(&weak).is_none() && lists.find(&of_few).is_some());
     }

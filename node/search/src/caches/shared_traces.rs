@@ -13,44 +13,41 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use twox_hash::XxHash3_128;
 
-/// Parts of tails remembered at most; a node has a few per shard and tenant.
+/// Most tail parts cached; a node has a few per shard and tenant.
 const PARTS_MAX: usize = 4096;
-/// Pairs of blocks remembered at most, about 100 bytes each.
+/// Most block pairs cached, about 100 bytes each.
 const PAIRS_MAX: usize = 64 * 1024;
-/// Memory for the united lists of the blocks that queries ask about.
+/// Memory for [`SharedTraces::listed`].
 const LISTED_BYTES_MAX: u64 = 16 << 20;
 
-/// A block, and which traces it certainly does not hold.
+/// A block's record with its Bloom filter of trace ids.
 #[derive(Debug, Clone)]
 pub(crate) struct FilteredBlock {
-    /// As the catalog knows it.
     pub(crate) record: Arc<BlockRecord>,
     pub(crate) filter: Arc<TraceFilter>,
 }
 
 impl FilteredBlock {
-    /// Whether the trace may be in it.
+    /// May give false positives.
     pub(crate) fn may_hold(&self, trace: &TraceId) -> bool {
         self.record.may_contain(trace) && self.filter.may_contain(trace.into())
     }
 }
 
-/// Identity of a part of a shard's tail: parts that have the same one list the same traces in the same order, but for some
-/// more at the end.
+/// Identifies a part of a shard's tail. A part's list of traces only grows at its end while its key stays the same.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct PartKey {
-    /// The generation whose log it is of.
+    /// The generation whose log holds the part.
     pub(crate) group: GroupKey,
-    /// Above which entry it begins.
+    /// The part begins after this entry.
     pub(crate) from: LogIndex,
-    /// Where a block ends that waits for its upload. It has its traces in the order of their ids; `None`: live spans, by arrival.
+    /// The last entry of a spooled block, whose traces are sorted by id. `None` for live spans, whose traces are in
+    /// arrival order.
     pub(crate) to: Option<LogIndex>,
-    /// The tenant of its spans.
     pub(crate) tenant: TenantId,
 }
 
-/// A live table or spooled block compared with blocks of the catalog: per block how many of its traces
-/// were checked, and which of those may be in it too.
+/// For one tail part, per block: how many of the part's traces were checked, and which of them the block may hold.
 type Checked = HashMap<BlockId, (usize, Vec<TraceId>)>;
 
 /// Two blocks, the smaller id first.
@@ -65,12 +62,11 @@ impl Weighter<u128, Arc<HashSet<TraceId>>> for ListedByBytes {
     }
 }
 
-/// Results of comparisons that queries made. They follow from blocks, which never change, so nothing here goes stale.
+/// Cached results of the comparisons that queries made.
 #[derive(Debug)]
 pub(crate) struct SharedTraces {
-    /// United lists, by the blocks whose they are.
+    /// Unions of split-trace lists, keyed by a hash of the blocks' ids.
     listed: Cache<u128, Arc<HashSet<TraceId>>, ListedByBytes>,
-    /// Per part of a tail.
     checked: Mutex<HashMap<PartKey, Checked>>,
     /// Traces that two blocks share.
     pairs: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
@@ -90,7 +86,7 @@ impl Default for SharedTraces {
 }
 
 impl SharedTraces {
-    /// All traces that these blocks list.
+    /// The union of the split traces that these blocks list.
     pub(crate) fn listed(&self, records: &[Arc<BlockRecord>]) -> Arc<HashSet<TraceId>> {
         let lists = || {
             records.iter().filter_map(|record| match &record.split_traces {
@@ -112,8 +108,8 @@ impl SharedTraces {
         listed
     }
 
-    /// Finds the traces of a part of the tail that may also be in blocks of the catalog, by block. `traces` are the part's,
-    /// in the order they came, so that only new ones are checked again.
+    /// Adds to `homes`, per block, the traces of a tail part that the block may also hold. `traces` must be in a stable
+    /// order, because only those appended since the last call are checked.
     pub(crate) fn check_part<'a>(
         &self,
         key: &PartKey,
@@ -127,11 +123,10 @@ impl SharedTraces {
         }
         let checked = parts.entry(key.clone()).or_default();
         if checked.len() >= PARTS_MAX {
-            // Blocks that were merged away, mostly.
+            // Most entries are for blocks that were merged away.
             checked.clear();
         }
         for block in blocks {
-            // A block that was checked before is checked only against traces added since.
             let (seen, found) = checked.entry(block.record.id).or_default();
             found.extend(traces.iter().skip(*seen).filter(|trace| block.may_hold(trace)));
             *seen = traces.len();
@@ -141,8 +136,8 @@ impl SharedTraces {
         }
     }
 
-    /// Traces that two blocks may share; `None` when one of them could not list its own. Of two blocks that share a
-    /// trace one lists it, so that each is asked for the traces that the other lists.
+    /// Traces that two blocks may share; `None` if either record has no explicit list. One of the two always lists a
+    /// shared trace, so each block's filter is probed with the other's list.
     pub(crate) fn of_pair(&self, one: &FilteredBlock, other: &FilteredBlock) -> Option<Arc<[TraceId]>> {
         let (SplitTraces::Listed(of_one), SplitTraces::Listed(of_other)) =
             (&one.record.split_traces, &other.record.split_traces)
@@ -169,12 +164,12 @@ impl SharedTraces {
         Some(shared)
     }
 
-    /// Traces of which two blocks have a span in common, if a query has compared them.
+    /// Traces with a span in both blocks; `None` until a query has compared the blocks.
     pub(crate) fn duplicates_of(&self, pair: Pair) -> Option<Arc<[TraceId]>> {
         self.duplicates.lock().get(&pair).map(Arc::clone)
     }
 
-    /// Remembers that the traces which these blocks share were compared span by span, and which may have a span in common.
+    /// Records the result of comparing the shared traces of these block pairs span by span.
     pub(crate) fn record_duplicates(&self, pairs: &[Pair], has_duplicate: impl Fn(&TraceId) -> bool) {
         let shared = self.pairs.lock();
         let mut known = self.duplicates.lock();
@@ -190,7 +185,6 @@ impl SharedTraces {
     }
 }
 
-/// The key of two blocks.
 pub(crate) fn pair(one: &BlockRecord, other: &BlockRecord) -> Pair {
     (one.id.min(other.id), one.id.max(other.id))
 }

@@ -14,7 +14,7 @@ pub(super) struct RowRun {
     pub(super) at: u32,
 }
 
-/// Columns in the making, one for each physical form; more where one chunk has several of a form.
+/// Builds one output column per physical type; more if a source chunk has several columns of one type.
 #[derive(Debug, Default)]
 pub(super) struct ColumnGather {
     columns: Vec<Growing>,
@@ -60,7 +60,7 @@ impl ColumnGather {
         known.rows.extend(rows);
     }
 
-    /// The columns of a chunk with so many rows.
+    /// `rows` is the row count of the output chunk.
     pub(super) fn finish(self, rows: usize) -> impl Iterator<Item = Column> {
         self.columns.into_iter().map(move |column| {
             let is_whole = column.rows.len() == rows && (0u32..).zip(&column.rows).all(|(at, row)| at == *row);
@@ -148,7 +148,7 @@ impl GrowingValues {
         }
     }
 
-    /// Takes in the values at these places; their form [`GrowingValues::is_like`] this one.
+    /// Appends the values at the positions `at`. The caller has checked [`GrowingValues::is_like`].
     fn extend(&mut self, theirs: &Values<'_>, at: &[u32]) {
         match (self, theirs) {
             (
@@ -227,7 +227,7 @@ impl GrowingValues {
     }
 }
 
-/// Copies ids into a dictionary as ids into another one; `number` gives an entry's there, and is asked once for each.
+/// Copies dictionary ids, remapping them with `number`, which is called once per distinct id.
 fn translate(mine: &mut Vec<u32>, theirs: &[u32], at: &[u32], mut number: impl FnMut(usize) -> u32) {
     let mut numbers: HashMap<u32, u32> = HashMap::new();
     mine.extend(at.iter().map(|at| match theirs.get(*at as usize) {

@@ -7,20 +7,20 @@ use shard::blocks::OpenBlock;
 
 use super::joined::{JoinedChunk, Place, Run, Source};
 
-/// The part of `hidden`, which ascends, that may be in a row group: empty if its index and filter exclude all of it.
+/// The part of the sorted list `hidden` that may be in a row group: empty if its index and filter exclude all of it.
 pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {
     let Some(fence) = block.index().fences().get(group) else {
         return hidden;
     };
     let hidden = &hidden[hidden.partition_point(|trace| *trace < fence.first_trace)..];
     let hidden = &hidden[..hidden.partition_point(|trace| *trace <= fence.last_trace)];
-    // Beyond that number, a look at the row group's own ids is cheaper.
+    // With more hidden traces than rows, reading the row group's trace ids is cheaper than probing the filter.
     let may_be =
         hidden.len() > fence.rows as usize || hidden.iter().any(|trace| block.filters().may_contain_trace(trace));
     if may_be { hidden } else { &[] }
 }
 
-/// Shows `visit` the rows of all other traces; the chunk itself if it has none of `hidden`.
+/// Calls `visit` with the chunk's rows that belong to no trace in `hidden`.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
     place: Place<'_>,

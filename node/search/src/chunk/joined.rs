@@ -1,14 +1,14 @@
-//! Rows of several chunks seen as one chunk: the spans of traces that lie in several places.
+//! Presents rows of several chunks as one chunk, to join the spans of split traces.
 //!
 //! ```text
 //! row group   .....aaa...bb..   ┐
 //! row group   ..aa......cc...   ├─►  aaabb aacc bc   and of these the columns that are asked for
 //! live table  bc                ┘
 //! ```
-//! Nothing is read before it is asked for. Invariants: rows stand by source and as they do there, so that the rows
-//! of every gathered column ascend; a span that two sources have is here once.
+//! Columns are read lazily. Invariants: rows are ordered by source and keep their order within it, so the rows of every
+//! gathered column ascend; a span that two sources hold appears once.
 //!
-//! Out of scope: which traces, and where their rows are ([`crate::split_traces`]).
+//! Out of scope: choosing the traces and locating their rows ([`crate::split_traces`]).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -38,13 +38,13 @@ pub(crate) enum Place<'a> {
 /// Consecutive rows of one trace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
-    /// Index of its id.
+    /// An index into the joined chunk's trace ids.
     pub(crate) trace: u32,
-    /// In the source.
+    /// Row numbers in the source.
     pub(crate) rows: Range<u32>,
 }
 
-/// Somewhere, and which of the rows there are wanted, ascending.
+/// A chunk and the selected rows of it, ascending.
 #[derive(Debug)]
 pub(crate) struct Source<'a> {
     pub(crate) place: Place<'a>,
@@ -66,14 +66,13 @@ impl Place<'_> {
     }
 }
 
-/// Whether a column may be asked for again.
+/// Whether a column may be requested again, and is worth keeping.
 #[derive(Debug, Clone, Copy)]
 enum Use {
     Once,
     Again,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct JoinedChunk<'a> {
     sources: Vec<Source<'a>>,
@@ -82,7 +81,7 @@ pub(crate) struct JoinedChunk<'a> {
     ids: Vec<TraceId>,
     ordinals: Vec<u32>,
     budget: &'a Budget,
-    /// Memory counted in the budget.
+    /// Bytes charged to the budget.
     held: AtomicUsize,
     unreadable: Mutex<Option<usize>>,
 }
@@ -97,7 +96,7 @@ impl Drop for JoinedChunk<'_> {
 type SpanName = (u32, [u8; 8]);
 
 impl<'a> JoinedChunk<'a> {
-    /// The rows of `sources`, whose runs are of traces of `ids`. [`JoinedChunk::remove_duplicates`] comes next.
+    /// The runs of `sources` index into `ids`. Call [`JoinedChunk::remove_duplicates`] before reading.
     pub(crate) fn new(sources: Vec<Source<'a>>, ids: Vec<TraceId>, budget: &'a Budget) -> Self {
         let mut joined = Self {
             sources,
@@ -112,7 +111,7 @@ impl<'a> JoinedChunk<'a> {
         joined
     }
 
-    /// The source that could not be read, if that is why something failed.
+    /// The source whose read failed, if any.
     pub(crate) fn unreadable(&self) -> Option<usize> {
         *self.unreadable.lock()
     }
@@ -222,18 +221,18 @@ impl<'a> JoinedChunk<'a> {
         Ok(duplicates)
     }
 
-    /// The source of a row, at or behind `from`.
+    /// The source of a row, searching from source `from` on.
     fn source_of(&self, row: u32, from: usize) -> usize {
         let is_before = |number: &usize| self.rows_of(*number).end <= row;
         (from..self.sources.len()).take_while(is_before).count() + from
     }
 
-    /// The rows that a source gives here.
+    /// The rows of this chunk that come from a source.
     fn rows_of(&self, number: usize) -> Range<u32> {
         match self.runs.get(number).map(Vec::as_slice) {
             Some([first, .., last]) => first.at..last.at + last.rows.len() as u32,
             Some([only]) => only.at..only.at + only.rows.len() as u32,
-            // Stands nowhere, so no row is behind it.
+            // An empty source precedes every row.
             _ => 0..0,
         }
     }
@@ -251,7 +250,7 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    /// Whole numbers at these rows; 0 where there is none.
+    /// The integer values at these rows; 0 for a row without one.
     fn numbers(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<i64>> {
         let columns = self.gather(column, Some(rows), Use::Again)?;
         let number = |row: &u32| {
@@ -409,7 +408,7 @@ fn position(rows: Rows<'_>, row: u32) -> Option<usize> {
     }
 }
 
-/// The id that a row has in columns of span ids.
+/// The value of `row` in a span id column.
 fn id_at<'v>(mut columns: impl Iterator<Item = ColumnView<'v>>, row: u32) -> Option<[u8; 8]> {
     columns.find_map(|column| match column.values {
         Values::Fixed8(ids) => ids.get(position(column.rows, row)?).copied(),

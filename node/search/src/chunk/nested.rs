@@ -1,5 +1,5 @@
-//! Columns that do not stand as columns: attributes of events and links, attributes in the tail, attributes of resources
-//! and instrumentation scopes. Gathered from raw OTLP for the query that asks, from a head and from a block alike.
+//! Decodes columns that are stored as raw OTLP: attributes of events, links, resources and instrumentation scopes, and
+//! attributes in the tail. They are decoded per query, for heads and blocks alike.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,16 +25,14 @@ pub struct RawRows<'a> {
     pub rows: &'a [u32],
     /// One more than there are rows.
     pub offsets: &'a [u32],
-    /// The fields end to end.
+    /// The fields, concatenated.
     pub bytes: &'a [u8],
 }
 
 /// The message type of the raw fields, which determines the field number of their attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Nested {
-    /// `Event` messages.
     Events,
-    /// `Link` messages.
     Links,
 }
 
@@ -52,7 +50,7 @@ impl<'a> RawRows<'a> {
     }
 }
 
-/// Values of all types under one key, sorted by type as they come.
+/// The values of one key, split by type.
 #[derive(Debug, Default)]
 struct Typed {
     text: (Vec<u32>, Vec<u32>, Vec<u8>),
@@ -118,7 +116,7 @@ fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u
     }
     rows.push(row);
     bytes.extend_from_slice(value);
-    // The input's own offsets are 32 bits wide and this is part of it.
+    // Cannot overflow: these bytes are a subset of an input with 32-bit offsets.
     offsets.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
 }
 
@@ -236,7 +234,7 @@ pub fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Colum
     })
 }
 
-/// Trace ids of links; a link without a well-formed one is left out, as is one of zeros, which is invalid.
+/// Trace ids of links. Malformed and all-zero ids are left out.
 pub fn link_trace_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
     let (rows, ids) = fixed(raw, field::LINK_TRACE_ID)?;
     Ok(Column {
@@ -245,7 +243,7 @@ pub fn link_trace_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
     })
 }
 
-/// Span ids of links, likewise.
+/// Span ids of links. Malformed and all-zero ids are left out.
 pub fn link_span_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
     let (rows, ids) = fixed(raw, field::LINK_SPAN_ID)?;
     Ok(Column {
@@ -284,9 +282,8 @@ fn bytes_field(message: &[u8], number: u32) -> Result<&[u8], Malformed> {
 pub enum ResourceField<'a> {
     /// An attribute of the `Resource` (field 1) or `InstrumentationScope` (field 3).
     Attribute {
-        /// Where the message keeps its attributes.
+        /// The field number of the message's attributes.
         number: u32,
-        /// Which one.
         key: &'a [u8],
     },
     /// A string field of the `InstrumentationScope`: name 1, version 2.
@@ -321,7 +318,7 @@ fn resource_value(message: &[u8], wanted: ResourceField<'_>) -> Result<Option<Va
     }
 }
 
-/// Keys of the attributes of all resources or scopes, each once; `number` says where the messages keep them.
+/// The distinct attribute keys of all resources or scopes; `number` is the field number of the attributes.
 pub fn resource_keys<'a>(blobs: impl Iterator<Item = &'a [u8]>, number: u32) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for blob in blobs {

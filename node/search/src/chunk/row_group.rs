@@ -1,9 +1,10 @@
-//! One row group of a block as queries see it.
+//! Reads one row group of a block for a query: fetches and decodes its columns.
 //!
-//! Columns are fetched when they are first asked for, or prefetched together if the query announces them
-//! ([`Chunk::expect`]), and kept decoded while the chunk lives, so a filter that finds nothing costs only its own
-//! column; longer in the [`crate::caches::decoded_cache`], where other queries find them. Fetching waits for the object store:
-//! a chunk is therefore used on a thread that may block, never on the async runtime's own.
+//! A column is fetched on first use, so a filter that matches nothing costs only its own column. Columns that the query
+//! announces ([`Chunk::expect`]) are prefetched together. Decoded columns are kept while the chunk lives, and in the
+//! [`crate::caches::decoded_cache`] for other queries.
+//!
+//! Fetching blocks the thread, so a chunk must not be used on the async runtime's threads.
 
 mod attributes;
 mod messages;
@@ -44,12 +45,12 @@ const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
 /// Attributes without a column of their own, by their keys.
 type TailAttributes = HashMap<Vec<u8>, Vec<Column>>;
 
-/// How a chunk gets at its bytes.
+/// The resources with which a scanning thread reads row groups.
 #[derive(Debug, Clone)]
 pub struct FetchContext {
     /// Drives the fetches.
     pub runtime: tokio::runtime::Handle,
-    /// Given up while a fetch is waited for.
+    /// Released while the thread waits for a fetch.
     pub slot: Arc<CpuSlot>,
     /// Charged for fetched bytes and for the memory of decoded columns.
     pub budget: Budget,
@@ -72,7 +73,6 @@ impl FetchContext {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct RowGroupChunk {
     block: Arc<OpenBlock>,
@@ -83,16 +83,15 @@ pub struct RowGroupChunk {
     seconds: OnceLock<Option<Arc<Seconds>>>,
     columns: Mutex<BTreeMap<ColumnRef, Arc<[Arc<Column>]>>>,
     tail: OnceLock<TailAttributes>,
-    /// How many attributes of the tail were wanted.
+    /// How many tail attributes were requested.
     tail_requests: AtomicUsize,
     /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
     prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
-    /// Bytes fetched.
     fetched: AtomicU64,
     fetches: AtomicU64,
     /// Bytes of the decoded columns, regardless of when they were fetched.
     decoded: AtomicU64,
-    /// Memory counted in the budget.
+    /// Bytes charged to the budget.
     held: AtomicUsize,
 }
 
@@ -128,12 +127,10 @@ impl RowGroupChunk {
         self.fetched.load(Ordering::Relaxed)
     }
 
-    /// Reads so far.
     pub fn fetches(&self) -> u64 {
         self.fetches.load(Ordering::Relaxed)
     }
 
-    /// Waits for a read.
     fn wait(&self, reading: impl Future<Output = block::Result<RowGroup>>) -> query::Result<RowGroup> {
         self.take_fetched(self.fetching.wait(reading))
     }
@@ -152,7 +149,7 @@ impl RowGroupChunk {
             .spend_bytes(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
-    /// A part from the block's cache, charged as if it were read; `None` on a miss.
+    /// Looks up a part in the decoded cache, and charges a hit as if it had been read.
     fn cached(&self, part: &Part) -> query::Result<Option<Decoded>> {
         let Some((cache, key)) = self.cache_entry(part) else {
             return Ok(None);
@@ -162,7 +159,7 @@ impl RowGroupChunk {
         Ok(Some(cached.decoded))
     }
 
-    /// A part that had to be decoded when [`RowGroupChunk::decoded_bytes`] were `before`.
+    /// Caches a part. `before` is the value of [`RowGroupChunk::decoded_bytes`] before the part was decoded.
     fn store_in_cache(&self, part: &Part, decoded: Decoded, before: u64) {
         if let Some((cache, key)) = self.cache_entry(part) {
             cache.keep(key, decoded, self.decoded_bytes() - before);
@@ -224,7 +221,7 @@ impl RowGroupChunk {
         Ok(vec![self.fetch_fields(&[field], |row_group| row_group.field(field))?])
     }
 
-    /// Whether [`Field::Service`] says all there is to say of this attribute: it has the text alone, without its resource.
+    /// Whether the attribute can be read from [`Field::Service`], which holds only string values of `service.name`.
     fn is_service(&self, scope: Scope, key: &Arc<str>) -> query::Result<bool> {
         if scope != Scope::Resource || **key != *"service.name" {
             return Ok(false);
@@ -352,7 +349,7 @@ impl RowGroupChunk {
                 }
             };
             self.hold(loaded.heap_bytes())?;
-            // Another thread may have been faster; both read the same.
+            // If another thread set it first, the value is the same.
             let _ = self.traces.set(loaded);
         }
         self.traces
@@ -386,7 +383,8 @@ impl RowGroupChunk {
         place.is_some_and(|(cache, key)| cache.has(&key))
     }
 
-    /// The pages of a column that hold `rows`, where that is worth while and the column has pages of its own.
+    /// Decodes only the pages that hold `rows`. `None` if the rows are too many for that to pay, or the column has no
+    /// pages of its own.
     fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Vec<Column>>> {
         if rows.is_empty() {
             return Ok(Some(Vec::new()));
@@ -466,7 +464,6 @@ fn plain_ints(column: Column) -> Column {
     }
 }
 
-/// Converts a block's read error into a query error.
 fn read_error(error: block::Error) -> query::Error {
     let is_corrupt = matches!(
         error.kind(),

@@ -1,9 +1,9 @@
 //! Distributed query execution: assigns row groups to other nodes, with work stealing.
 //!
-//! A query begins on this node's threads alone, and most end there. A longer query is shared: each block that has its
-//! home elsewhere is scanned there, some row groups at a time, newest first, while the threads here go on with their
-//! own. Idle local threads steal from the other nodes' shares, and any job that a node fails to do is scanned here.
-//! Other nodes therefore affect only latency, never the result.
+//! A query begins on local threads, and most queries end there. A longer one is distributed: each block is scanned on
+//! its home node, in batches of row groups, newest first, while local threads continue with their own jobs. Idle local
+//! threads steal jobs assigned to other nodes, and failed remote jobs run locally. Other nodes therefore affect only
+//! latency, never the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,17 +20,15 @@ use crate::stats::JobStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
 const JOBS_MIN: usize = 4;
-/// Row groups of one remote scan at most: few enough that finds come in one after the other and that little is done twice
-/// when one fails.
+/// Most row groups per remote scan: few enough that results arrive steadily and that a failure wastes little work.
 const GROUPS_MAX: usize = 16;
-/// Remote scans of one query that a node has at once: one is scanned while the next is on its way.
+/// Concurrent remote scans per query and node: one runs while the next is in transit.
 const AT_ONCE: usize = 2;
 
-/// How a remote scan ended.
 enum RemoteOutcome {
-    /// With this, a [`RemoteScanResponse`].
+    /// An encoded [`RemoteScanResponse`].
     Answered(Bytes),
-    /// The scan was abandoned: enough newer matches were found, or the query ended.
+    /// Enough newer matches were found, or the query ended.
     Abandoned,
     /// The jobs must run locally.
     Failed,
@@ -56,7 +54,7 @@ impl PendingJobs {
         self.first().is_none()
     }
 
-    /// The newest.
+    /// The newest pending job.
     pub(super) fn first(&self) -> Option<usize> {
         let elsewhere = self.elsewhere.values().filter_map(BTreeSet::first);
         self.here.first().into_iter().chain(elsewhere).min().copied()
@@ -122,7 +120,7 @@ impl<W: ScanOperator> Shared<W> {
         }
         let mut state = self.state.lock();
         for (at, node) in theirs {
-            // Unless a thread has taken it meanwhile.
+            // A local thread may have taken the job meanwhile.
             if state.open.here.remove(&at) {
                 state.open.elsewhere.entry(node).or_default().insert(at);
             }
@@ -130,7 +128,7 @@ impl<W: ScanOperator> Shared<W> {
         state.open.elsewhere.keys().copied().collect()
     }
 
-    /// Sends one remote scan after the other to a node. It ends when there are no more, or when one fails.
+    /// Sends remote scans to a node in sequence, until none is left or one fails.
     async fn lane(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
         while let Some(taken) = self.take_remote_scan(node) {
             let ended = self.run_remote_scan(scanners, node, &taken).await;
@@ -155,7 +153,7 @@ impl<W: ScanOperator> Shared<W> {
                 break;
             }
         }
-        // The rest is for the threads here.
+        // The node's remaining jobs run locally.
         let rest = self.state.lock().open.elsewhere.remove(&node);
         self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
     }
@@ -294,7 +292,7 @@ impl<W: ScanOperator> Shared<W> {
         shown.map_err(|error| self.fail(error)).is_ok()
     }
 
-    /// For the threads here, which may all have gone home.
+    /// Returns jobs to the local queue, and starts threads in case all have exited.
     fn requeue(self: &Arc<Self>, jobs: &[usize]) {
         if jobs.is_empty() {
             return;

@@ -10,28 +10,27 @@ use query::Find;
 use query::answer::Place;
 use shard::blocks::OpenBlock;
 
-/// Finds of one row group.
+/// The deferred matches of one row group.
 pub(super) struct RowGroupFinds {
     pub(super) block: Arc<OpenBlock>,
     pub(super) group: usize,
     pub(super) finds: Vec<Find>,
 }
 
-/// See the module's documentation.
 #[derive(Default)]
 pub(super) struct DeferredFinds {
-    /// `None` while it is read.
+    /// `None` while the match is being read.
     by_place: BTreeMap<Place, Option<(Arc<OpenBlock>, usize, Find)>>,
 }
 
 impl DeferredFinds {
-    /// The places taken up, newest first.
+    /// The places of the deferred matches, newest first.
     pub(super) fn places(&self) -> impl Iterator<Item = Place> {
         self.by_place.keys().copied()
     }
 
-    /// Takes in finds of a row group. One takes the place of another part of its trace that starts at the same time; says how
-    /// many bytes such parts held.
+    /// Adds the matches of a row group. A match replaces another part of its trace with the same start time; returns
+    /// the bytes that the replaced parts held.
     pub(super) fn add(&mut self, block: &Arc<OpenBlock>, group: usize, finds: Vec<Find>) -> usize {
         let mut held = 0;
         for find in finds {

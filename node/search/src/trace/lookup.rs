@@ -1,13 +1,13 @@
 //! Locates traces by id in the blocks of a snapshot and reads their spans.
 //!
-//! However many blocks there are, no read waits for more than one other. Blocks that are open say by themselves whether
-//! a trace may be in them. For the others there are the merged trace-id indexes, whose directories are kept in memory:
+//! However many blocks there are, a lookup takes at most two dependent reads. Open blocks are checked with their
+//! filters in memory. Other blocks are found through the merged trace-id indexes, whose directories are kept in memory:
 //!
 //! ```text
 //! covered by an index   a page of the index ─► the row group, beside the block's own index
 //! not covered           the block's index and filter ─► the row group
 //! ```
-//! An index that cannot be read costs time and no answer: its blocks are then asked one by one.
+//! An unreadable index only slows the lookup: its blocks are then read one by one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -30,11 +30,8 @@ const READS_AT_ONCE: usize = 16;
 /// The spans read from one block, and the read cost.
 #[derive(Debug, Default)]
 pub(super) struct BlockSpans {
-    /// Spans of the traces.
     pub(super) rows: Vec<SpanRows>,
-    /// Bytes read for them.
     pub(super) bytes: u64,
-    /// The number of block reads.
     pub(super) reads: u64,
 }
 
@@ -99,7 +96,7 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Asks the blocks that are open. Returns the others.
+    /// Adds reads for the open blocks that may hold the traces. Returns the blocks that are not open.
     fn read_open_blocks(self, places: TraceSources, readings: &mut Vec<Reading<'a>>) -> Vec<Arc<BlockRecord>> {
         let mut closed = Vec::new();
         for record in self.snapshot.blocks().map(Arc::clone) {
@@ -153,7 +150,7 @@ impl<'a> Lookup<'a> {
         closed
     }
 
-    /// The readings of an index's blocks.
+    /// Looks the traces up in an index, and returns the reads of the row groups that it names.
     async fn find(self, lookup: IndexLookup) -> Vec<Reading<'a>> {
         let finding = self.traces.iter().map(|trace| lookup.index.find(trace));
         let mut found: BTreeMap<_, Vec<TraceId>> = BTreeMap::new();
@@ -206,7 +203,7 @@ impl<'a> Lookup<'a> {
         Ok(BlockSpans { rows, bytes, reads: 1 })
     }
 
-    /// A block that no index covers.
+    /// Reads a block without the help of an index.
     fn closed(self, record: Arc<BlockRecord>) -> Reading<'a> {
         Box::pin(async move {
             let read = async {
@@ -217,7 +214,7 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    /// The row groups of an open block, side by side; traces of one row group share its read.
+    /// Reads the row groups of an open block concurrently; traces of one row group share its read.
     async fn read_open(self, open: &OpenBlock) -> Result<BlockSpans> {
         let mut by_group: BTreeMap<usize, Vec<TraceId>> = BTreeMap::new();
         for trace in self.traces.iter().filter(|trace| open.may_contain_trace(trace)) {

@@ -1,4 +1,4 @@
-//! Cached attribute names and values of an open block.
+//! Attribute names of a row group and attribute values of its owners (resources and scopes), cached per open block.
 
 use std::sync::{Arc, Weak};
 
@@ -17,9 +17,9 @@ type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
 /// Lists of the keys that a scope has in a row group.
 type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
 
-/// Keys of resources and scopes, asked for and remembered at once, of one block …
+/// Most resource and scope keys cached per block.
 const OWNER_KEYS_MAX: usize = 256;
-/// … and their values together, 32 bytes or more each: a block may have as many resources as spans.
+/// Most values cached per block, 32 bytes or more each. A block may have as many resources as spans.
 const OWNER_VALUES_MAX: usize = 64 * 1024;
 
 /// Attached to an open block, and shared by all its row groups.
@@ -45,7 +45,7 @@ impl RowGroupChunk {
             .owner_values(scope, key.as_bytes())
             .map_err(read_error)?;
         let mut known = self.known().owner_values.lock();
-        // Queries choose the keys, so the cache must be bounded against ever new ones.
+        // Queries choose the keys, so the cache needs a bound.
         let owners = values.as_ref().map_or(1, |values| values.view().len().max(1));
         if known.len() >= OWNER_KEYS_MAX.min(OWNER_VALUES_MAX / owners) {
             known.clear();
@@ -54,13 +54,12 @@ impl RowGroupChunk {
         Ok(values)
     }
 
-    /// Keys of the attributes that a scope has in a row group, ascending, if they were looked through before.
+    /// The sorted attribute keys of a scope in a row group, if they are cached.
     pub(super) fn cached_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
         let known = self.known().keys.lock().get(&(group, scope)).map(Weak::clone)?;
         self.fetching.caches.names.find(&known)
     }
 
-    /// Remembers such keys as long as there is room.
     pub(super) fn cache_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
         let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
         self.known().keys.lock().insert((group, scope), known);
@@ -79,7 +78,7 @@ impl RowGroupChunk {
             let blobs = (0..view.len()).map(|id| view.get(id));
             nested::resource_keys(blobs, number).map_err(|error| corrupt("owners of a block", error))
         };
-        // Mostly the same for all row groups: worked out once, and kept with the first.
+        // Keys that are the same for the whole block are cached under row group 0.
         let group = match scope {
             Scope::Event | Scope::Link => return self.nested_keys(scope),
             Scope::Span if !index.lists_span_keys() => self.group,

@@ -14,8 +14,8 @@ use crate::caches::names::NameList;
 use crate::chunk::corrupt;
 use crate::chunk::nested::{self, Nested, RawRows, ResourceField};
 
-/// Attributes of the tail that are looked for one by one, which reads all of it each time. A query that wants more, as
-/// compare() does, has it taken apart once: hundreds of keys would otherwise cost as many times the tail.
+/// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
+/// because `compare()` requests hundreds of keys.
 const TAIL_PASSES_MAX: usize = 4;
 
 impl RowGroupChunk {
@@ -24,7 +24,7 @@ impl RowGroupChunk {
         self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
     }
 
-    /// The tail, taken apart.
+    /// The tail, decoded into columns.
     pub(super) fn tail(&self) -> query::Result<&TailAttributes> {
         if self.tail.get().is_none() {
             let tail = self.fetch_fields(&[Field::Tail], RowGroup::tail_attributes)?;
@@ -32,7 +32,7 @@ impl RowGroupChunk {
                 key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
             };
             self.hold(tail.iter().map(of).sum())?;
-            // Another thread may have been faster; both read the same.
+            // If another thread set it first, the value is the same.
             let _ = self.tail.set(tail);
         }
         self.tail.get().ok_or(query::Error::Inconsistent {
@@ -58,8 +58,8 @@ impl RowGroupChunk {
         }
     }
 
-    /// Keys of events' or links' attributes. Where the index does not list them everything of theirs has to be read for
-    /// it, so that they are remembered.
+    /// Attribute keys of events or links. Cached, because all events or links must be read if the index does not list
+    /// the keys.
     pub(super) fn nested_keys(&self, scope: Scope) -> query::Result<NameList> {
         let listed = self.listed_keys(scope);
         let group = if listed.is_some() { 0 } else { self.group };

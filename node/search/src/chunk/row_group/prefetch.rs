@@ -10,7 +10,7 @@ use query::source::{ColumnRef, Expected};
 use super::{RowGroupChunk, SHARED_ID_HINTS};
 use crate::caches::decoded_cache::Part;
 
-/// Row groups of which columns are fetched side by side.
+/// Most row groups fetched concurrently.
 const READS_AT_ONCE: usize = 16;
 
 /// Prefetches the expected columns of chunks that one thread scans together, concurrently. A read error is reported
@@ -105,8 +105,8 @@ impl RowGroupChunk {
         Ok(columns)
     }
 
-    /// The file's columns that will be decoded for `column`, as far as they are sure to be: not the tail, nor events and
-    /// links, which are large and may not have to be scanned.
+    /// Adds the file columns that `column` is certain to need. The tail, events and links are left out: they are large
+    /// and may not have to be read.
     pub(super) fn stored_columns(&self, column: &ColumnRef, out: &mut Vec<usize>) -> query::Result<()> {
         let field = match column {
             ColumnRef::Name => Field::Name,

@@ -30,7 +30,7 @@ impl RowGroupChunk {
                 // An array may hold the text; arrays have no filter.
                 filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
             }
-            // Numbers have no filter: only whether there are any is known.
+            // Numbers have no filter; the catalogue only says which types a key has.
             (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
                 let types: &[ValueType] = match value {
                     Static::Bool(_) => &[ValueType::Bool, ValueType::Raw],
@@ -93,7 +93,7 @@ fn may_equal(held: &Value, wanted: &Static) -> bool {
         | (Value::String(_), Static::Int(_) | Static::Float(_) | Static::Bool(_))
         | (Value::Int(_) | Value::Double(_), Static::Str(_) | Static::Bool(_))
         | (Value::Bool(_), Static::Str(_) | Static::Int(_) | Static::Float(_)) => false,
-        // Lists hold values; maps and bytes are texts to a query.
+        // An array may contain the value; queries see maps and bytes as strings.
         _ => true,
     }
 }

@@ -86,7 +86,7 @@ impl RowGroupChunk {
         if let Some(seconds) = &seconds {
             self.hold(Decoded::Seconds(Arc::clone(seconds)).heap_bytes())?;
         }
-        // Another thread may have been faster; both read the same.
+        // If another thread set it first, the value is the same.
         Ok(self.seconds.get_or_init(|| seconds).clone())
     }
 }
