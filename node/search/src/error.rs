@@ -16,6 +16,11 @@ pub enum Error {
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// Whether stored data could not be read. Such an error makes the answer partial; any other ends the query.
+pub(crate) fn is_unreadable(error: &query::Error) -> bool {
+    matches!(error.kind(), query::Kind::Unavailable | query::Kind::Corrupt)
+}
+
 /// The reason that a partial answer gives for a block that could not be read.
 pub(crate) fn unreadable(record: &BlockRecord, error: &shard::Error) -> String {
     format!("block {}: {}", record.id, chain(error))

@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use model::BlockId;
 use parking_lot::Mutex;
+use query::Inspected;
 use query::budget::Budget;
 use query::source::Chunk;
-use query::{Inspected, Kind};
 use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
@@ -26,7 +26,7 @@ use crate::chunk::joined::Place;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 use crate::chunk::{TableChunk, hidden};
 use crate::context::QueryContext;
-use crate::error::{Result, chain};
+use crate::error::{Result, chain, is_unreadable};
 use crate::fair_scheduler::CpuSlot;
 use crate::job::Job;
 use crate::remote_scan::{RemoteMatches, RemoteQuery};
@@ -182,7 +182,7 @@ impl DeferredReads {
         self.cost.reads += chunk.fetches();
         match outcome {
             Ok(done) => Ok(Some(done)),
-            Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => {
+            Err(error) if is_unreadable(&error) => {
                 self.cost.missing.push(chain(&error));
                 Ok(None)
             }
@@ -372,7 +372,7 @@ impl<W: ScanOperator> Shared<W> {
                 state.stats.count(cost);
                 true
             }
-            Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => {
+            Err(error) if is_unreadable(&error) => {
                 state.stats.missing.push(chain(&error));
                 true
             }

@@ -26,14 +26,14 @@ use parking_lot::Mutex;
 use query::answer::{Order, Place, TopTraces, TraceMatch};
 use query::budget::Budget;
 use query::source::Chunk;
-use query::{ChunkFinds, Find, Finds, Kind, Marks, SearchPlan, SplitCandidate};
+use query::{ChunkFinds, Find, Finds, Marks, SearchPlan, SplitCandidate};
 use shard::blocks::OpenBlock;
 
 pub use self::cross_tenant::{SearchPage, search_tenants};
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
-use crate::error::Result;
+use crate::error::{Result, is_unreadable};
 use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
 use crate::remote_scan::{self, RemotePlan, RemoteQuery};
@@ -292,7 +292,7 @@ impl Search {
         if chunks.len() > 1 {
             match prefetch_all(chunks.iter(), &query::expected_of_finds()) {
                 // Read errors are reported when the data is used.
-                Err(error) if !matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) => return Err(error),
+                Err(error) if !is_unreadable(&error) => return Err(error),
                 Ok(()) | Err(_) => {}
             }
         }

@@ -18,7 +18,6 @@ use block::TraceHash;
 use futures::StreamExt as _;
 use hashbrown::HashMap;
 use model::{SpanTable, TraceId};
-use query::Kind;
 use query::budget::Budget;
 use query::source::{Chunk, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock};
@@ -26,7 +25,7 @@ use shard::blocks::{Blocks, OpenBlock};
 use crate::chunk::TableChunk;
 use crate::chunk::joined::{JoinedChunk, Place, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
-use crate::error::chain;
+use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
 use crate::scan_plan::OPENED_AT_ONCE;
 use crate::snapshot::Snapshot;
@@ -72,8 +71,7 @@ pub(crate) fn open_places(
                     false => Ok(None),
                 }
             };
-            let unreadable = |error| format!("block {}: {}", record.id, chain(&error));
-            opened.await.map_err(unreadable)
+            opened.await.map_err(|error| unreadable(record, &error))
         }
     });
     let opened: Vec<_> = fetching.wait(opening.buffered(OPENED_AT_ONCE).collect());
@@ -266,10 +264,6 @@ impl Groups {
             }
         }
     }
-}
-
-fn is_unreadable(error: &query::Error) -> bool {
-    matches!(error.kind(), Kind::Unavailable | Kind::Corrupt)
 }
 
 /// The traces that `sources` hold parts of. Renumbers the runs to index into the result.

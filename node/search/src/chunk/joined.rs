@@ -19,7 +19,6 @@ use hashbrown::{HashMap, HashSet};
 use model::column::{Column, ColumnCow, ColumnView, DictView, OwnedValues, Rows, Values};
 use model::{Scope, TraceId, Value};
 use parking_lot::Mutex;
-use query::Kind;
 use query::budget::{BATCH, Budget};
 use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
 use query::value::Static;
@@ -27,6 +26,7 @@ use query::value::Static;
 use super::TableChunk;
 use super::gather::{ColumnGather, RowRun};
 use super::row_group::{RowGroupChunk, prefetch_all};
+use crate::error::is_unreadable;
 
 /// The chunk that holds a source's rows.
 #[derive(Debug)]
@@ -309,7 +309,7 @@ impl<'a> JoinedChunk<'a> {
             }
             let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
             visit(source.chunk(), &runs, &rows).inspect_err(|error| {
-                if matches!(error.kind(), Kind::Unavailable | Kind::Corrupt) {
+                if is_unreadable(error) {
                     *self.unreadable.lock() = Some(number);
                 }
             })?;

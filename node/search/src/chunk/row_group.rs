@@ -378,6 +378,17 @@ impl RowGroupChunk {
         Ok(())
     }
 
+    fn read_and_cache(&self, column: &ColumnRef) -> query::Result<Arc<[Arc<Column>]>> {
+        let before = self.decoded_bytes();
+        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
+        self.store_in_cache(
+            &Part::Column(column.clone()),
+            Decoded::Columns(Arc::clone(&read)),
+            before,
+        );
+        Ok(read)
+    }
+
     fn is_cached(&self, part: &Part) -> bool {
         let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
@@ -590,10 +601,7 @@ impl Chunk for RowGroupChunk {
         if let Some(columns) = self.cached_column(column)? {
             return Ok(owned(&columns));
         }
-        let before = self.decoded_bytes();
-        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        let part = Part::Column(column.clone());
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
+        let read = self.read_and_cache(column)?;
         self.retain(column, &read)?;
         Ok(owned(&read))
     }
@@ -607,9 +615,7 @@ impl Chunk for RowGroupChunk {
         if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
             return Ok(owned(&columns));
         }
-        let before = self.decoded_bytes();
-        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
+        let read = self.read_and_cache(column)?;
         self.drop_prefetched(column)?;
         Ok(owned(&read))
     }

@@ -21,7 +21,7 @@ use shard::Result;
 use shard::blocks::{Blocks, OpenBlock, OpenIndex};
 
 use super::TraceSources;
-use crate::error::chain;
+use crate::error::{chain, unreadable};
 use crate::snapshot::Snapshot;
 
 /// Blocks read at once, and as many row groups that were found through indexes.
@@ -258,7 +258,7 @@ fn spans(row_group: &RowGroup, traces: &[TraceId]) -> block::Result<Vec<SpanRows
 }
 
 fn found_in(record: &BlockRecord, read: Result<BlockSpans>) -> Found {
-    read.map_err(|error| format!("block {}: {}", record.id, chain(&error)))
+    read.map_err(|error| unreadable(record, &error))
 }
 
 fn warn_of_index(error: &shard::Error) {

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use model::Scope;
 use query::source::{ColumnRef, Expected};
 
-use super::{RowGroupChunk, SHARED_ID_HINTS};
+use super::{RowGroupChunk, SHARED_ID_HINTS, resource_of};
 use crate::caches::decoded_cache::Part;
 
 /// Most row groups fetched concurrently.
@@ -132,10 +132,7 @@ impl RowGroupChunk {
                 if self.owner_values(*scope, key)?.is_none() {
                     return Ok(());
                 }
-                match scope {
-                    Scope::Resource => Field::Resource,
-                    _ => Field::Scope,
-                }
+                resource_of(*scope)
             }
             ColumnRef::InstrumentationName | ColumnRef::InstrumentationVersion => Field::Scope,
             _ => return Ok(()),
