@@ -1,8 +1,7 @@
-//! The bounded cache of open blocks' metadata: indexes and Bloom filters. Which traces lie in more than one place is a
-//! module of its own, [`shared_traces`].
+//! The block cache: indexes and Bloom filters of open blocks, within a memory limit.
 //!
-//! Invariants: a cache entry belongs to a block or index by its name, and neither ever changes, so nothing here goes
-//! stale; a section opened for a tenant was checked to be that tenant's.
+//! Invariants: entries are keyed by the id of an immutable block or index, so none goes stale; a section is checked to
+//! belong to the tenant that opens it.
 
 pub mod shared_traces;
 
@@ -31,12 +30,11 @@ pub struct OpenBlock {
     filters: Filters,
     trace_filter: Arc<TraceFilter>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// Keeps the file of a spooled block.
+    /// Keeps the file of a spooled block from being deleted.
     spooled: Option<Arc<SpooledBlock>>,
 }
 
 impl OpenBlock {
-    /// For reads.
     pub fn block(&self) -> &Block {
         &self.block
     }
@@ -45,7 +43,7 @@ impl OpenBlock {
         self.block.index()
     }
 
-    /// Which traces are certainly not here.
+    /// The Bloom filter of trace ids.
     pub fn trace_filter(&self) -> &Arc<TraceFilter> {
         &self.trace_filter
     }
@@ -83,7 +81,7 @@ impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     }
 }
 
-/// A merged trace-id index, ready to be asked.
+/// An open merged trace-id index.
 #[derive(Debug)]
 pub struct OpenIndex {
     index: TraceIndex,
@@ -92,7 +90,7 @@ pub struct OpenIndex {
 }
 
 impl OpenIndex {
-    /// To take it into another one.
+    /// For merging it into a new index.
     pub(crate) fn index(&self) -> &TraceIndex {
         &self.index
     }
@@ -107,7 +105,7 @@ impl OpenIndex {
         Ok(self.index.find(trace).await?)
     }
 
-    /// Bytes of a row group of a block, to be fetched before the block is opened.
+    /// The byte range of a row group, so that it can be fetched before its block is open.
     pub fn row_group(&self, place: Place) -> Option<std::ops::Range<u64>> {
         let block = self.index.blocks().get(place.block as usize)?;
         block.row_groups.get(place.row_group as usize).cloned()
@@ -132,7 +130,6 @@ impl Weighter<BlockId, Arc<TraceFilter>> for FilterByBytes {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct Blocks {
     store: Store,
@@ -154,9 +151,9 @@ impl Blocks {
             spool: Arc::new(SpoolReader::new(spool_dir)),
             // About 300 KB per block of a million spans.
             open: Cache::with_weighter((cache_bytes / (256 << 10)).max(64) as usize, cache_bytes, ByBytes),
-            // Beside it: some 40 KB per million traces.
+            // In addition to `cache_bytes`; about 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
-            // Beside it: 4 bytes a trace.
+            // In addition to `cache_bytes`; 4 bytes per trace.
             trace_filters: Cache::with_weighter(4096, (cache_bytes / 4).max(1 << 20), FilterByBytes),
             unlistable: AtomicU64::new(0),
         })
@@ -265,8 +262,8 @@ impl Blocks {
         }))
     }
 
-    /// Which traces are certainly not in a block the catalog names: one read, or none when it is cached. The block is not
-    /// opened for it: of a large one its index and other filters are megabytes.
+    /// A block's Bloom filter of trace ids: one read, or none if cached. Does not open the block, whose index and other
+    /// filters can take megabytes.
     pub async fn trace_filter(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<TraceFilter>> {
         if let Some(open) = self.open.get(&record.id) {
             return Ok(Arc::clone(&open.trace_filter));
@@ -285,7 +282,7 @@ impl Blocks {
         self.open.peek(&id).is_some() || self.trace_filters.peek(&id).is_some()
     }
 
-    /// Keeps the filter of a block that this node has just uploaded, from the copy it still has.
+    /// Caches the filter of a block that this node has just uploaded, reading it from the spooled copy.
     pub(crate) async fn keep_trace_filter(&self, id: BlockId, spooled: &SpooledBlock, section: &SectionSummary) {
         let read = TraceFilter::read(
             &self.spool,
@@ -298,7 +295,7 @@ impl Blocks {
         }
     }
 
-    /// How often a damaged block had to be taken for one that may hold any trace.
+    /// How often a damaged block had to be assumed to hold any trace.
     pub fn unlistable(&self) -> u64 {
         self.unlistable.load(Ordering::Relaxed)
     }

@@ -5,22 +5,22 @@
 //!                                          last days, and which manifests name the older ones
 //! catalog/manifests/<tenant>/<day>-<hash>  blocks of one tenant that were named on one day; named by its content
 //! ```
-//! The leader of the ring folds its catalog into the bucket as soon as there is a block, and from then on before it deletes
-//! anything there ([`CatalogCheckpointer::run`]). Older days hardly change, so a fold writes one root and perhaps a
-//! manifest or two, however many blocks there are.
+//! The ring's leader writes a checkpoint as soon as there is a block, and then before it deletes anything from the
+//! bucket ([`CatalogCheckpointer::run`]). Older days rarely change, so a checkpoint writes one root and at most a few
+//! manifests, however many blocks there are.
 //!
 //! Invariants:
 //! - **No object is deleted before the newest root says that it is not needed.** So the objects that this root names,
-//!   and the objects that were flushed after it, hold everything: [`crate::rebuild`] makes the catalog of them when
-//!   every disk is lost.
+//!   and the objects that were flushed after it, hold everything: [`crate::rebuild`] rebuilds the catalog from them
+//!   when every disk is lost.
 //! - **No blocks are merged before there is a root**, so where there is none, the flushed objects are everything.
-//! - A root is written after the manifests it names, and only if no root of its revision or a newer one is there: the copy
-//!   of an older data directory never hides the newer one's.
-//! - Manifests are content-addressed. A manifest goes only when no kept root names it and no checkpoint that is under
-//!   way can.
+//! - A root is written after its manifests, and only if the bucket has no root of the same or a newer revision. So a
+//!   restored older data directory never hides a newer catalog.
+//! - Manifests are content-addressed. A manifest is deleted only when no kept root names it and no running checkpoint
+//!   can.
 //!
-//! The ring's own state names all blocks as well; this is a copy for the day on which that state is gone. Trace-id indexes
-//! are not in it: they are made anew.
+//! The ring's state lists all blocks too; the checkpoint is the backup for losing that state. It omits trace-id
+//! indexes, which are built again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,24 +39,22 @@ use crate::error::{Error, Result};
 use crate::housekeeping::{HousekeepingMetrics, count, show};
 use crate::store::Store;
 
-/// Where roots are.
 pub const ROOTS: &str = "catalog/roots";
-/// Where manifests are.
 pub const MANIFESTS: &str = "catalog/manifests";
 /// Roots that are kept: the newest, and those that a slow reader may have begun with.
 pub const ROOTS_KEPT: usize = 3;
-/// Blocks named on the last so many days stand in the root itself: merges still change them.
+/// Blocks of this many recent days are listed in the root itself, because merges still change them.
 const RECENT_DAYS: u64 = 2;
-/// A manifest that no root names is kept this long: a fold that wrote it may be about to name it.
+/// An unreferenced manifest is kept this long, because the checkpoint that wrote it may still be running.
 const MANIFEST_AGE_MIN_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
-/// Largest root or manifest that is read, unpacked: the whole catalog at its bound takes a third of it.
+/// Largest decompressed root or manifest. The largest possible catalog takes a third of it.
 const UNPACKED_BYTES_MAX: usize = 1 << 30;
 const MILLIS_PER_DAY: u64 = 24 * 3_600 * 1_000;
 const FORMAT: u8 = 1;
 const ZSTD_LEVEL: i32 = 3;
 const HASH_BYTES: usize = 8;
 
-/// A manifest as a root names it.
+/// A root's reference to a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManifestRecord {
     /// The key in the bucket, relative to the cluster's prefix.
@@ -67,7 +65,7 @@ pub struct ManifestRecord {
     pub blocks: u64,
 }
 
-/// The top of a catalog in the bucket.
+/// The top-level object of a checkpoint.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Root {
     /// The id of the cluster that owns the catalog.
@@ -83,13 +81,12 @@ pub struct Root {
 /// A catalog as a root and manifests, ready for upload.
 #[derive(Debug)]
 pub struct Checkpoint {
-    /// The top.
     pub root: Root,
     /// Every manifest with its bytes, in the root's order.
     pub manifests: Vec<Bytes>,
 }
 
-/// Folds a catalog. Pure; equal catalogs at equal times give equal bytes.
+/// Splits a catalog into a root and manifests. Equal catalogs at equal times give equal bytes.
 pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
     let day_of = |record: &BlockRecord| record.id.unix_millis() / MILLIS_PER_DAY;
     let recent_from = (now_unix_nanos / 1_000_000 / MILLIS_PER_DAY).saturating_sub(RECENT_DAYS - 1);
@@ -101,7 +98,7 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
     }
     let (mut records, mut manifests) = (Vec::new(), Vec::new());
     for ((tenant, day), blocks) in older {
-        // Without the revision: a day that stays as it is keeps its name.
+        // Without the revision, so that an unchanged day keeps its content address.
         let bytes = pack(&Catalog::of(view.only(blocks.iter().copied())).encode());
         let hash = XxHash3_128::oneshot(&bytes);
         records.push(ManifestRecord {
@@ -193,7 +190,7 @@ impl Root {
 }
 
 impl ManifestRecord {
-    /// The blocks it names, from its bytes.
+    /// Verifies and decodes the manifest's bytes.
     pub fn read(&self, bytes: &[u8]) -> Result<Catalog, DecodeError> {
         if XxHash3_128::oneshot(bytes) != self.hash {
             return Err(DecodeError::OutOfRange("checksum"));
@@ -236,7 +233,6 @@ fn unpack(packed: &[u8]) -> Result<Vec<u8>, DecodeError> {
 /// A bucket's newest root and the catalog that it describes.
 #[derive(Debug)]
 pub struct Newest {
-    /// The root.
     pub root: Root,
     /// The whole catalog: the root with its manifests.
     pub catalog: Catalog,
@@ -284,29 +280,26 @@ async fn revisions(store: &Store) -> Result<Vec<u64>> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// The newest root is this catalog.
+    /// The newest root already equals this catalog.
     Unchanged,
-    /// A root was written, and so many manifests.
+    /// A root was written.
     Written {
-        /// New ones.
+        /// The number of manifests written with it.
         manifests: usize,
     },
-    /// The bucket has a newer root: of a newer copy of this node's disk, or of another leader.
+    /// The bucket has a newer root, written from a newer copy of this node's disk or by another leader.
     Newer {
         /// The revision of that root.
         revision: u64,
     },
 }
 
-/// Folds the catalog into the bucket. One run at a time; runs on several nodes do no harm.
+/// Writes catalog checkpoints. One run at a time per node; concurrent runs on several nodes are safe.
 pub struct CatalogCheckpointer {
-    /// Where to.
     pub store: Store,
-    /// From where.
     pub catalog: Arc<dyn CatalogClient>,
     /// The id of the cluster that owns the catalog.
     pub cluster: u128,
-    /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
     /// The latest checkpoint.
     pub copy: Arc<CatalogInBucket>,
@@ -318,7 +311,7 @@ impl std::fmt::Debug for CatalogCheckpointer {
     }
 }
 
-/// The catalog that this node knows to be in the bucket; asked before anything is deleted there.
+/// The latest checkpoint that this node knows of. Consulted before any object is deleted.
 #[derive(Debug, Default)]
 pub struct CatalogInBucket(Mutex<Option<NamedCatalog>>);
 
@@ -326,8 +319,9 @@ pub struct CatalogInBucket(Mutex<Option<NamedCatalog>>);
 type NamedCatalog = (Arc<CatalogView>, BTreeSet<Arc<str>>);
 
 impl CatalogInBucket {
-    /// Whether the newest root says itself that this object is not needed. One that it does not name at all may be the only
-    /// one that it leads to: a flush that came later and was merged since. `false` before the first fold.
+    /// Whether the newest root lists this object as no longer needed. An object that the root does not mention may
+    /// still be needed for a rebuild: it was flushed after the root and merged since. `false` before the first
+    /// checkpoint.
     pub fn has_dropped(&self, object: ObjectId) -> bool {
         let copy = self.0.lock();
         copy.as_ref().is_some_and(|(view, _)| view.is_pending(object))
@@ -414,7 +408,7 @@ impl CatalogCheckpointer {
             self.store.delete(&Root::key(*revision)).await?;
         }
         for revision in &roots[kept..roots.len() - 1] {
-            // A damaged one names nothing that could be read.
+            // A damaged root protects no manifests.
             if let Ok(root) = Root::decode(&self.store.get(&Root::key(*revision)).await?) {
                 named.extend(root.manifests.into_iter().map(|manifest| manifest.path));
             }

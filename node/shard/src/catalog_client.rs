@@ -19,15 +19,15 @@ pub trait CatalogClient: Send + Sync + 'static {
 
     /// Proposes a change. `Ok` means that it is agreed on and that [`CatalogClient::view`] shows it.
     ///
-    /// Errors: [`crate::Error::Refused`] when the catalog refused and nothing changed; [`crate::Error::Ring`] when it is
-    /// unknown whether the change happened: look at the view again before repeating it.
+    /// Errors: [`crate::Error::Refused`] when the catalog refused and nothing changed; [`crate::Error::Ring`] when it
+    /// is unknown whether the change happened: check the view before repeating it.
     fn change(&self, command: Command) -> BoxFuture<'_, Result<Change>>;
 
     /// The ring's time.
     fn now(&self) -> RingTime;
 }
 
-/// A catalog that lives in this process alone and is forgotten with it.
+/// An in-memory catalog for a single process.
 #[derive(Debug)]
 pub struct LocalCatalog {
     catalog: parking_lot::Mutex<Catalog>,

@@ -1,18 +1,17 @@
 //! Circuit breaker for block reads: an unresponsive object store is probed only occasionally, and corrupt reads are
 //! counted.
 //!
-//! While a store is away every read would wait for its retries to run out, and a query reads hundreds of times. So
-//! after [`FAILURES_MAX`] reads in a row that got no answer, reads fail at once, except for a few now and then that try
-//! whether the store is back: a few, because opening a block takes two reads at once and gives up when one is refused.
-//! Queries then answer with live spans and name the rest as missing.
+//! During an outage every read would wait for its retries to run out, and a query reads hundreds of times. After
+//! [`FAILURES_MAX`] consecutive unanswered reads the breaker opens and reads fail at once. Periodically a few are let
+//! through as probes: several, because opening a block takes two concurrent reads and fails if one is refused.
+//! Meanwhile queries answer with live spans and report the blocks as missing.
 //!
-//! Other users of the store report their successes ([`WatchedReader::answered`]). That matters to a caller that reads
-//! much at once and gives up when one read is refused, as a flush does that opens all blocks: its tries end before they
-//! know.
+//! Other users of the store report their successes ([`WatchedReader::answered`]), which closes the breaker. A caller
+//! that reads much at once and gives up at the first refusal, such as a flush, would otherwise cancel its own probes.
 //!
-//! Invariants: only silence counts. An object that is not there, or that may not be read, is an answer.
+//! Invariants: only unanswered reads count as failures. "Not found" and "permission denied" are answers.
 //!
-//! Out of scope: how long one read is tried (the client of the store), rereading damaged bytes (`block`).
+//! Out of scope: retries of one read (the store's client), rereading damaged bytes (`block`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,17 +24,16 @@ use futures::future::BoxFuture;
 use model::Clock;
 use parking_lot::Mutex;
 
-/// Reads without an answer, one after the other, that make a store count as away. A store that fails one read in ten gives
-/// three such reads in a row once in a thousand, after the client's own retries.
+/// Consecutive unanswered reads that open the breaker. If one read in ten fails after the client's own retries, three
+/// in a row happen once in a thousand.
 pub const FAILURES_MAX: u32 = 3;
-/// How long a store is left alone first, and at most. It doubles with each try in vain.
+/// The first backoff before a probe. It doubles with each failed probe.
 pub const REST_MIN: Duration = Duration::from_secs(1);
-/// Reads that may try at once whether the store is back.
+/// Most concurrent probes.
 pub const TRIALS_MAX: u32 = 8;
-/// See [`REST_MIN`].
+/// The longest backoff.
 pub const REST_MAX: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
 pub struct WatchedReader {
     inner: Arc<dyn RangeReader>,
     clock: Arc<dyn Clock>,
@@ -49,7 +47,7 @@ pub struct WatchedReader {
 
 #[derive(Debug, Default)]
 struct State {
-    /// In a row.
+    /// Consecutive failures.
     failures: u32,
     /// How often the store has answered.
     answers: u64,
@@ -61,7 +59,7 @@ struct Away {
     /// Monotonic time before which no probe is sent.
     until: Duration,
     rest: Duration,
-    /// Reads under way that try whether the store is back.
+    /// Probes in flight.
     trials: u32,
 }
 
@@ -74,11 +72,11 @@ impl std::fmt::Debug for WatchedReader {
     }
 }
 
-/// A read that was let through. Dropped without an outcome, it leaves things as they were.
+/// Admits one read. Dropping it without an outcome leaves the breaker's state unchanged.
 struct Turn<'a> {
     of: &'a WatchedReader,
     is_trial: bool,
-    /// How often the store had answered when it began.
+    /// The count of answers when the read began.
     answers: u64,
 }
 
@@ -93,7 +91,6 @@ impl Drop for Turn<'_> {
 }
 
 impl WatchedReader {
-    /// Watches over `inner`.
     pub fn new(inner: Arc<dyn RangeReader>, clock: Arc<dyn Clock>) -> Self {
         Self {
             inner,
@@ -107,17 +104,17 @@ impl WatchedReader {
         }
     }
 
-    /// Ranges the store was asked for, a request each.
+    /// Ranges requested from the store, one request each.
     pub fn ranges(&self) -> u64 {
         self.ranges.load(Ordering::Relaxed)
     }
 
-    /// Bytes it answered.
+    /// Bytes that the store returned.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Reads that were made again because bytes did not match their checksums.
+    /// Reads repeated because of a checksum mismatch.
     pub fn looked_again(&self) -> u64 {
         self.looked_again.load(Ordering::Relaxed)
     }
@@ -127,12 +124,12 @@ impl WatchedReader {
         self.damaged.load(Ordering::Relaxed)
     }
 
-    /// Reads that failed at once because the store was away.
+    /// Reads refused by the open breaker.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Whether the store counts as away.
+    /// Whether the breaker is open.
     pub fn is_away(&self) -> bool {
         self.state.lock().away.is_some()
     }

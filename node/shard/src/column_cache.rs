@@ -1,12 +1,12 @@
-//! The in-memory cache of block bytes: the columns that queries read again and again.
+//! The in-memory cache of block bytes: the columns that queries read repeatedly.
 //!
 //! Wraps the object store's reader and caches by object and range. Hot data is requested in the same ranges each time,
 //! column by column, so ranges are neither cut nor joined here.
 //!
-//! Invariants: objects never change, so nothing here goes stale; the bytes kept never exceed the capacity; bytes
-//! that turned out to be damaged are replaced by the second look.
+//! Invariants: objects are immutable, so no entry goes stale; the cache never exceeds its capacity; damaged bytes are
+//! replaced when they are reread.
 //!
-//! Out of scope: decoded columns (`chunk`), indexes and filters (`blocks`).
+//! Out of scope: decoded columns (`search::caches`), indexes and filters (`blocks`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -51,7 +51,6 @@ impl ColumnCache {
         Self::with_store(inner, RangesInMemory(Cache::with_weighter(entries, capacity, ByBytes)))
     }
 
-    /// Bytes kept.
     pub fn kept_bytes(&self) -> u64 {
         self.ranges.0.weight()
     }

@@ -5,7 +5,7 @@
 //! flushed   1 'F' to:u64le                  everything up to `to` is in blocks the catalog names
 //! seal      1 'S' epoch:u64le               the generation takes nothing more
 //! ```
-//! The first byte is the format. A format once released decodes for ever.
+//! The first byte is the format version. Every released format stays readable.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use model::LogIndex;
@@ -25,14 +25,14 @@ pub enum ShardCommand {
         /// A `wire::frame` entry.
         entry: Bytes,
     },
-    /// Up to here the catalog names the blocks; the log may forget.
+    /// Blocks in the catalog cover the log up to `to`, so it may be purged.
     Flushed {
         /// Inclusive.
         to: LogIndex,
     },
-    /// The generation is over: appends behind this entry are refused, its own index is the last that blocks must cover.
+    /// Ends the generation. Later appends are refused; blocks must cover the log up to this entry.
     Seal {
-        /// Epoch of the shard map that replaced it; for people.
+        /// The epoch of the shard map that replaced the generation; informational.
         epoch: u64,
     },
 }
@@ -75,7 +75,7 @@ impl ShardCommand {
         out.freeze()
     }
 
-    /// Reads an entry; the spans stay where they are.
+    /// Decodes an entry without copying its spans.
     pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
         let (format, rest) = bytes.split_first().ok_or(CommandError::Malformed)?;
         if *format != FORMAT {

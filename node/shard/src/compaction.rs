@@ -6,17 +6,18 @@
 //! claim ─► open inputs ─► merge into a scratch file ─► split traces ─► Announce, upload ─► Replace{inputs, result}
 //! ```
 //!
-//! A [`Rewrite`] takes the same steps with one input, of which it leaves traces out.
+//! A [`Rewrite`] takes the same steps with one input, and removes traces from it.
 //!
 //! Invariants:
 //! - Concurrent merges need no coordination. [`catalog::Command::Replace`] is all or nothing, so of two merges that
 //!   share an input one wins, and the other leaves an orphan.
-//! - A crash or an error between any two steps leaves at most a scratch file, which goes at the next start, and such an
-//!   object, which [`crate::garbage_collector`] deletes. It is deleted at once only when the catalog proves that it is not named.
+//! - A crash or an error between any two steps leaves at most a scratch file, which is removed at the next start, and
+//!   an orphan, which [`crate::garbage_collector`] deletes. The compactor deletes an orphan itself only if the catalog
+//!   proves that no record refers to it.
 //! - A merge holds a bounded part of its inputs in memory, whatever their size.
 //! - A failed merge is retried with backoff, and one damaged block does not keep its neighbours from being merged.
 //!
-//! Out of scope: how blocks are merged ([`block::merge()`]), when merges are looked for and on which node (`server`).
+//! Out of scope: how blocks are merged ([`block::merge()`]), when and on which node compaction runs (`server`).
 
 mod backoff;
 mod compactor;

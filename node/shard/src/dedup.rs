@@ -3,8 +3,8 @@
 //! The set is part of the shard's replicated state: it is changed only by applying log entries, and its clock is the time
 //! stamped into them, so every replica forgets the same hashes at the same entry.
 //!
-//! A snapshot describes the set at an earlier entry than the last one applied. Batches that were forgotten since then are
-//! therefore kept aside until no snapshot can need them ([`Dedup::no_snapshot_below`]).
+//! A snapshot describes the set at an earlier entry than the last applied one. Batches that expired since then are
+//! therefore kept until no snapshot can need them ([`Dedup::no_snapshot_below`]).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use model::LogIndex;
 /// How long a batch is remembered: the Collector gives up retrying after five minutes by default.
 pub const WINDOW: Duration = Duration::from_secs(300);
 
-/// Batches remembered at most. At this number the oldest are forgotten early, which `dedup_evicted` counts; 64 bytes each
-/// on the heap make 16 MiB per shard, and 900 batches per second fit the whole window.
+/// Most batches in the set. Beyond it the oldest are evicted early, which `dedup_evicted` counts. At 64 bytes each they
+/// take 16 MiB per shard, and the window fits 900 batches per second.
 pub const BATCHES_MAX: usize = 256 * 1024;
 
-/// Forgotten batches kept for snapshots at most, 48 bytes each. More only gather while nothing can be flushed for longer
-/// than the window; the oldest go first then, and a replica that starts from a snapshot of that time may store a batch that
-/// was sent twice twice.
+/// Most expired batches kept for snapshots, 48 bytes each. More accumulate only while nothing can be flushed for longer
+/// than the window. The oldest are then dropped, and a replica that starts from a snapshot of that time may store a
+/// resent batch twice.
 const FORGOTTEN_MAX: usize = BATCHES_MAX;
 
 /// One remembered batch.
@@ -43,7 +43,6 @@ struct Forgotten {
     at: LogIndex,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Dedup {
     set: HashSet<u128>,
@@ -65,7 +64,7 @@ impl Dedup {
         }
     }
 
-    /// Takes note of a batch; says whether it is new.
+    /// Adds a batch; returns whether it is new.
     pub fn insert(&mut self, batch: Seen) -> bool {
         let window = u64::try_from(WINDOW.as_nanos()).unwrap_or(u64::MAX);
         let oldest = batch.stamped_unix_nanos.saturating_sub(window);
@@ -113,7 +112,7 @@ impl Dedup {
         self.forgotten.drain(..unneeded);
     }
 
-    /// Batches forgotten before their time because there were too many.
+    /// Batches evicted early because the set was full.
     pub fn evicted(&self) -> u64 {
         self.evicted
     }
@@ -162,7 +161,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Batches few enough to repeat, over times that pass the window several times and may run backwards.
+        /// Uses few distinct batches, so that they repeat, and times that span several windows and may run backwards.
         #[test]
         fn a_replica_restored_anywhere_goes_on_like_the_others(
             batches in proptest::collection::vec((0u8..6, 0u64..900), 1..60),

@@ -1,19 +1,18 @@
 //! The disk cache of block bytes read from the object store; it survives restarts.
 //!
-//! Stands between the cache in memory and the object store's reader, and caches by object and range, one file each:
+//! Sits between the memory cache and the object store's reader, and caches by object and range, one file each:
 //!
 //! ```text
 //! <dir>/<xxh3-64 of the object><xxh3-64 of object and range>   the bytes, then their xxh3-64
 //! ```
-//! So all files of an object are known by their names, and go when the object does ([`DiskCache::keep_only`]): data
-//! deleted by retention must not linger here until eviction.
+//! The file names identify their object, so its files are deleted with it ([`DiskCache::keep_only`]): data deleted by
+//! retention must not linger here until eviction.
 //!
-//! Invariants: objects never change, so nothing here goes stale; a file that is short, damaged or gone is a miss and
-//! never an answer; the files never take more than the capacity and the writes in progress, and none is written while
-//! the disk has less than [`FREE_MIN`] left, because the log is on it too. Nothing is synced: a file torn by a crash is
-//! a miss.
+//! Invariants: objects are immutable, so no entry goes stale. A short, damaged or missing file is a miss, so nothing
+//! has to be synced. The files never take more than the capacity plus the writes in progress. No file is written while
+//! the disk has less than [`FREE_MIN`] free, because the log shares the disk.
 //!
-//! Out of scope: which reads are worth it. A local filesystem store gets no disk cache.
+//! Out of scope: whether to use the cache. A local filesystem store gets none.
 
 use std::fs;
 use std::hash::Hasher as _;
@@ -63,7 +62,7 @@ struct Deletes {
     dir: Arc<Path>,
 }
 
-/// Files that go when the cache is done with a request, and its locks are free.
+/// Evicted files, deleted once the cache has released its locks.
 #[derive(Debug, Default)]
 struct Gone(Vec<PathBuf>);
 
@@ -117,7 +116,7 @@ fn key_of(object: &str, range: &Range<u64>) -> u128 {
     (u128::from(range_cache::hash(object)) << 64) | u128::from(XxHash3_64::oneshot(&bytes))
 }
 
-/// The hash of the object that a file is of.
+/// The hash of the object that a file belongs to.
 fn object_of(key: u128) -> u64 {
     (key >> 64) as u64
 }
@@ -272,14 +271,14 @@ fn forget(dir: &Path, kept: &CachedFiles, key: u128) {
     let _ = fs::remove_file(file_of(dir, key));
 }
 
-/// The bytes of a file without their checksum, if that is right.
+/// Verifies and strips a file's checksum.
 fn checked(mut bytes: Vec<u8>) -> Option<Bytes> {
     let length = bytes.len().checked_sub(CHECKSUM_BYTES as usize)?;
     let said = bytes.split_off(length);
     (said == checksum(&bytes)).then(|| bytes.into())
 }
 
-/// Under another name first, so that a file with its name is whole.
+/// Writes under a temporary name and renames, so that no partial file has a final name.
 fn write_file(dir: &Path, key: u128, bytes: &[u8]) -> std::io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);

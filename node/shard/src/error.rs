@@ -12,9 +12,9 @@ use crate::head::StaleCatalog;
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Retry: something below is away.
+    /// Retry: the store, the disk or the ring is unavailable.
     Unavailable,
-    /// Repair from another copy: bytes are wrong.
+    /// Repair from another copy: bytes are corrupt.
     Corrupt,
     /// Stop: another node did the work, or owns it now.
     Fenced,
@@ -22,7 +22,6 @@ pub enum Kind {
     Internal,
 }
 
-/// See the variants; each says where.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -41,25 +40,20 @@ pub enum Error {
     /// The local disk refuses a spooled block.
     #[error("spool file {path}")]
     Spool {
-        /// Which file.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The object store refuses or is away.
+    /// An object store request failed.
     #[error("object store: {operation} {path}")]
     Store {
         /// The operation that failed.
         operation: &'static str,
-        /// On which object.
         path: String,
-        /// Why.
         source: object_store::Error,
     },
     /// The stored object differs from the upload.
     #[error("object {path} has {found} bytes after its upload, expected {expected}")]
     Verify {
-        /// Which object.
         path: String,
         /// The value that the store reports.
         found: u64,
@@ -69,15 +63,13 @@ pub enum Error {
     /// The catalog as it is kept in the object store cannot be used.
     #[error("catalog object {path}: {why}")]
     Checkpoint {
-        /// Which object.
         path: String,
-        /// Why.
         why: String,
     },
     /// The catalog refused a command.
     #[error("catalog")]
     Refused(#[from] CatalogError),
-    /// The ring cannot be asked now.
+    /// The ring is unavailable.
     #[error("ring is unavailable: {0}")]
     Ring(String),
     /// The reader must take a newer catalog.
@@ -85,7 +77,6 @@ pub enum Error {
     Stale(#[from] StaleCatalog),
 }
 
-/// Shorthand.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
@@ -105,7 +96,7 @@ impl Error {
         }
     }
 
-    /// The object that an error of reading blames, if asking again would not help.
+    /// The damaged object, if the error is permanent.
     pub fn damaged_object(&self) -> Option<&str> {
         let Self::Block(error) = self else { return None };
         match error {

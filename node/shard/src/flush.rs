@@ -31,13 +31,11 @@ use crate::store::Store;
 /// Uploads one shard's spooled blocks.
 #[derive(Clone)]
 pub struct Flusher {
-    /// The shard.
     pub shard: Arc<Shard>,
-    /// Where blocks go.
     pub store: Store,
     /// The catalog that records the uploaded blocks.
     pub catalog: Arc<dyn CatalogClient>,
-    /// Blocks that exist, to find traces that are in several.
+    /// For finding traces that the new block shares with existing ones.
     pub blocks: Arc<Blocks>,
     /// The reader whose circuit breaker is told of each successful upload.
     pub reads: Arc<WatchedReader>,
@@ -54,8 +52,8 @@ impl std::fmt::Debug for Flusher {
 }
 
 impl Flusher {
-    /// Cuts the head and builds its block, off the async runtime. Says whether there was anything. A range without
-    /// spans is covered at once, unless blocks before it wait for their upload: then the next cut takes it in.
+    /// Cuts the head and builds its block, off the async runtime. Returns whether there was anything to cut. A range
+    /// without spans is covered at once, unless earlier blocks wait for their upload; then the next cut includes it.
     pub async fn cut(&self) -> Result<bool> {
         let shard = Arc::clone(&self.shard);
         let outcome = tokio::task::spawn_blocking(move || shard.build_cut());
@@ -71,7 +69,8 @@ impl Flusher {
         }
     }
 
-    /// Up to where the catalog covers the log, if the log does not know yet: it is to be told, and to forget that part.
+    /// The catalog's watermark, if it is ahead of the log's flushed mark. The caller proposes it, so that the log can
+    /// be purged.
     pub fn unforgotten(&self) -> Option<LogIndex> {
         let covered = match self.shard.head().oldest_spooled() {
             Some(block) if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) => block.range().to,
@@ -80,8 +79,8 @@ impl Flusher {
         (covered > self.shard.flushed()).then_some(covered)
     }
 
-    /// Uploads the oldest spooled block and has it named. Returns how far the catalog covers the log now; `None` when
-    /// nothing was waiting.
+    /// Uploads the oldest spooled block and adds it to the catalog. Returns the new watermark; `None` if no block was
+    /// waiting.
     ///
     /// Errors leave everything as it was, except perhaps for an orphan object; call again. Cancel: the same.
     pub async fn flush_oldest(&self) -> Result<Option<LogIndex>> {
@@ -92,7 +91,7 @@ impl Flusher {
         if let Some(watermark) = self.catalog.view().watermark(range.group)
             && watermark >= range.to
         {
-            // An earlier try got through although its reply did not.
+            // An earlier attempt was committed, but its reply was lost.
             self.shard.covered_to(watermark);
             return Ok(Some(watermark));
         }
@@ -135,8 +134,8 @@ impl Flusher {
         self.add(LogRange { group, from, to }, None, Vec::new()).await
     }
 
-    /// Says under which name the block is going to be uploaded. One that waited for half a day needs another: the catalog
-    /// would not take it under the one it has.
+    /// Announces the name under which the block will be uploaded. A block that waited for half a day is renamed,
+    /// because the catalog refuses old names.
     async fn announce(&self, block: &SpooledBlock) -> Result<ObjectId> {
         let object = block.object();
         match self.catalog.change(Command::Announce { object }).await {

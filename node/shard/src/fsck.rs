@@ -1,7 +1,7 @@
 //! Consistency check of the object store against its catalog checkpoint. Works with or without running nodes.
 //!
-//! The newest root ([`crate::catalog_checkpoint`]) is what the store is compared with, so what was flushed, merged or
-//! deleted since is not judged. Nothing is written.
+//! The store is compared with the newest root ([`crate::catalog_checkpoint`]), so later flushes, merges and deletions
+//! are not checked. Nothing is written.
 
 pub mod absence;
 
@@ -24,7 +24,7 @@ use crate::store::Store;
 /// How much is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
-    /// Lists: that every named object is there in its length.
+    /// Checks by listing that every named object exists with its length.
     Names,
     /// Every byte of every named object: its checksum, its index, each page.
     Bytes,
@@ -33,20 +33,18 @@ pub enum Depth {
 /// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Revision and time (nanoseconds since the Unix epoch, the ring's clock) of the newest root. `None`: nothing was folded
-    /// into the store yet, and there is nothing to compare with.
+    /// Revision and time (nanoseconds since the Unix epoch, the ring's clock) of the newest root. `None`: the store has
+    /// no checkpoint to compare with.
     pub root: Option<(u64, u64)>,
     /// Blocks that the catalog names.
     pub blocks: usize,
-    /// Objects they are in.
+    /// Objects that hold those blocks.
     pub objects: usize,
-    /// Bytes of those.
     pub bytes: u64,
-    /// Spans in those.
     pub spans: u64,
-    /// Objects in our form that the root does not name: newer objects, pending deletions, orphans.
+    /// Objects with keys in our format that the root does not name: newer objects, pending deletions, orphans.
     pub unnamed: u64,
-    /// Objects among ours that are not ours.
+    /// Objects in our folders that are not ours.
     pub foreign: u64,
     /// Each damaged or missing object's key, and the problem.
     pub problems: Vec<(String, String)>,
@@ -112,7 +110,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
                 Ok(problems) => findings
                     .problems
                     .extend(problems.into_iter().map(|why| (key.clone(), why))),
-                // Reading on would only find the same again.
+                // Further reads would fail in the same way.
                 Err(error) => return Err(error),
             },
             Some(_) => {}

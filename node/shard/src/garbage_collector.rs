@@ -1,5 +1,4 @@
-//! Garbage collection of orphans: objects of ours that the catalog does not know, left by uploads whose block was never
-//! named.
+//! Garbage collection of orphans: objects that were uploaded but never entered the catalog.
 //!
 //! ```text
 //! list all of l0/, blocks/, traces/ ─► names of ours ─► the ring agrees once more ─► newest view ─► delete what is announced,
@@ -11,24 +10,23 @@
 //!   named.
 //! - Only old names are deleted: the catalog refuses names older than [`NAME_AGE_MAX_NANOS`], so a collected object can
 //!   no longer enter it. Settings cannot make the wait shorter than that plus [`NAME_MARGIN_NANOS`].
-//! - **Only announced objects are deleted.** A data directory may have been restored from an older copy; then the
-//!   bucket holds blocks with acknowledged spans that its catalog has never heard of, and nothing else does. Every
-//!   object is announced in the catalog after its content was complete and before it is uploaded
-//!   ([`Command::Announce`]). So such a copy never announced the objects that it does not know. An object that it
-//!   announced and the newer copy named afterwards holds nothing that the older copy lacks: a flushed range is still in
-//!   its log above its watermark, a merged block's inputs are still named by it.
-//! - Nothing is deleted while an object is lost, named and not there: the newer copy may have deleted the inputs of a merge
-//!   whose result this one announced.
-//! - While there are unknown objects, nothing at all is deleted from the store by any task ([`Safeguard::OlderCopy`]):
-//!   the newest copy of the data directory may still be found, and shall find everything in its place.
+//! - **Only announced objects are deleted.** If a data directory was restored from an older copy, the bucket holds the
+//!   only copy of acknowledged spans that this catalog does not know. Every object is announced in the catalog after
+//!   its content is complete and before it is uploaded ([`Command::Announce`]), so the older copy never announced those
+//!   objects. An object that it announced and that the newer copy named afterwards holds nothing that the older copy
+//!   lacks: a flushed range is still in its log above its watermark, and it still names a merged block's inputs.
+//! - Nothing is deleted while a named object is missing: the newer copy may have deleted the inputs of a merge whose
+//!   result this copy announced.
+//! - While there are unknown objects, no task deletes anything from the store ([`Safeguard::OlderCopy`]), because the
+//!   newest copy of the data directory may still be found.
 //! - A run deletes at most `drops_per_run_max` objects; the rest waits for the next run.
-//! - The [`Safeguards`] hold here too. An error of any kind, a refused listing above all, deletes nothing that was not
-//!   deleted before it.
-//! - Foreign objects are counted and never touched: everything whose key is not exactly one we would write.
+//! - The [`Safeguards`] apply here too. Any error, in particular a failed listing, ends the run without further
+//!   deletions.
+//! - Foreign objects, whose key is not exactly one that we would write, are counted and never touched.
 //!
-//! - An upload that was never finished is given up when an object of its age would be deleted. It is no object and can
-//!   no longer be completed, so the catalog is not asked. Where such uploads cannot be found, the bucket needs a
-//!   lifecycle rule; that is no error of the run.
+//! - An incomplete multipart upload is aborted at the age at which an orphan would be deleted. It can no longer be
+//!   completed, so the catalog is not consulted. If the store cannot list such uploads, the bucket needs a lifecycle
+//!   rule; the run does not fail.
 //!
 //! Out of scope: objects that were named once ([`crate::retention`]).
 
@@ -46,29 +44,29 @@ use crate::housekeeping::{HousekeepingMetrics, count, show};
 use crate::retention::{Safeguard, Safeguards};
 use crate::store::Store;
 
-/// How much longer than the catalog accepts a name an orphan is kept: an hour for clocks that differ and commands on
-/// their way.
+/// An orphan is kept this much longer than the catalog accepts its name, to allow for clock skew and commands in
+/// flight.
 pub const NAME_MARGIN_NANOS: u64 = 3_600 * 1_000_000_000;
-/// Where our objects are.
+/// The folders that hold our objects.
 pub(crate) const FOLDERS: [&str; 3] = ["l0", "blocks", "traces"];
-/// Unknown objects that are looked at twice. If there are more, no upload that came in between is the reason.
+/// Most unknown objects that are rechecked against a newer catalog. Concurrent uploads cannot explain more.
 const UNKNOWN_MAX: usize = 1_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// The findings and deletions of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CollectorRun {
-    /// Objects looked at.
+    /// Objects listed.
     pub objects: u64,
     /// Orphans deleted.
     pub orphans_deleted: u64,
     /// Objects that are not ours.
     pub foreign: u64,
-    /// Objects in our form that this catalog neither named nor announced.
+    /// Objects with keys in our format that this catalog neither named nor announced.
     pub unknown: u64,
     /// The key of one of them.
     pub an_unknown: Option<Arc<str>>,
-    /// Objects that the catalog names and that are not there.
+    /// Objects that the catalog names and the store lacks.
     pub lost: u64,
     /// Incomplete multipart uploads that were aborted.
     pub uploads_given_up: u64,
@@ -76,18 +74,14 @@ pub struct CollectorRun {
     pub held: Option<Safeguard>,
 }
 
-/// See the module's documentation. One run at a time; runs on several nodes do no harm.
+/// One run at a time per node; concurrent runs on several nodes are safe.
 #[derive(Clone)]
 pub struct Collector {
-    /// How old an orphan must be, and how many go at once.
+    /// The minimum age of orphans, and the limit on deletions per run.
     pub settings: RetentionSettings,
-    /// Where objects are.
     pub store: Store,
-    /// Which are named.
     pub catalog: Arc<dyn CatalogClient>,
-    /// When not to delete.
     pub safeguards: Arc<Safeguards>,
-    /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
 }
 
@@ -117,7 +111,7 @@ impl Collector {
         let before = self.catalog.view();
         let listed = self.list(now, &before).await?;
         if !listed.is_as_named() {
-            // Changes nothing, but once it is agreed on, the view shows everything that was agreed on before.
+            // A no-op used as a read barrier: once it is committed, the view includes every earlier change.
             let nothing = Command::Delete {
                 ids: Vec::new(),
                 reason: DeleteReason::Operator,
@@ -131,7 +125,7 @@ impl Collector {
         show(&self.metrics.lost_objects, run.lost);
         self.safeguards.surveyed(run.unknown);
         let may_delete = || {
-            // A clock may jump while a long run goes on.
+            // A clock may jump during a long run.
             self.safeguards.check_store(self.catalog.now())?;
             match run.lost {
                 0 => Ok(()),
@@ -244,9 +238,9 @@ struct Listed {
     foreign: u64,
     /// Announced long ago and not named.
     old: Vec<(String, ObjectId)>,
-    /// In our form, neither announced nor named.
+    /// Keys in our format that are neither announced nor named.
     unknown: Vec<(String, ObjectId)>,
-    /// More of those.
+    /// Unknown objects beyond [`UNKNOWN_MAX`].
     more_unknown: u64,
     /// Named and not found.
     lost: HashSet<ObjectId>,
@@ -255,7 +249,7 @@ struct Listed {
 }
 
 impl Listed {
-    /// Whether there is nothing that a newer view could say anything about.
+    /// Whether the listing matches the catalog, so that no newer view is needed.
     fn is_as_named(&self) -> bool {
         self.old.is_empty() && self.unknown.is_empty() && self.lost.is_empty() && self.not_there.is_empty()
     }
@@ -281,7 +275,7 @@ impl Listed {
     }
 }
 
-/// The object that a key names; `None` unless the key is, letter by letter, one that [`Store`] makes.
+/// The object that a key names; `None` unless the key is exactly one that [`Store`] makes.
 pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
     let object = Store::object_of_key(key)?;
     let is_version_7 = (object.0.0 >> 76) & 0xf == 7 && (object.0.0 >> 62) & 0b11 == 0b10;

@@ -1,20 +1,20 @@
 //! The head (memtable): live, unflushed spans of one shard, searchable the moment they are acknowledged.
 //!
-//! Per tenant a row of chunks, each a [`SpanTable`] over a range of the shard's log. The last chunk is open and takes
-//! appends until the next cut; the others never change again. All live spans of a trace are therefore in one table, or in
-//! two while a cut is on its way to the object store. Tenants never share a chunk, so no scan can show one tenant
-//! another's spans.
+//! Each tenant has a sequence of chunks, each a [`SpanTable`] over a range of the shard's log. The last chunk is open
+//! and takes appends until the next cut; the others are immutable. All live spans of a trace are therefore in one
+//! table, or in two while a cut is being flushed. Tenants never share a chunk, so no scan can show one tenant another's
+//! spans.
 //!
 //! A cut becomes a block on local disk first, the spool; from then on its spans are read from there and their memory is
-//! free. Once the catalog names the uploaded block, the spooled one goes. The tail of a shard is therefore, oldest first:
-//! spooled blocks, then closed chunks of a cut that is being built, then open chunks.
+//! free. Once the catalog names the uploaded block, the spooled one is deleted. The tail of a shard is therefore,
+//! oldest first: spooled blocks, then closed chunks of a cut that is being built, then open chunks.
 //!
 //! Invariants:
 //! - ranges `(from, to]` of the parts of the tail ascend and do not overlap;
 //! - a cut closes every open chunk, so each part lies wholly below or wholly above any watermark of the catalog;
-//! - parts at or below [`Head::dropped_to`] are gone; a reader whose catalog snapshot is older than that is told so
-//!   instead of being shown a gap;
-//! - a chunk leaves the head only after its rows were counted that are to be ([`crate::span_counter`]).
+//! - parts at or below [`Head::dropped_to`] are gone; a reader with an older catalog view gets [`StaleCatalog`] instead
+//!   of a gap;
+//! - a chunk leaves the head only after its rows were counted for span metrics ([`crate::span_counter`]).
 //!
 //! Out of scope: driving the appends (`crate::shard_state`), querying a chunk (`search::chunk`).
 
@@ -31,7 +31,7 @@ use crate::span_counter::{SpanCounter, UncountedRows};
 use crate::spool::SpooledBlock;
 
 /// Heap bytes after which a chunk closes without a cut. Offsets into a column are 32 bits wide, so no column may reach
-/// 4 GiB; one request adds at most 64 MiB. Settings that flush in time never come here.
+/// 4 GiB; one request adds at most 64 MiB. Reached only if the settings flush too rarely.
 pub const CHUNK_BYTES_MAX: usize = 1 << 30;
 
 /// Spans of one tenant from the log range `(from, to]`.
@@ -62,7 +62,7 @@ impl HeadChunk {
         }
     }
 
-    /// Rows in no head, for one sub-batch whose spans are counted and not kept.
+    /// A chunk outside any head, for a sub-batch whose spans are counted but not kept.
     pub(crate) fn apart(table: SpanTable) -> Self {
         Self {
             table: RwLock::new(table),
@@ -148,13 +148,12 @@ pub struct Tail {
 /// A tenant's traces in memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LiveTraces {
-    /// How many; one that a cut divides counts twice.
+    /// A trace that a cut divides counts twice.
     pub count: usize,
-    /// No trace has more bytes, and none more spans.
+    /// Upper bounds on the bytes and the spans of any trace.
     pub largest: TraceSize,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Head {
     state: RwLock<State>,
@@ -294,8 +293,8 @@ impl Head {
         })
     }
 
-    /// Closes every open chunk and returns the chunks of the log range `(watermark, applied]`. The caller keeps appends
-    /// away meanwhile and says how far the log is applied.
+    /// Closes every open chunk and returns the chunks of the log range `(watermark, applied]`. The caller blocks
+    /// appends meanwhile.
     pub fn cut(&self, applied: LogIndex) -> Cut {
         let mut state = self.state.write();
         let from = state.spooled_to;
@@ -334,7 +333,7 @@ impl Head {
         self.state.read().spooled.len()
     }
 
-    /// Forgets everything up to `watermark`: the catalog names the blocks that hold it.
+    /// Drops everything up to `watermark`, which blocks in the catalog cover.
     pub fn drop_to(&self, watermark: LogIndex) {
         let mut state = self.state.write();
         state.dropped_to = state.dropped_to.max(watermark);
@@ -346,8 +345,9 @@ impl Head {
     fn forget_chunks(&self, mut state: parking_lot::RwLockWriteGuard<'_, State>, to: LogIndex) {
         let mut forgotten = Vec::new();
         state.tenants.retain(|tenant, head| {
-            // An open chunk may be taking in an entry that its end does not show yet. A cut closes the chunks that it
-            // covers, so an open one is above it, or was covered by another node's block and is read back from the log.
+            // An open chunk may be receiving an entry that its end does not show yet. A cut closes the chunks that it
+            // covers, so an open chunk is above the watermark, or was covered by another node's block and will be
+            // replayed from the log.
             let open = if head.open { head.chunks.pop() } else { None };
             head.chunks.retain(|chunk| {
                 let keep = chunk.to() > to;
@@ -360,7 +360,7 @@ impl Head {
             !head.chunks.is_empty()
         });
         drop(state);
-        // A query may still hold a chunk; it is counted as gone all the same.
+        // A query may still hold the chunk; its memory counts as freed anyway.
         for (tenant, chunk) in forgotten {
             if let Some(counter) = &self.counter {
                 chunk.count_spans(&tenant, &**counter);
@@ -393,14 +393,14 @@ impl Head {
         }
     }
 
-    /// Whether every part of the tail lies wholly above or wholly below the watermark. Not when a former leader's flush
-    /// ended inside a chunk replayed from the log: then it must be read back from there.
+    /// Whether every part of the tail lies wholly above or wholly below the watermark. False if a former leader's flush
+    /// ended inside a replayed chunk; the tail must then be replayed from the watermark.
     pub fn fits(&self, watermark: LogIndex) -> bool {
         self.state.read().fits(watermark)
     }
 
-    /// Forgets everything and starts again after `watermark`, or after the last dropped index if that is further: the
-    /// shard is led elsewhere, or its log is about to be read again. The caller keeps appends away meanwhile.
+    /// Clears the head and restarts it after `watermark`, or after the last dropped index if that is later. Called when
+    /// another node leads the shard, or before the log is replayed. The caller blocks appends meanwhile.
     pub fn restart(&self, watermark: LogIndex) {
         let mut state = self.state.write();
         state.spooled.clear();
@@ -412,7 +412,8 @@ impl Head {
         self.forget_chunks(state, LogIndex(u64::MAX));
     }
 
-    /// Whether the next cut starts where the parts of the tail do: not after another node's block has covered a part of one.
+    /// Whether the next cut starts at a boundary of the tail's parts. False if another node's block covers only some of
+    /// a part.
     pub fn can_be_cut(&self) -> bool {
         let state = self.state.read();
         state.fits(state.spooled_to)
@@ -428,7 +429,7 @@ impl Head {
         self.heap_bytes.load(Ordering::Relaxed)
     }
 
-    /// How much of each of these traces is in memory, in their order. Waits for an append that is under way.
+    /// The size in memory of each of these traces, in their order. Waits for a running append.
     pub fn live_sizes(&self, tenant: &TenantId, traces: &[TraceId]) -> Vec<TraceSize> {
         let mut sizes = vec![TraceSize::default(); traces.len()];
         for chunk in self.chunks_of(tenant) {
@@ -530,7 +531,7 @@ mod tests {
         head.drop_to(LogIndex(2));
         assert_eq!(live(&head, "a", 2), Ok(vec![4]));
         assert_eq!(live(&head, "b", 2), Ok(vec![]));
-        // A reader with the old catalog is told, not shown a gap.
+        // A reader with the old catalog gets an error, not a gap.
         assert_eq!(
             live(&head, "a", 0),
             Err(StaleCatalog {

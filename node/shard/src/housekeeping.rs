@@ -1,11 +1,10 @@
 //! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
 //!
-//! Plain atomics; the server reads them and gives them names. How many blocks a tenant has is not here: the catalog
-//! knows that.
+//! Plain atomics; the server reads them and gives them names. Block counts per tenant come from the catalog.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters since the start, and a few states as of the last run.
+/// Counters since the start, and gauges as of the last run.
 #[derive(Debug, Default)]
 pub struct HousekeepingMetrics {
     /// Merges whose result the catalog took.
@@ -16,42 +15,43 @@ pub struct HousekeepingMetrics {
     pub merges_failed: AtomicU64,
     /// Blocks that were written again, or deleted, for thinning or erasure.
     pub blocks_rewritten: AtomicU64,
-    /// Blocks that finished merges replaced.
+    /// Input blocks of finished merges.
     pub merged_blocks_in: AtomicU64,
-    /// Blocks they made.
+    /// Output blocks of finished merges.
     pub merged_blocks_out: AtomicU64,
-    /// Bytes of row groups they read.
+    /// Bytes of row groups that merges read.
     pub merged_bytes_in: AtomicU64,
-    /// Bytes of row groups they wrote.
+    /// Bytes of row groups that merges wrote.
     pub merged_bytes_out: AtomicU64,
-    /// State: blocks that merges should take now. Grows without end when merging is slower than ingest.
+    /// Gauge: blocks that are due for a merge. Grows without bound if compaction is slower than ingest.
     pub outstanding_blocks: AtomicU64,
     /// Blocks that left the catalog because of their age.
     pub blocks_expired: AtomicU64,
-    /// State: blocks past their time that the last run left to the next one.
+    /// Gauge: expired blocks that the last run left to the next one.
     pub expired_blocks_left: AtomicU64,
     /// Runs that were held back from deleting some or all expired data.
     pub runs_held: AtomicU64,
-    /// State: 1 while they are.
+    /// Gauge: 1 while runs are held back.
     pub is_held: AtomicU64,
-    /// State: 1 while this node's wall clock is not to be relied on, or ring time is not.
+    /// Gauge: 1 while this node's wall clock or ring time is unreliable.
     pub has_clock_fault: AtomicU64,
-    /// Objects that no block was in any more, deleted from the store.
+    /// Objects deleted after their last block left the catalog.
     pub objects_deleted: AtomicU64,
     /// Objects that the catalog never named, deleted from the store.
     pub orphans_deleted: AtomicU64,
-    /// State: objects below our prefix that are not ours. They are never touched.
+    /// Gauge: objects below our prefix that are not ours. They are never touched.
     pub foreign_objects: AtomicU64,
-    /// State: objects in our form that the catalog neither named nor announced. While there are any, nothing is deleted.
+    /// Gauge: objects with keys in our format that the catalog neither named nor announced. While there are any,
+    /// nothing is deleted.
     pub unknown_objects: AtomicU64,
-    /// State: objects that the catalog names and that are not in the store.
+    /// Gauge: objects that the catalog names and that are not in the store.
     pub lost_objects: AtomicU64,
-    /// Runs of retention, collection, indexing or folding that stopped at an error.
+    /// Runs of retention, collection, indexing or checkpointing that stopped at an error.
     pub runs_failed: AtomicU64,
-    /// Times the catalog was folded into the store.
+    /// Catalog checkpoints written.
     pub catalogs_folded: AtomicU64,
-    /// State: when the newest root in the store was last known to be this catalog, in seconds since the Unix epoch by the ring's
-    /// time; 0 on a node that has never copied it.
+    /// Gauge: when the newest root was last known to equal this catalog, in Unix seconds of ring time; 0 if this node
+    /// has never written a checkpoint.
     pub catalog_copied_unix: AtomicU64,
     /// Merged trace-id indexes that the catalog took.
     pub trace_indexes_written: AtomicU64,

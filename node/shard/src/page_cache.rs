@@ -12,10 +12,9 @@ use block::{Error, RangeReader};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-/// More at once would hold up the thread for longer than a handover.
+/// A larger read would block the thread for longer than a handover takes.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
     /// Set once the file system has refused a non-blocking read, so that it is not tried again.
@@ -23,7 +22,7 @@ pub(crate) struct PageCache {
 }
 
 impl PageCache {
-    /// Whether so much may be read on the thread that asks.
+    /// Whether the ranges are small enough to be read on the calling thread.
     pub(crate) fn may_read(&self, ranges: &[Range<u64>]) -> bool {
         let bytes = ranges
             .iter()
@@ -32,7 +31,7 @@ impl PageCache {
         bytes <= BYTES_MAX && !self.is_refused.load(Ordering::Relaxed)
     }
 
-    /// None if the file has to be waited for, if only for a part of the range, or is not there.
+    /// `None` if any part of the range is not in the page cache, or the file is missing.
     pub(crate) fn read(&self, file: &Path, range: &Range<u64>) -> Option<Vec<u8>> {
         let length = range.end.checked_sub(range.start)?;
         let mut bytes = vec![0; usize::try_from(length).ok()?];
@@ -81,7 +80,7 @@ pub struct CachedFileReader {
 }
 
 impl CachedFileReader {
-    /// The objects that `inner` reads lie below `folder` by their names.
+    /// Object names are paths relative to `folder`.
     pub fn new(inner: Arc<dyn RangeReader>, folder: PathBuf) -> CachedFileReader {
         CachedFileReader {
             inner,
@@ -127,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    /// Remembers that it was asked.
+    /// Records that it was read.
     #[derive(Debug, Default)]
     struct Slow(AtomicBool);
 

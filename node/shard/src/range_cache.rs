@@ -1,5 +1,5 @@
-//! Code shared by the caches of block bytes: the reader that puts an answer together from kept and missing ranges,
-//! which ranges are worth keeping, and which objects still exist.
+//! Code shared by the caches of block bytes: a read-through reader that combines cached and missing ranges, the limit
+//! on cached ranges, and the set of objects that still exist.
 //!
 //! The bytes are kept by a [`RangeStore`]: [`crate::column_cache`] in memory, [`crate::disk_cache`] on the node's disk.
 
@@ -20,10 +20,10 @@ use crate::store::Store;
 
 /// Longer ranges are not kept: whole row groups, which merges and traces read once.
 pub const KEPT_RANGE_MAX: u64 = 4 << 20;
-/// For the first guess of how many ranges will be kept.
+/// Estimates the number of cached ranges.
 pub(crate) const TYPICAL_BYTES: u64 = 64 << 10;
 
-/// How often a cache was of use.
+/// Hit and miss counters.
 #[derive(Debug, Default)]
 pub struct CacheStats {
     hits: AtomicU64,
@@ -48,13 +48,13 @@ impl CacheStats {
     }
 }
 
-/// A set of objects, by the hashes of their full paths. Should two paths ever share one, bytes of a forgotten object stay
-/// as long as the other object.
+/// A set of objects, by the hashes of their full paths. After a hash collision, bytes of a deleted object stay cached
+/// as long as the other object exists.
 #[derive(Debug, Clone, Default)]
 pub struct Objects(HashSet<u64>);
 
 impl Objects {
-    /// All that the catalog names and a query may read.
+    /// The objects that the catalog names and a query may read.
     pub fn named(view: &CatalogView, store: &Store) -> Self {
         view.object_keys().map(|key| store.path(key)).collect()
     }
@@ -83,7 +83,7 @@ pub trait RangeStore: Debug + Send + Sync {
     /// The cached bytes for each of `ranges`, in order.
     fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> impl Future<Output = Vec<Option<Bytes>>> + Send;
 
-    /// Keeps the bytes of `ranges`, as far as that is worth it.
+    /// Caches those of the ranges that are worth it.
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]);
 
     /// Removes a range whose bytes turned out to be damaged.
@@ -107,7 +107,6 @@ impl<S: RangeStore> CachingReader<S> {
         }
     }
 
-    /// Ranges that were kept, and those that had to be read.
     pub fn stats(&self) -> &CacheStats {
         &self.stats
     }

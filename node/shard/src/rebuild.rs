@@ -5,14 +5,14 @@
 //! list of l0/, blocks/, traces/                   ├─► catalog, and what nobody names
 //! footers and indexes of flushed objects since ───┘
 //! ```
-//! Why that is all of it: nothing was deleted before the newest root said that it is not needed
-//! ([`crate::catalog_checkpoint`]), so merges, retention and replacements after it can be left out: their inputs are still
-//! there. Only flushes since then brought new spans, and their objects say which range of which log they hold.
+//! This is complete because no object is deleted before the newest root lists it as unneeded
+//! ([`crate::catalog_checkpoint`]). Later merges, retention and replacements can be ignored, since their inputs still
+//! exist. Only later flushes added spans, and their keys say which range of which log they hold.
 //!
 //! Invariants:
-//! - Of two objects that hold the same entries only one is taken (a deposed leader may have uploaded one that nobody
-//!   ever named): those are chosen that hold the most spans without overlapping. All replicas agree on a committed
-//!   entry, so any such choice is right.
+//! - Of two objects that hold the same entries only one is taken (a deposed leader may have uploaded one that never
+//!   entered the catalog). The choice maximizes the spans without overlaps. All replicas agree on a committed entry, so
+//!   any such choice is correct.
 //! - Nothing is written. An object that cannot be read is reported and not announced, so nothing is deleted from the
 //!   store until an operator has checked ([`crate::retention::Safeguard::OlderCopy`]).
 //! - Without a root, the flushed objects alone define the catalog. A cluster merges nothing before its first root, so
@@ -45,17 +45,17 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 /// The risks that the caller accepts.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RebuildOptions {
-    /// Do without a root although there are merged blocks, or although the newest root cannot be used: spans of blocks that
-    /// were merged less than an hour before the end are counted twice.
+    /// Rebuild without a root although there are merged blocks, or although the newest root is unusable. Spans of
+    /// blocks merged in the cluster's last hour are then counted twice.
     pub without_root: bool,
 }
 
-/// A catalog that was found, and how.
+/// The result of a rebuild.
 #[derive(Debug)]
 pub struct Rebuilt {
     /// The rebuilt catalog. Covers no generation: their logs are gone.
     pub catalog: Catalog,
-    /// The first generation that no object of the bucket is of, whatever its shard.
+    /// A generation number above that of every object in the bucket, in any shard.
     pub next_generation: Generation,
     pub report: Report,
 }
@@ -71,9 +71,9 @@ pub struct Report {
     pub blocks_since: usize,
     /// Spans in all of them.
     pub spans: u64,
-    /// Objects that nothing names any more; announced, so that they are collected after a day.
+    /// Objects that nothing refers to. They are announced, so that they are collected after a day.
     pub unnamed: usize,
-    /// Keys that the root names and that are not there.
+    /// Keys that the root names and the store lacks.
     pub lost: Vec<Arc<str>>,
     /// Unreadable objects, whose tenants are unknown, each with the reason.
     pub unreadable: Vec<(String, String)>,
@@ -86,7 +86,7 @@ struct Flush {
     records: Vec<BlockRecord>,
 }
 
-/// Reads the bucket. `cluster` is whose it is; `new_block_id` names blocks.
+/// Rebuilds the catalog of `cluster` from the bucket. `new_block_id` generates block ids.
 ///
 /// Errors: the store's; [`Error::Checkpoint`] for a root or manifest that cannot be used, and for merged blocks without a root,
 /// unless the options say otherwise.
@@ -236,14 +236,14 @@ pub(crate) fn flushed_range(key: &str) -> Option<LogRange> {
     })
 }
 
-/// Which of some weighted ranges to take, so that they do not overlap and weigh the most; positions.
+/// Weighted interval scheduling: the indexes of non-overlapping ranges with the largest total weight.
 fn heaviest_disjoint(ranges: &[(Range<u64>, u64)]) -> BTreeSet<usize> {
     let mut order: Vec<usize> = (0..ranges.len()).collect();
     order.sort_by_key(|position| {
         let (range, weight) = &ranges[*position];
         (range.end, range.start, *weight)
     });
-    // The best of the first n in that order: its weight, and whether it has the last of them.
+    // For each prefix of that order: the best weight, and whether that choice includes the prefix's last range.
     let mut best = vec![(0u64, false)];
     let before = |n: usize| {
         let start = ranges[order[n]].0.start;
@@ -297,7 +297,7 @@ async fn read_object(
             traces: Some((first.first_trace, last.last_trace)),
             split_traces: Vec::new(),
         };
-        // Which traces are in other blocks too was in the lost catalog.
+        // The list of split traces was only in the lost catalog.
         let record = record_of_section(
             &summary,
             new_block_id(),

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - Nothing is written or deleted below the source's prefix. Its cluster may go on working meanwhile.
 //! - The catalog that is returned names only objects that were copied whole.
-//! - A copy that was interrupted goes on where it was: an object that is there in its full length is not copied again.
+//! - An interrupted restore resumes: an object that exists with its full length is not copied again.
 //!
 //! The source may merge blocks while they are copied, and delete the old ones hours later. An object that is gone for
 //! that reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of
@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::rebuild::{RebuildOptions, Rebuilt, rebuild};
 use crate::store::Store;
 
-/// Copies under way at once. The store copies by itself, so that they cost this node neither memory nor bandwidth.
+/// Concurrent copies. They are server-side, so they cost this node neither memory nor bandwidth.
 const IN_FLIGHT: usize = 16;
 /// How often the source's catalog is read before an object that is gone counts as an error. Another round is needed only
 /// where copying takes longer than the source's `retention.delete_grace`.
@@ -99,7 +99,7 @@ async fn copy(source: &Store, target: &Store, catalog: &Catalog) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    //! A cluster in, another one with the same spans out.
+    //! Tests that a restored cluster has the source's spans.
 
     use settings::CompactionSettings;
     use tokio::sync::watch;

@@ -1,18 +1,18 @@
-//! Retention (TTL): blocks past their tenant's retention leave the catalog, and objects that no block is in leave the
-//! store.
+//! Retention (TTL): removes expired blocks from the catalog, and deletes objects that hold no block any more.
 //!
-//! [`expired`] says which blocks: pure, from the catalog, the ring's time and the [`Safeguards`]. [`Retention`] does it.
+//! [`expired`] chooses the blocks from the catalog, the ring's time and the [`Safeguards`]; [`Retention`] removes them.
 //!
 //! Invariants:
-//! - A block goes only when its latest span is older than its tenant's retention. Nothing that ends in the future goes.
+//! - A block is removed only when its latest span is older than its tenant's retention. A block that ends in the future
+//!   is never removed.
 //! - While a safeguard is active, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look
 //!   old. A safeguard that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
-//! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much is gone. Where
-//!   more than a fifth of a tenant's blocks is past its time all of a sudden, nothing of that tenant goes for a while
+//! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much is gone.
+//!   Where more than a fifth of a tenant's blocks expires at once, that tenant's deletions are delayed
 //!   ([`large_deletions`]).
 //! - An object is deleted from the store only after the catalog has listed it for deletion, the longest query has ended
-//!   since, and the copy of the catalog in the store says so too ([`crate::catalog_checkpoint`]). A crash between deleting
-//!   and [`Command::ForgetObject`] repeats the deletion, which does no harm.
+//!   since, and the catalog checkpoint lists it too ([`crate::catalog_checkpoint`]). A crash between deleting and
+//!   [`Command::ForgetObject`] repeats the deletion, which does no harm.
 //!
 //! Out of scope: objects that the catalog never knew ([`crate::garbage_collector`]), how long a tenant keeps its spans
 //! (`server` knows the limits and hands them in).
@@ -47,7 +47,7 @@ const DELETES_IN_FLIGHT: usize = 4;
 pub struct RetentionRun {
     /// Blocks that left the catalog.
     pub blocks_expired: usize,
-    /// Blocks past their time that are left to the next run.
+    /// Expired blocks that are left to the next run.
     pub blocks_left: usize,
     /// Objects that left the store.
     pub objects_deleted: usize,
@@ -57,20 +57,16 @@ pub struct RetentionRun {
     pub waiting: Vec<LargeDrop>,
 }
 
-/// See the module's documentation. One run at a time; runs on several nodes do no harm.
+/// One run at a time per node; concurrent runs on several nodes are safe.
 #[derive(Clone)]
 pub struct Retention {
-    /// How much at once, and how long to wait.
     pub settings: RetentionSettings,
-    /// Where objects are.
     pub store: Store,
     pub catalog: Arc<dyn CatalogClient>,
-    /// When not to delete.
     pub safeguards: Arc<Safeguards>,
-    /// Whether the copy of the catalog in the store says, too, that an object is not needed
+    /// Whether the catalog checkpoint lists an object as unneeded too
     /// ([`crate::catalog_checkpoint::CatalogInBucket::has_dropped`]).
     pub is_dropped: Arc<dyn Fn(ObjectId) -> bool + Send + Sync>,
-    /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
 }
 
@@ -107,7 +103,7 @@ impl Retention {
         let drops_max = self.settings.drops_per_run_max as usize;
         let large = match self.safeguards.check(now) {
             Ok(()) => large_drops(&view, retention_of, now, self.settings.interval.duration()),
-            // Nothing can be said of ages.
+            // Ages cannot be trusted.
             Err(_) => Vec::new(),
         };
         run.waiting = self

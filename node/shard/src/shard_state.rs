@@ -1,19 +1,19 @@
 //! One shard on this node: the state built by applying its log, and cutting that state into blocks.
 //!
-//! Owns the [`Head`] and the set of known batches. The consensus side calls [`Shard::apply`] in log order, one call at a
-//! time; the flusher calls [`Shard::build_cut`]; readers ask [`Shard::head`].
+//! Owns the [`Head`] and the set of known batches. The consensus side calls [`Shard::apply`] in log order, one call at
+//! a time; the flusher calls [`Shard::build_cut`]; readers use [`Shard::head`].
 //!
-//! A shard is followed or live. A follower reads no more of an entry than its headers: the set of known batches is part
-//! of the replicated state, the spans are not. The leader makes its shard live with [`Shard::fill`], which reads the
-//! tail back from the log; from then on entries fill the head as they are applied.
+//! A shard is either following or live. A follower reads only the headers of an entry: the deduplication set is part of
+//! the replicated state, the spans are not. The leader makes its shard live with [`Shard::fill`], which replays the
+//! tail from the log; from then on entries fill the head as they are applied.
 //!
 //! Invariants:
-//! - the set of known batches and the flushed mark depend on the log alone, so every replica has the same;
+//! - the deduplication set and the flushed mark depend on the log alone, so every replica has the same;
 //! - an entry is applied wholly or not at all with respect to a cut: both happen under one lock;
-//! - live memory has a bound even while an old log is read back: beyond it, applying first turns the head into a
-//!   spooled block, and waits for a local disk that refuses to take it;
-//! - trouble with the local disk never fails an entry: that would end the group for good. New spans are refused at ingest
-//!   meanwhile.
+//! - live memory has a bound even while an old log is replayed: beyond it, applying first turns the head into a spooled
+//!   block, and waits for a local disk that refuses to take it;
+//! - a local disk error never fails an entry, because that would stop the group permanently. New spans are refused at
+//!   ingest meanwhile.
 //!
 //! Out of scope: proposing and leadership (`consensus`), uploading (`crate::flush`).
 
@@ -44,11 +44,10 @@ pub struct ShardOptions {
     pub spool_dir: PathBuf,
     /// Heap bytes of live spans at which applying waits for a cut. Admission stops earlier.
     pub live_bytes_max: usize,
-    /// Time.
     pub clock: Arc<dyn Clock>,
-    /// Makes names of blocks: version 7 UUIDs.
+    /// Generates version 7 UUIDs.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    /// Waits a moment, on this thread, for a local disk that refuses to take a block.
+    /// Sleeps briefly before a failed write of a spooled block is retried.
     pub wait_for_disk: Arc<dyn Fn() + Send + Sync>,
 }
 
@@ -86,8 +85,8 @@ pub struct Appended {
 pub enum CutOutcome {
     /// Nothing was appended since the last one.
     Nothing,
-    /// Entries whose every batch had been stored before: a range without spans, which the next block covers, or the catalog
-    /// without a block.
+    /// The range holds only duplicate batches. It is covered by the next block, or by a catalog command without a
+    /// block.
     Empty(LogRange),
     /// A block that waits for its upload.
     Built(Arc<SpooledBlock>),
@@ -98,7 +97,7 @@ pub enum CutOutcome {
 pub struct TailSize {
     /// Log bytes.
     pub log_bytes: u64,
-    /// Since when there is anything, on the monotonic clock; `None` when there is nothing.
+    /// When the oldest of these entries was applied, on the monotonic clock; `None` if there is none.
     pub since: Option<Duration>,
 }
 
@@ -106,12 +105,12 @@ pub struct TailSize {
 struct State {
     dedup: Dedup,
     applied: LogIndex,
-    /// Up to here the log may forget; moved by the log itself.
+    /// The log may be purged up to here. Advanced by [`ShardCommand::Flushed`].
     flushed: LogIndex,
     /// The entry that ended the generation.
     sealed: Option<LogIndex>,
     /// Sub-batches above `flushed` that had been stored before: entry and position in it. Needed to recognise
-    /// duplicates during replay, since the set of known batches is ahead of it by then.
+    /// duplicates during replay, since the deduplication set is ahead of it by then.
     repeats: BTreeSet<(LogIndex, u32)>,
     /// Whether entries fill the head.
     is_live: bool,
@@ -133,7 +132,6 @@ impl State {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct Shard {
     group: GroupKey,
@@ -142,7 +140,7 @@ pub struct Shard {
     state: Mutex<State>,
     /// One build at a time: building twice at once would hold twice the memory.
     building: Mutex<()>,
-    /// Live bytes at which room is made next: above the maximum after an attempt that failed.
+    /// The live bytes at which [`Shard::make_room`] acts next; above the maximum after a failed attempt.
     make_room_at: AtomicUsize,
 }
 
@@ -155,7 +153,7 @@ impl Shard {
         shard
     }
 
-    /// A shard that is followed.
+    /// A follower's shard.
     pub fn following(group: GroupKey, options: ShardOptions) -> Self {
         let make_room_at = AtomicUsize::new(options.live_bytes_max);
         Self {
@@ -174,12 +172,10 @@ impl Shard {
         self
     }
 
-    /// Which shard and generation.
     pub fn group(&self) -> GroupKey {
         self.group
     }
 
-    /// The live spans.
     pub fn head(&self) -> &Head {
         &self.head
     }
@@ -191,7 +187,7 @@ impl Shard {
 
     /// Applies log entry `index`. `hint` holds the sub-batches the entry was made of, when they are still in memory.
     ///
-    /// Errors are of bytes that cannot be read; nothing was applied then.
+    /// Errors: malformed bytes; nothing was applied then.
     pub fn apply(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<Appended> {
         let counter = self
             .head
@@ -318,7 +314,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Counts the spans of an entry that does not fill the head: another node leads by now, or the tail is not read back yet.
+    /// Counts the spans of an entry that does not fill the head: another node leads by now, or the tail is not replayed
+    /// yet.
     fn count_apart(&self, entry: &Entry, new: &[bool], counter: &dyn SpanCounter) -> Result<()> {
         let is_counted = |header: &SubBatchHeader| counter.is_on(&header.tenant);
         if !entry.headers().iter().any(is_counted) {
@@ -337,17 +334,17 @@ impl Shard {
         Ok(())
     }
 
-    /// Counts the spans in memory that are to be counted and are not yet. Takes a while: for threads that may.
+    /// Counts the pending live spans for span metrics. Slow: call it on a blocking thread.
     pub fn count_spans(&self) {
         self.head.count_spans();
     }
 
-    /// Makes the shard live: clears the head, reads the log above `watermark` back through `read`, and from then on
-    /// takes entries in as they are applied. Says whether it is live; not when `is_wanted` turned false on the way.
+    /// Makes the shard live: clears the head, replays the log above `watermark` through `read`, and from then on
+    /// appends entries as they are applied. Returns false if `is_wanted` turned false meanwhile.
     ///
     /// `read(after, upto)` gives committed entries above `after`, and how far they reach. Blocks the thread.
     ///
-    /// Errors leave it followed; call again.
+    /// Errors leave the shard following; call again.
     pub fn fill<E: From<crate::error::Error>>(
         &self,
         watermark: LogIndex,
@@ -407,8 +404,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Takes in one committed entry of a log that is led elsewhere, above the watermark this shard started from. `repeats`
-    /// are the positions of sub-batches that had been stored before. An entry that is there already is left alone.
+    /// Appends one committed entry of a log that another node leads, above the watermark this shard started from.
+    /// `repeats` are the positions of its duplicate sub-batches. An entry that was appended already is ignored.
     pub fn read_in(&self, index: LogIndex, command: &Bytes, repeats: &[u32]) -> Result<()> {
         let mut state = self.state.lock();
         if index <= state.applied || index <= self.head.dropped_to() {
@@ -420,7 +417,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Positions in entry `index` of sub-batches that had been stored before; none of entries that the log may forget.
+    /// The positions of duplicate sub-batches in entry `index`; empty for entries at or below the flushed mark.
     pub fn repeats_of(&self, index: LogIndex) -> Vec<u32> {
         let state = self.state.lock();
         let here = state.repeats.range((index, 0)..=(index, u32::MAX));
@@ -429,7 +426,7 @@ impl Shard {
 
     /// Called when another node leads: counts the pending spans and clears the head.
     pub fn let_go(&self) {
-        // Most of it before entries have to wait.
+        // Count most spans before taking the lock, which blocks applying.
         self.count_spans();
         self.follow();
         if let Some(counter) = self.head.counter() {
@@ -453,8 +450,8 @@ impl Shard {
         self.state.lock().is_live
     }
 
-    /// Whether all that was applied is in blocks that the catalog names, or has no spans. Not of a shard that is not live: its
-    /// head is empty because another node leads, and says nothing of the log.
+    /// Whether every applied entry with spans is covered by blocks in the catalog. False for a shard that is not live,
+    /// whose empty head says nothing about the log.
     pub fn has_nothing_left(&self) -> bool {
         let state = self.state.lock();
         state.is_live && self.head.spooled_blocks() == 0 && self.head.spans() == 0
@@ -472,11 +469,11 @@ impl Shard {
         self.state.lock().sealed
     }
 
-    /// Live memory is full and the flusher has not cut: turn it into a block now. Only a log being read back after a
-    /// restart gets here, faster than the flusher; new spans are refused at ingest before.
+    /// Builds a block now if live memory is full. This happens only when a replay after a restart outruns the flusher;
+    /// new spans are refused at ingest earlier.
     ///
-    /// A disk that does not take the block is asked again every so many bytes, so that not every entry pays for building
-    /// one in vain; from twice the maximum on nothing is applied before it does.
+    /// After a disk error the build is retried only after further growth, so that not every entry pays for a failing
+    /// build. From twice the maximum on, nothing is applied until a build succeeds.
     fn make_room(&self) {
         let max = self.options.live_bytes_max;
         if self.head.heap_bytes() < self.make_room_at.load(Ordering::Relaxed) {
@@ -540,7 +537,7 @@ impl Shard {
         }
     }
 
-    /// How much waits for the next cut.
+    /// The size of the entries that wait for the next cut.
     pub fn tail(&self) -> TailSize {
         self.state.lock().tail
     }
@@ -550,7 +547,7 @@ impl Shard {
         self.state.lock().applied
     }
 
-    /// Up to where the log may be forgotten.
+    /// The index up to which the log may be purged.
     pub fn flushed(&self) -> LogIndex {
         self.state.lock().flushed
     }
@@ -623,14 +620,14 @@ impl Shard {
         Ok(())
     }
 
-    /// The catalog names everything up to `watermark`: the tail forgets it.
+    /// Drops the tail up to `watermark`, which blocks in the catalog cover.
     pub fn covered_to(&self, watermark: LogIndex) {
         self.head.drop_to(watermark);
     }
 }
 
 const SNAPSHOT_FORMAT: u8 = 1;
-/// With the index of the seal in front.
+/// The snapshot format that begins with the index of the seal.
 const SEALED_SNAPSHOT_FORMAT: u8 = 2;
 const SEEN_BYTES: usize = 32;
 

@@ -1,10 +1,9 @@
 //! The hook by which span metrics count the spans that this node proposed.
 //!
-//! Every committed span is counted by one node: the one that proposed its entry. Entries leave a note of their rows in
-//! the head when they are applied, and the rows are counted later, by column: when the series are read
-//! ([`crate::shard_state::Shard::count_spans`]), and at the latest when they leave memory. An entry whose spans do not
-//! come into the head, because this node no longer leads or has not read the tail back yet, is counted as it is
-//! applied.
+//! Every committed span is counted by one node: the one that proposed its entry. Applying an entry only records its row
+//! range in the head. The rows are counted later, by column: when the series are read
+//! ([`crate::shard_state::Shard::count_spans`]), and at the latest when they leave memory. An entry that does not enter
+//! the head, because this node no longer leads or has not replayed the tail yet, is counted as it is applied.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -33,10 +32,10 @@ pub struct Uncounted {
     pub arrived: Duration,
 }
 
-/// Rows that came within this time of each other count as having come together.
+/// Rows that arrive within this time of each other share one arrival time.
 const TOGETHER: Duration = Duration::from_millis(500);
 
-/// Notes of rows that are to be counted, in their order.
+/// Row ranges that are still to be counted, in order.
 #[derive(Debug, Default)]
 pub(crate) struct UncountedRows(Vec<Uncounted>);
 

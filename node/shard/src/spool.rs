@@ -1,7 +1,7 @@
 //! The spool: blocks built but not yet uploaded, as files beside the log.
 //!
 //! Every cut passes through here. A block is built straight into a file, so that building holds no second copy of it in
-//! memory, and live memory is free as soon as the file stands, however long the object store is away.
+//! memory, and live memory is free as soon as the file is written, however long the object store is unavailable.
 //!
 //! The spool is a cache of the log and not a store: files are not synced, the directory is emptied at every start, and the
 //! log keeps a range until the catalog names the uploaded block.
@@ -30,7 +30,7 @@ use crate::permissions;
 /// Bytes gathered before they are written to the file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// One built block, on local disk. The file goes with the last reader.
+/// One built block, on local disk. The file is deleted with the last reader.
 #[derive(Debug)]
 pub struct SpooledBlock {
     range: LogRange,
@@ -50,9 +50,9 @@ pub struct SectionTraces {
     pub ids: Arc<[TraceId]>,
     /// Traces with a span so long that other parts may lie further away than [`SectionTraces::joined_times`] says.
     pub long: Vec<TraceId>,
-    /// When the spans count for windows.
+    /// The times that the spans cover, for pruning by window.
     pub times: TimeCoverage,
-    /// Near which times other parts are looked for.
+    /// The times near which other parts of the traces are searched.
     pub joined_times: TimeCoverage,
     /// The smallest and the largest placement hash.
     pub hashes: Option<(u64, u64)>,
@@ -102,17 +102,16 @@ impl SpooledBlock {
         *self.object.lock()
     }
 
-    /// Has it uploaded under another id: the catalog takes no name that is half a day old.
+    /// Assigns a new object id, because the catalog refuses names that are half a day old.
     pub(crate) fn rename(&self, object: ObjectId) {
         *self.object.lock() = object;
     }
 
-    /// Whether it was sent before. From now on it was.
+    /// Marks the block as sent, and returns whether it was sent before.
     pub(crate) fn sent(&self) -> bool {
         self.was_sent.swap(true, Ordering::Relaxed)
     }
 
-    /// The file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -123,7 +122,7 @@ impl SpooledBlock {
         name.unwrap_or_default()
     }
 
-    /// Where everything is in the file.
+    /// The layout of the file.
     pub fn summary(&self) -> &BlockSummary {
         &self.summary
     }
@@ -173,7 +172,7 @@ impl Drop for SpooledBlock {
     }
 }
 
-/// Empties the spool: whatever is in it, the log has too.
+/// Empties the spool. The log still holds all its spans.
 pub fn clear(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -201,7 +200,7 @@ pub fn build(dir: &Path, group: catalog::GroupKey, cut: &Cut, object: BlockId) -
             traces,
         })
         .inspect_err(|_| {
-            // Half a block is of no use to anybody; the cut is built again.
+            // Remove the partial file; the cut is built again.
             let _ = fs::remove_file(&path);
         })
 }
@@ -255,8 +254,8 @@ impl<W: Write> Write for Hashed<W> {
     }
 }
 
-/// Reads blocks that wait for their upload, at once and on the thread that asks: they were written a moment ago, so the kernel
-/// has them in memory, and handing a read of microseconds to another thread costs more than it takes.
+/// Reads spooled blocks synchronously on the calling thread. They were just written and are in the page cache, so a
+/// read takes microseconds, less than a handover to another thread.
 #[derive(Debug)]
 pub(crate) struct SpoolReader {
     dir: PathBuf,

@@ -8,7 +8,7 @@
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
 //! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
 //! ```
-//! Names are unique for ever and objects never change, so an upload needs no condition and may be repeated.
+//! Keys are never reused and objects are immutable, so an upload needs no precondition and may be repeated.
 
 use std::path::Path as FilePath;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
 use crate::error::{Error, Result};
 use crate::incomplete_uploads::{IncompleteUpload, Uploads};
 
-/// Objects up to this size go in one request; larger ones in parts of it. S3 wants parts of at least 5 MiB.
+/// Objects up to this size are uploaded in one request; larger ones in parts of this size. S3 requires parts of at
+/// least 5 MiB.
 pub const PART_BYTES: usize = 16 << 20;
 /// Parts of one upload in flight.
 const PARTS_IN_FLIGHT: usize = 2;
@@ -104,7 +105,7 @@ impl Store {
             .map(|id| ObjectId(BlockId(id)))
     }
 
-    /// Uploads a file and asks the store whether it is there in full. Returns the store's tag for it.
+    /// Uploads a file and verifies its size in the store. Returns its ETag.
     ///
     /// Cancel: the parts that were sent stay until the collector finds them.
     pub async fn upload_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {
@@ -148,7 +149,7 @@ impl Store {
             let _ = parts.abort().await;
             return Err(error);
         }
-        // Gives the upload up by itself when it fails.
+        // Aborts the upload on failure.
         parts.finish().await.map_err(fail)?;
         self.verify(key, bytes).await
     }
@@ -172,7 +173,7 @@ impl Store {
         Ok(found.into_iter().map(with_key).collect())
     }
 
-    /// Deletes the parts of an upload.
+    /// Aborts an incomplete upload.
     pub async fn give_up(&self, upload: &IncompleteUpload) -> Result<()> {
         let Some(uploads) = &self.uploads else { return Ok(()) };
         let given_up = uploads.give_up(upload).await;
@@ -183,7 +184,7 @@ impl Store {
         })
     }
 
-    /// Uploads bytes and asks the store whether they are there in full.
+    /// Uploads bytes and verifies their size in the store.
     pub async fn upload(&self, key: &str, body: Bytes) -> Result<Tag> {
         let path = self.path(key);
         let length = body.len() as u64;
@@ -196,7 +197,7 @@ impl Store {
         self.verify(key, length).await
     }
 
-    /// The store's tag for an object that is there in full; `None` if it is not.
+    /// The ETag of an object that exists with this size; `None` otherwise.
     pub async fn find(&self, key: &str, bytes: u64) -> Result<Option<Tag>> {
         match self.verify(key, bytes).await {
             Ok(tag) => Ok(Some(tag)),
@@ -253,7 +254,7 @@ impl Store {
         })
     }
 
-    /// Deletes an object; that it is gone already is fine.
+    /// Deletes an object; succeeds if it is gone already.
     pub async fn delete(&self, key: &str) -> Result<()> {
         let path = self.path(key);
         match self.inner.delete(&path).await {

@@ -1,8 +1,7 @@
-//! Merged trace-id indexes: made when many blocks of a tenant would have to be asked one by one for a trace.
+//! Builds merged trace-id indexes when a lookup would have to read many blocks of a tenant one by one.
 //!
-//! With them a lookup reads one small page per index instead of the index and filter of every block. An index is only
-//! an index: losing one costs time and never an answer, and a lookup that finds a trace through it still asks the
-//! catalog whether the block is there (`search::trace`).
+//! With them a lookup reads one small page per index instead of the index and filter of every block. Losing an index
+//! only slows lookups, and a lookup still checks in the catalog that an indexed block exists (`search::trace`).
 //!
 //! [`choose`] picks the blocks: pure. [`Indexer`] builds the index:
 //!
@@ -12,15 +11,15 @@
 //! ```
 //!
 //! Invariants:
-//! - Indexes grow by doubling: a new one takes in those that are not larger than itself. So a tenant has few, and a trace id
-//!   is written about once per doubling. It is read from its block once.
+//! - Indexes grow by doubling: a new index absorbs those that are not larger than itself. So a tenant has few, and a
+//!   trace id is written about once per doubling. It is read from its block once.
 //! - Memory holds the trace ids of new blocks alone, however many traces the tenant has. [`TRACE_INDEXES_MAX`] indexes of
 //!   [`INDEX_ENTRIES_MAX`] entries are room for seventeen billion traces.
 //! - Concurrent indexers need no coordination: [`Command::PutTraceIndex`] is all or nothing.
 //! - A crash or an error between any two steps leaves at most an orphan object, which [`crate::garbage_collector`]
 //!   deletes.
 //!
-//! Out of scope: the bytes of an index ([`block::trace_index`]), when is looked (`server`).
+//! Out of scope: the format of an index ([`block::trace_index`]), when the indexer runs (`server`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
@@ -42,8 +41,8 @@ use crate::error::{Error, Result};
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::store::Store;
 
-/// Blocks without an index that make one worth while. Fewer are asked one by one, all at once: two small reads each, or
-/// none while they are in the cache, as those are that this node has flushed itself.
+/// The number of unindexed blocks that triggers an index. Fewer are read concurrently: two small reads each, or none if
+/// cached, as this node's own flushes are.
 pub const UNCOVERED_MAX: usize = 16;
 
 /// Bytes that a trace of a new block takes while its index is made, with room to sort.
@@ -60,14 +59,14 @@ pub struct ExistingIndex {
 /// An index to be made, and those it replaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PlannedIndex {
-    /// Superfluous afterwards.
+    /// The indexes that it replaces.
     pub old: Vec<ObjectId>,
     /// Blocks to cover; none when there is nothing to make.
     pub blocks: Vec<Arc<BlockRecord>>,
 }
 
-/// Chooses the blocks of a tenant that get an index; `None` when all is well. Of blocks that have no index yet, `new_entries_max` traces are
-/// taken together: memory holds them.
+/// Chooses the blocks of a tenant that get an index; `None` if no work is needed. Takes at most `new_entries_max`
+/// traces of unindexed blocks, which must fit in memory.
 pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_max: u64) -> Option<PlannedIndex> {
     let covered: HashSet<BlockId> = indexes
         .iter()
@@ -105,12 +104,12 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
         choice.blocks.extend(index.blocks.iter().map(Arc::clone));
     }
     choice.blocks.sort_by_key(|record| record.id);
-    // The catalog would refuse one more. Asked before the work is done.
+    // Checked before the work is done, because the catalog would refuse one more index.
     let has_room = indexes.len() - choice.old.len() < TRACE_INDEXES_MAX;
     has_room.then_some(choice)
 }
 
-/// Blocks and entries that an index has taken in.
+/// The blocks and entries assigned to the planned index.
 #[derive(Debug, Default)]
 struct Room {
     blocks: usize,
@@ -128,7 +127,7 @@ impl Room {
     }
 }
 
-/// Entries of a block: a trace that was cut stands in several row groups, once in each.
+/// The index entries of a block. A trace that covers several row groups has one in each.
 fn entries(record: &BlockRecord) -> u64 {
     record.traces + u64::from(record.row_groups.end.saturating_sub(record.row_groups.start))
 }
@@ -136,9 +135,9 @@ fn entries(record: &BlockRecord) -> u64 {
 /// The result of one indexing run for a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// All is well.
+    /// No index was needed.
     Nothing,
-    /// An index over so many blocks has taken the place of so many others.
+    /// A new index over `blocks` blocks replaced `replaced` others.
     Indexed { blocks: usize, replaced: usize },
     /// Indexes of blocks that are all gone were dropped.
     Dropped(usize),
@@ -146,24 +145,20 @@ pub enum Outcome {
     Lost,
 }
 
-/// Makes indexes. See the module's documentation.
+/// Builds trace-id indexes.
 #[derive(Clone)]
 pub struct Indexer {
-    /// Where indexes go.
     pub store: Store,
-    /// The catalog that names them.
     pub catalog: Arc<dyn CatalogClient>,
-    /// To read blocks and directories.
     pub blocks: Arc<Blocks>,
-    /// Makes names: version 7 UUIDs.
+    /// Generates version 7 UUIDs.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     /// Where indexes are written before they are uploaded.
     pub scratch_dir: PathBuf,
-    /// Bytes that trace ids may take meanwhile, unless a single block has more.
+    /// Memory for trace ids while an index is built; exceeded only if a single block has more.
     pub memory: u64,
-    /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
-    /// Blocks whose traces could not be read. They are asked one by one, as before.
+    /// Blocks whose traces could not be read. Lookups read them one by one.
     pub damaged: Arc<Mutex<HashSet<BlockId>>>,
 }
 
@@ -174,8 +169,8 @@ impl std::fmt::Debug for Indexer {
 }
 
 impl Indexer {
-    /// Looks at a tenant, and makes an index if it is worth while. Reads the directories of the tenant's indexes into
-    /// memory on the way, where lookups find them.
+    /// Builds an index for the tenant if one is needed. Also loads the directories of its indexes into the cache that
+    /// lookups use.
     ///
     /// Errors: nothing has changed; an orphan object may be left. Cancel: the same.
     pub async fn run(&self, tenant: &TenantId) -> Result<Outcome> {
@@ -208,7 +203,7 @@ impl Indexer {
         let tenant = tenant.clone();
         match self.catalog.change(Command::PutTraceIndex { tenant, old, new }).await {
             Ok(_) => {}
-            // The reply may have been lost; the name tells.
+            // The reply may have been lost; the catalog shows whether the index was added.
             Err(_) if object.is_some_and(|object| self.catalog.view().knows_object(object)) => {}
             Err(Error::Refused(CatalogError::NoSuchIndex { .. } | CatalogError::NothingToIndex { .. })) => {
                 return Ok(Outcome::Lost);
@@ -221,7 +216,7 @@ impl Indexer {
         Ok(outcome)
     }
 
-    /// The tenant's indexes with their blocks that are still there. One that is damaged covers nothing.
+    /// The tenant's indexes, with their blocks that are still in the catalog. A damaged index covers nothing.
     async fn coverage(&self, view: &CatalogView, tenant: &TenantId) -> Result<Vec<ExistingIndex>> {
         let mut indexes = Vec::new();
         for record in view.trace_indexes_of(tenant) {
@@ -245,7 +240,7 @@ impl Indexer {
         Ok(indexes)
     }
 
-    /// Writes and uploads an index; `None` when no block is left to cover. Of blocks that an old index covers nothing is read.
+    /// Writes and uploads an index; `None` if no block is left to cover. Blocks that an old index covers are not read.
     pub async fn make(
         &self,
         view: &CatalogView,

@@ -6,8 +6,8 @@
 //! ```
 //! Invariants:
 //! - Of two blocks that share a trace within an hour, the one made later lists it.
-//! - A list may have false positives: it may name traces that are not shared, and costs a check of their ids then.
-//!   Lists of releases that compared with every block, and had one filter, name many such.
+//! - A list may have false positives, which cost a query a check of trace ids. Lists of earlier releases, which
+//!   compared with every block and had one filter, have many.
 //! - How many blocks are compared is bounded by the one-hour window, and by [`COMPARED_MAX`].
 
 use std::sync::Arc;
@@ -21,12 +21,13 @@ use model::{TenantId, TimeCoverage, TraceId};
 use super::Blocks;
 use crate::error::Result;
 
-/// Ids a catalog record lists; beyond, every trace of the block counts as split. 16 bytes each make 256 KiB.
+/// Most trace ids that a catalog record lists (256 KiB). With more, every trace of the block counts as split.
 pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 
-/// Blocks that a new one is compared with, at most. An hour of one shard has some thirty flushes, which are merged by eights.
+/// Most blocks that a new block is compared with. A shard flushes about thirty times an hour, and blocks are merged
+/// eight at a time.
 pub const COMPARED_MAX: usize = 1024;
-/// Filters that are read for it, at most; those of this node's own flushes are in memory.
+/// Most filters read for one new block. The filters of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;
 /// Concurrent filter reads.
 const READS_IN_FLIGHT: usize = 16;
@@ -42,7 +43,7 @@ pub struct FoundShared {
 }
 
 impl FoundShared {
-    /// Adds traces that may go on anywhere at these times.
+    /// Adds traces that may continue in any block that covers `times`.
     pub fn add(&mut self, traces: impl IntoIterator<Item = TraceId>, times: &TimeCoverage) {
         let mut traces = traces.into_iter().peekable();
         // Also for traces that are listed already: they may lie in several other blocks.
@@ -52,7 +53,7 @@ impl FoundShared {
         self.traces.extend(traces);
     }
 
-    /// As the record of the new block says it.
+    /// The fields for the new block's catalog record.
     pub fn into_record(self, extent: BlockExtent) -> (SplitTraces, BlockExtent) {
         if self.is_cut || self.traces.len() > SPLIT_TRACES_MAX {
             let shared_times = None;
@@ -71,8 +72,8 @@ impl FoundShared {
 impl Blocks {
     /// Which of `traces` may also be in `others`. Reads a small part of each at most.
     ///
-    /// A damaged block may hold anything in its range of ids: no flush waits until it is repaired. Errors: the store
-    /// cannot be asked now; try again.
+    /// A damaged block is assumed to hold every trace in its id range, so that no flush waits for its repair. Errors:
+    /// the store is unavailable; retry.
     pub async fn find_shared(
         &self,
         view: &CatalogView,
@@ -85,7 +86,7 @@ impl Blocks {
         }
         let unread = others.iter().filter(|record| !self.has_trace_filter(record.id)).count();
         if others.len() > COMPARED_MAX || unread > FILTERS_READ_MAX {
-            // The next ones find some of them in memory.
+            // Read the newest filters anyway, so that later flushes find them cached.
             others.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
             others.truncate(FILTERS_READ_MAX);
             found.is_cut = true;
@@ -117,8 +118,8 @@ impl Blocks {
     }
 }
 
-/// Blocks of a tenant that may share traces with a new one: those with spans within an hour of `times`, of the same range of
-/// hashes. By their records alone.
+/// The blocks of a tenant that may share traces with a new block, judged by their records: those with spans within an
+/// hour of `times` and an overlapping hash range.
 pub fn neighbours(
     view: &CatalogView,
     tenant: &TenantId,

@@ -1,4 +1,4 @@
-//! A store that goes away and comes back, in manual time.
+//! Tests the breaker through an outage and recovery, with a manual clock.
 
 use futures::FutureExt;
 use model::ManualClock;
@@ -17,7 +17,6 @@ enum Answer {
     Bytes,
     Silence,
     NotFound,
-    /// Never comes.
     Never,
 }
 
@@ -87,14 +86,14 @@ fn a_store_that_does_not_answer_is_left_alone_and_tried_now_and_then() {
     for _ in 1..FAILURES_MAX {
         assert_eq!(bench.read(Answer::Silence), (SILENCE, true));
     }
-    // One answer, whatever it says, and the counting starts again.
+    // Any answer resets the count of failures.
     assert_eq!(bench.read(Answer::NotFound), (Err(Kind::Missing), true));
     for _ in 0..FAILURES_MAX {
         assert!(!bench.reader.is_away());
         assert_eq!(bench.read(Answer::Silence), (SILENCE, true));
     }
     assert!(bench.reader.is_away());
-    // Each try in vain doubles the rest, up to a bound.
+    // Each failed probe doubles the backoff, up to a bound.
     let mut rest = REST_MIN;
     for _ in 0..6 {
         assert_eq!(bench.read(Answer::Bytes), (SILENCE, false));
@@ -114,7 +113,7 @@ fn a_store_that_does_not_answer_is_left_alone_and_tried_now_and_then() {
     assert!(!bench.reader.is_away());
 }
 
-/// A bench whose store is away and may be tried again.
+/// A bench whose breaker is open and due for a probe.
 fn away() -> Bench {
     let bench = Bench::new();
     for _ in 0..FAILURES_MAX {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use model::BlockId;
 
-/// The first rest: about the time a busy object store asks for.
+/// The first backoff: about the delay that a busy object store asks for.
 const REST_MIN: Duration = Duration::from_secs(30);
 /// The longest backoff. A damaged block is retried hourly, in case it was repaired.
 pub(super) const REST_MAX: Duration = Duration::from_secs(3_600);
-/// The longest for want of something that is not there just now. Once a store is back, that is so for all blocks, and they do
-/// not wait for an hour because it was away for one.
+/// The longest backoff after a transient error. An outage fails all merges, and they should resume soon after it ends.
 pub(super) const REST_AWAY_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Copy)]
@@ -19,7 +18,7 @@ struct Delay {
     length: Duration,
 }
 
-/// See the module's documentation. Times are monotonic.
+/// The blocks that are not to be merged for a while. Times are monotonic.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     blocks: HashMap<BlockId, Delay>,
@@ -30,13 +29,13 @@ impl Backoff {
         self.blocks.get(&id).is_some_and(|rest| now < rest.until)
     }
 
-    /// A merge of this block failed; it rests for `longest` at most.
+    /// Records a failed merge; the block's backoff is at most `longest`.
     pub(super) fn add(&mut self, id: BlockId, longest: Duration, now: Duration) {
         let before = self.blocks.get(&id).map(|rest| rest.length * 2);
         self.put(id, before.unwrap_or(REST_MIN).min(longest), now);
     }
 
-    /// A merge failed because of this very block.
+    /// Records a merge that failed because this block is damaged.
     pub(super) fn add_damaged(&mut self, id: BlockId, now: Duration) {
         self.put(id, REST_MAX, now);
     }

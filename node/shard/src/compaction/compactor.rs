@@ -26,22 +26,18 @@ use crate::store::Store;
 
 #[derive(Clone)]
 pub struct CompactorOptions {
-    /// How to merge.
     pub settings: CompactionSettings,
     /// Where results are written before they are uploaded. Belongs to the compactor alone; emptied at the start.
     pub scratch_dir: PathBuf,
-    /// Where blocks are.
     pub store: Store,
     pub catalog: Arc<dyn CatalogClient>,
-    /// To read them.
     pub blocks: Arc<Blocks>,
-    /// Makes ids of objects and blocks: version 7 UUIDs.
+    /// Generates version 7 UUIDs.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    /// For rests after failures.
+    /// For the backoff after failures.
     pub clock: Arc<dyn Clock>,
     /// How long a tenant keeps its spans.
     pub retention_of: Arc<dyn Fn(&TenantId) -> Duration + Send + Sync>,
-    /// Where to count.
     pub metrics: Arc<HousekeepingMetrics>,
 }
 
@@ -54,7 +50,7 @@ impl std::fmt::Debug for CompactorOptions {
     }
 }
 
-/// Finds merges and does them. Share it: [`Compactor::next`] never hands out a block twice.
+/// Picks and runs merges. May be shared: [`Compactor::next`] never hands out a block twice.
 #[derive(Debug)]
 pub struct Compactor {
     options: CompactorOptions,
@@ -66,10 +62,10 @@ pub struct Compactor {
 #[derive(Debug, Default)]
 struct State {
     busy: HashSet<BlockId>,
-    /// Claims that are out.
+    /// Outstanding claims.
     claims: u32,
     resting: Backoff,
-    /// Tenants take turns.
+    /// For round-robin over tenants.
     last_tenant: Option<TenantId>,
 }
 
@@ -96,12 +92,12 @@ impl Drop for Claim {
     }
 }
 
-/// Which traces of one block stay when it is written again.
+/// Selects the traces that a rewrite of one block keeps.
 pub struct Rewrite<'a> {
     pub keeps: TracePredicate,
     /// Whether the result counts as thinned.
     pub thins: bool,
-    /// Asked right before the catalog changes: rules and safeguards may have changed since the work began.
+    /// Checked right before the catalog changes, because rules and safeguards may have changed since the rewrite began.
     pub is_allowed: &'a (dyn Fn() -> bool + Sync),
 }
 
@@ -115,14 +111,14 @@ impl std::fmt::Debug for Rewrite<'_> {
     }
 }
 
-/// How a merge ended that did not fail.
+/// The outcome of a merge that did not fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// This block has taken the place of the inputs.
     Merged(BlockId),
-    /// Another merge or retention took an input first. Nothing is left of this one.
+    /// Another merge or retention removed an input first; the result was discarded.
     Lost,
-    /// Told to stop. An orphan object may be left.
+    /// Cancelled. An orphan object may be left.
     Stopped,
 }
 
@@ -155,8 +151,8 @@ impl Compactor {
         })
     }
 
-    /// The next merge to do, if any; tenants take turns. At most `jobs_max` claims are out at once: each holds memory and
-    /// disk until it is dropped.
+    /// Claims the next merge, round-robin over tenants. At most `jobs_max` claims exist at once, because each holds
+    /// memory and disk until it is dropped.
     pub fn next(&self) -> Option<Claim> {
         if !self.options.settings.enabled {
             return None;
@@ -207,10 +203,10 @@ impl Compactor {
         })
     }
 
-    /// Writes the claimed block again with the traces that stay, or deletes it if none does. The result keeps the block's
-    /// summary and times. Returns how many traces went; `None`: nothing changed.
+    /// Rewrites the claimed block with the kept traces, or deletes it if there are none. The result keeps the block's
+    /// summary and times. Returns the number of removed traces; `None` if nothing changed.
     ///
-    /// Errors, cancel: the block stays as it is. Whatever was uploaded is collected.
+    /// Errors, cancel: the block is unchanged. The garbage collector deletes any upload.
     pub async fn rewrite(&self, claim: Claim, rewrite: Rewrite<'_>) -> Result<Option<u64>> {
         let (job, input) = (&claim.job, &claim.job.inputs[0]);
         let Some(inputs) = self.open(job).await? else {
@@ -255,10 +251,10 @@ impl Compactor {
         waiting
     }
 
-    /// Does a merge. `stop` ends it early when it becomes true, or when its sender is gone.
+    /// Runs a merge. It ends early when `stop` becomes true or its sender is dropped.
     ///
-    /// Errors: the inputs rest, and [`Compactor::next`] comes back to them later. Whatever was uploaded is collected.
-    /// Cancel: as after an error; the thread that merges stops at its next read.
+    /// Errors: the inputs back off, and [`Compactor::next`] picks them again later. The garbage collector deletes any
+    /// upload. Cancel: as after an error; the merging thread stops at its next read.
     pub async fn run(&self, claim: Claim, mut stop: watch::Receiver<bool>) -> Result<Outcome> {
         let done = tokio::select! {
             biased;
@@ -336,7 +332,7 @@ impl Compactor {
         Ok(Some(inputs))
     }
 
-    /// Merges into a scratch file, on a thread that may be busy for long.
+    /// Merges into a scratch file, on a blocking thread.
     async fn merge(
         &self,
         object: ObjectId,
@@ -421,7 +417,7 @@ impl Compactor {
             return Ok(Outcome::Merged(id));
         }
         if is_certainly_lost(&view, job, object_id) {
-            // Deleting is a courtesy to the bucket; the collector would do it tomorrow.
+            // Best effort: the garbage collector would delete the object a day later.
             if let Err(error) = self.options.store.delete(&key).await {
                 tracing::debug!(%key, %error, "cannot delete the result of a merge that came too late");
             }
@@ -461,8 +457,8 @@ impl Compactor {
     }
 }
 
-/// Whether this view proves that the catalog did not take the result and never will: an input is gone and the result is
-/// not known, so another change removed the input. Had it been for the result, both would have changed in one step.
+/// Whether this view proves that the catalog will never take the result: an input is gone and the result is unknown.
+/// Committing the result would have changed both in one step, so another change removed the input.
 fn is_certainly_lost(view: &CatalogView, job: &Job, object: ObjectId) -> bool {
     let is_gone = job.inputs.iter().any(|input| view.block(input.id).is_none());
     is_gone && !view.knows_object(object)

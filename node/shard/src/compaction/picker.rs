@@ -15,8 +15,8 @@
 //!
 //! Thinned blocks are merged with each other alone, by the day, once no block of that day is left to be thinned.
 //!
-//! Closed windows come first, the oldest before the others. They get no new blocks but stragglers, so this ends, and an
-//! open window waits no longer than until it is closed itself.
+//! Closed windows come first, oldest first. They receive only stragglers, so this work ends, and an open window waits
+//! at most until it closes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,42 +27,40 @@ use settings::CompactionSettings;
 
 use catalog::BlockRecord;
 
-/// Spans of a block, at most. A trace lookup costs the same in a block of any size; with ten million spans a block is
-/// about 550 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
+/// Most spans per block. A trace lookup costs the same in a block of any size; with ten million spans a block is about
+/// 550 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
 pub const BLOCK_SPANS_MAX: u64 = 10_000_000;
-/// Blocks of one size class that make a merge worth while. With 8 a span is written about twice before its window closes.
+/// The number of blocks of one size class that triggers a merge. With 8, a span is written about twice before its
+/// window closes.
 const FAN_IN: usize = 8;
-/// A block is written again in a closed window when the smaller ones together have at least one part in this many of it.
+/// In a closed window, a block is rewritten if the smaller blocks together reach its size divided by this.
 const STRAGGLER_DIVISOR: u64 = 4;
-/// Blocks with fewer spans are written again whenever that leaves one block less: it costs milliseconds.
+/// Blocks with fewer spans are rewritten whenever that saves a block, because it takes only milliseconds.
 const SMALL_SPANS: u64 = 32 << 10;
-/// Blocks with fewer spans are of one size class, so that a quiet tenant does not have some of each.
+/// Blocks with fewer spans form one size class, so that a quiet tenant does not keep blocks of several tiny classes.
 const CLASS_SPANS_MIN: u64 = 512;
-/// Windows are as long as a tenant takes to send this much. Beyond, a span would be written more often.
+/// A window is as long as a tenant takes to send this many spans. Longer windows would raise write amplification.
 const WINDOW_SPANS: u64 = BLOCK_SPANS_MAX / 16;
-/// Windows are at most one part in so many of the time that a tenant keeps its spans, since a block stays until its latest
-/// span is past that.
+/// A tenant's retention covers at least this many windows, because a block is kept until its latest span expires.
 const WINDOWS_KEPT_MIN: u32 = 7;
 /// The longest compaction window.
 const WINDOW_NANOS_MAX: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// A window is closed this long after its end: flushes of its last spans are in the catalog by then.
 const CLOSING_NANOS: u64 = 5 * 60 * 1_000_000_000;
 const DAY_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
-/// Bytes of one decoded row, about.
+/// Estimated bytes of one decoded row.
 pub(super) const ROW_BYTES: u64 = 400;
-/// Rows that a merge decodes of each input at the least.
+/// The minimum number of rows that a merge decodes of each input.
 const INPUT_ROWS: u64 = 8_192;
 
-/// How blocks are to be merged.
+/// The parameters of the compaction policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
     /// Length of a window. Not 0.
     pub window_nanos: u64,
-    /// Blocks of one merge, at least 2.
+    /// Most inputs of one merge; at least 2.
     pub inputs_max: usize,
-    /// Bytes of a block, at most.
     pub block_bytes_max: u64,
-    /// Spans of a block, at most.
     pub block_spans_max: u64,
     /// Bytes of memory that the inputs of one merge may need together. Two blocks are merged in any case.
     pub input_memory: u64,
@@ -76,28 +74,27 @@ pub struct Job {
     pub inputs: Vec<Arc<BlockRecord>>,
 }
 
-/// A span of time whose blocks are merged with each other.
+/// A time range whose blocks are merged with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Window {
     /// The nth since the epoch.
     At(u64),
     /// The thinned blocks of the nth day.
     Thinned(u64),
-    /// All that end in an impossible future. Apart, so that they do not keep well-dated blocks from ageing.
+    /// Blocks that end implausibly far in the future. Kept apart, so that they do not delay the expiry of other blocks.
     Ahead,
 }
 
-/// Work that waits.
+/// The compaction backlog.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Outstanding {
-    /// Blocks that merges should take now.
+    /// Blocks that are due for a merge.
     pub blocks: u64,
     /// Bytes of their row groups.
     pub bytes: u64,
 }
 
 impl Rules {
-    /// As the settings want it.
     pub fn new(settings: &CompactionSettings) -> Self {
         let window = settings.window.duration().as_nanos();
         Self {
@@ -134,7 +131,6 @@ impl Rules {
         }
     }
 
-    /// In which window a block is.
     pub fn window_of(&self, record: &BlockRecord) -> Window {
         if record.extent.is_thinned {
             return Window::Thinned(record.max_unix_nanos / DAY_NANOS);
@@ -155,7 +151,7 @@ impl Rules {
         }
     }
 
-    /// How large a block is, in spans: those it has, or those that its bytes stand for if that is more.
+    /// A block's size in spans: its span count, or the count that its bytes correspond to if that is larger.
     fn size(&self, record: &BlockRecord) -> u64 {
         let by_bytes = u128::from(record.bytes) * u128::from(self.block_spans_max) / u128::from(self.block_bytes_max);
         record.spans.max(u64::try_from(by_bytes).unwrap_or(u64::MAX)).max(1)
@@ -166,8 +162,8 @@ impl Rules {
     }
 }
 
-/// The next merge among the blocks of one tenant; `None` when none is needed. Equal blocks give an equal answer, in
-/// whatever order they come.
+/// The next merge among the blocks of one tenant; `None` if none is needed. The result does not depend on the order of
+/// the blocks.
 pub fn choose<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
@@ -188,7 +184,7 @@ pub fn choose<'a>(
     Some(Job { tenant, inputs })
 }
 
-/// How much there is to do for one tenant.
+/// The backlog of one tenant.
 pub fn outstanding<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
@@ -242,7 +238,7 @@ fn windows<'a>(
     windows
 }
 
-/// Blocks that go together, as long as they fit.
+/// The inputs collected for one merge, within its limits.
 struct Gathered<'a, 'r> {
     rules: &'r Rules,
     blocks: Vec<Sized<'a>>,
@@ -260,7 +256,7 @@ impl<'a, 'r> Gathered<'a, 'r> {
         }
     }
 
-    /// Takes one more if it fits. Two blocks that are not full always fit.
+    /// Adds a block if it fits. Two blocks that are not full always fit.
     fn take(&mut self, next: Sized<'a>) -> bool {
         let size = self.size + next.size;
         let memory = self.memory + input_memory(next.record);
@@ -316,7 +312,7 @@ fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>
         while let Some(first) = rest.next() {
             let mut gathered = Gathered::of(first, rules);
             while rest.next_if(|next| gathered.take(*next)).is_some() {}
-            // Stopped by a bound means that waiting for more blocks would not help.
+            // If a limit stopped the collection, waiting for more blocks would not help.
             let is_bounded = rest.peek().is_some();
             let count = gathered.blocks.len();
             if count >= FAN_IN || (is_bounded && count > 1) {

@@ -18,14 +18,13 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 pub(crate) type Sink = Hashed<BufWriter<File>>;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct ScratchFile {
     path: PathBuf,
 }
 
 impl ScratchFile {
-    /// A new file for an object, and where to write it.
+    /// Creates a scratch file for an object, and a writer for it.
     pub(crate) fn create(dir: &Path, object: BlockId) -> Result<(Self, Sink)> {
         let scratch = Self {
             path: dir.join(format!("{object}.parquet")),

@@ -1,10 +1,9 @@
-//! Which traces of a merged block may also lie elsewhere.
+//! Computes the split traces of a merged block: those that may also be in other blocks.
 //!
-//! Not every trace is looked for. A trace that is in two blocks is listed by the later of them, so the candidates of a
-//! merge are the traces that its inputs list, less those now in the result alone. A trace that only a block outside the
-//! merge lists stays listed there. Blocks that appear while the merge runs list their traces against its inputs, which
-//! are in the catalog until its result is. Only blocks of which a record says that they may share traces with an input
-//! are asked.
+//! A trace in two blocks is listed by the later one. So the candidates are only the traces that the inputs list, minus
+//! those now wholly in the result. A trace that only a block outside the merge lists stays listed there. Blocks added
+//! during the merge list their traces against its inputs, which stay in the catalog until the result replaces them.
+//! Only blocks whose records say that they may share traces with an input are checked.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

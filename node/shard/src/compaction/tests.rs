@@ -216,7 +216,7 @@ async fn a_crash_between_upload_and_replace_leaves_an_orphan_that_is_collected()
     );
     assert!(compactor.next().is_none(), "a merge that failed rests");
 
-    // The next life.
+    // After a restart.
     drop(compactor);
     let collector = fixture.collector();
     assert_eq!(collector.run().await.unwrap().orphans_deleted, 0);
@@ -461,7 +461,7 @@ enum Step {
     Merge { by_one: bool, by_other: bool },
     /// Time goes on.
     Wait { minutes: u64 },
-    /// The oldest block goes.
+    /// The oldest block expires.
     Expire,
 }
 

@@ -144,7 +144,7 @@ async fn a_second_look_goes_past_what_is_kept_and_replaces_it() {
     assert_eq!(fixture.source.take(), []);
 }
 
-/// Data that a policy forgot must not stay on the disk of a node that once read it, not even of one that was down.
+/// Deleted data must not stay in the disk cache of any node, even one that was down at the time.
 #[tokio::test]
 async fn files_of_objects_that_are_gone_go_too() {
     let fixture = Fixture::new();

@@ -1,7 +1,8 @@
-//! Proof that some bytes are nowhere in the object store, which trusts neither catalog, indexes nor queries.
+//! Verifies an erasure: proves that some byte strings occur nowhere in the object store, without trusting the catalog,
+//! indexes or queries.
 //!
-//! Everything that a node compresses is a zstd frame, and texts stand in one piece. So the search needs to know no format: it
-//! looks at the bytes as they are, and decompresses from wherever a frame seems to begin.
+//! A node compresses only with zstd, and stores strings contiguously. So the search needs no knowledge of formats: it
+//! scans the raw bytes, and decompresses wherever a zstd frame seems to begin.
 
 use futures::TryStreamExt as _;
 use memchr::memmem;
@@ -97,7 +98,7 @@ impl<'a> SecretSearch<'a> {
     }
 }
 
-/// Moves `window` on to `piece`, keeping enough for a secret that lies across the border; says whether it holds one.
+/// Advances `window` to `piece`, keeping enough bytes for a secret that spans both; returns whether it holds a secret.
 fn slide(window: &mut Vec<u8>, piece: &[u8], secrets: &[&[u8]]) -> bool {
     let overlap = secrets
         .iter()

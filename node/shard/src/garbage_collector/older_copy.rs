@@ -1,5 +1,5 @@
-//! A catalog that was restored from an older copy deletes nothing that only the newer one knows; one that goes on where it
-//! was, after a crash at any step, deletes its orphans.
+//! Tests that a catalog restored from an older copy deletes nothing that only the newer copy knows, and that a catalog
+//! resumed after a crash at any step deletes its orphans.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::trace_index::UNCOVERED_MAX;
 /// A snapshot of a node's disk and bucket.
 struct Moment {
     catalog: Vec<u8>,
-    /// Up to where its log goes.
+    /// The end of its log.
     log_end: u64,
     bucket: InMemory,
     now: RingTime,

@@ -1,4 +1,4 @@
-//! Orphans go, everything else stays, whatever a listing says.
+//! Tests that orphans are deleted and nothing else is, whatever a listing returns.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,7 +71,7 @@ proptest! {
     }
 }
 
-/// An object nobody names.
+/// Uploads an object that the catalog does not name.
 async fn orphan(fixture: &Fixture, of: &str) -> String {
     let object = ObjectId(fixture.names.next());
     fixture.announce(object).await;

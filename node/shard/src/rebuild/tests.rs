@@ -16,7 +16,7 @@ use crate::retention::Retention;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Spans of two tenants; first an upload of the same range that nobody names?
+    /// Flushes spans of two tenants, optionally after an orphaned upload of the same range.
     Flush {
         twice: bool,
         both: bool,

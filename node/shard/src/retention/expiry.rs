@@ -14,7 +14,7 @@ use catalog::{CatalogView, RingTime};
 pub struct Expired {
     /// The oldest by their latest span, of all tenants.
     pub ids: Vec<BlockId>,
-    /// How many more are past their time.
+    /// How many more have expired.
     pub left: usize,
 }
 

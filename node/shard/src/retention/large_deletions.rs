@@ -11,22 +11,22 @@ use model::TenantId;
 
 use catalog::{CatalogView, RingTime};
 
-/// A run that drops more than one of so many blocks of a tenant is a large one.
+/// A run that drops more than one in this many of a tenant's blocks is a mass deletion.
 const LARGE_PART: usize = 5;
 /// An expiry is normal if it is no older than this plus the interval between runs.
 const LATE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// Blocks of a tenant that are past their time and were not an hour ago.
+/// Blocks of a tenant that have expired at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LargeDrop {
     pub tenant: TenantId,
-    /// How many.
+    /// The number of expired blocks.
     pub due: usize,
     /// The tenant's total number of blocks.
     pub blocks: usize,
 }
 
-/// The tenants of which a run now, `interval` after the last one, would forget a large part.
+/// The tenants that would lose a large part of their blocks in a run now, `interval` after the last one.
 pub fn large_drops(
     view: &CatalogView,
     retention_of: &dyn Fn(&TenantId) -> Duration,

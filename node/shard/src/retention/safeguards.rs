@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use super::large_deletions::LargeDrop;
 use catalog::RingTime;
 
-/// Ring time may be behind by as much as it takes to move on, whatever the settings say.
+/// The minimum tolerance between the clocks, whatever the settings say: ring time advances only in steps.
 const DIFFERENCE_MIN: Duration = Duration::from_secs(60);
 
 /// Why nothing is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Safeguard {
-    /// Ring time jumped and has not gone on calmly for long enough. Goes off by itself.
+    /// Ring time jumped and has not advanced steadily for long enough since. Clears by itself.
     #[error("ring time has jumped and is not trusted yet")]
     TimeUntrusted,
     /// This node's wall clock moved against its monotonic clock. Stays on until the node restarts.
@@ -28,7 +28,6 @@ pub enum Safeguard {
     /// This node's wall clock disagrees with the ring's time, so one of them is wrong. Clears when they agree again.
     #[error("the wall clock and ring time differ by {by:?}")]
     ClocksDiffer {
-        /// How far.
         by: Duration,
         /// Whether the wall clock is ahead of ring time.
         is_ahead: bool,
@@ -36,19 +35,17 @@ pub enum Safeguard {
     /// The store has not been compared with the catalog since this node took over its maintenance.
     #[error("the object store was not looked through yet")]
     NotSurveyed,
-    /// The store holds objects that the catalog should know and does not. Goes off when they are gone.
+    /// The store holds objects that the catalog should know and does not. Clears when they are gone.
     #[error(
         "the object store holds {unknown} objects of this cluster that its catalog has never heard of, so the data directory \
          seems to be older than they are"
     )]
     OlderCopy {
-        /// How many.
         unknown: u64,
     },
-    /// The catalog names objects that are not in the store. Goes off when they are back, or named no more.
+    /// The catalog names objects that are not in the store. Clears when they are back or no longer named.
     #[error("the catalog names {lost} objects that are not in the object store")]
     Lost {
-        /// How many.
         lost: u64,
     },
 }
@@ -58,12 +55,12 @@ pub enum Safeguard {
 pub struct Safeguards {
     clock: Arc<dyn Clock>,
     jump_max: Duration,
-    /// Wall clock at the start of the monotonic clock, as of when this was made.
+    /// The wall clock at the monotonic clock's zero, measured at creation.
     origin_unix_nanos: i128,
     jumped: Mutex<Option<Duration>>,
-    /// Objects that the catalog did not know when the store was last looked through. `None` before the first time.
+    /// Unknown objects at the last survey of the store; `None` before the first.
     unknown: Mutex<Option<u64>>,
-    /// Tenants of which much would be forgotten at once, and since when by the monotonic clock.
+    /// Tenants with a delayed mass deletion, and since when on the monotonic clock.
     held_back: Mutex<BTreeMap<TenantId, Duration>>,
 }
 
@@ -77,7 +74,7 @@ impl std::fmt::Debug for Safeguards {
 }
 
 impl Safeguards {
-    /// Compares the clocks from now on; a jump beyond `jump_max` in sum is one.
+    /// Compares the clocks from now on. A total drift beyond `jump_max` counts as a jump.
     pub fn new(clock: Arc<dyn Clock>, jump_max: Duration) -> Self {
         Self {
             origin_unix_nanos: origin(&*clock),
@@ -89,7 +86,7 @@ impl Safeguards {
         }
     }
 
-    /// The store was looked through and holds so many objects that the catalog should know and does not.
+    /// Records a survey of the store that found `unknown` objects that the catalog should know.
     pub fn surveyed(&self, unknown: u64) {
         *self.unknown.lock() = Some(unknown);
     }
@@ -127,7 +124,7 @@ impl Safeguards {
         }
     }
 
-    /// Whether ages may be acted on.
+    /// Whether the clocks can be trusted for deleting by age.
     pub fn check(&self, now: RingTime) -> Result<(), Safeguard> {
         match self.clock_fault(now) {
             Some(fault) => Err(fault),

@@ -190,7 +190,7 @@ fn a_wall_clock_that_jumps_holds_until_the_node_restarts() {
         let moved = Duration::from_secs(seconds.unsigned_abs());
         let expected = Safeguard::ClockJumped { moved };
         assert_eq!(run().err(), is_held.then_some(expected), "{seconds}");
-        // Coming back does not help: which of the two was right?
+        // Moving the clock back does not clear the safeguard: either reading may have been the right one.
         clock.jump_to(before);
         clock.advance(Duration::from_nanos(minute));
         assert_eq!(run().err(), is_held.then_some(expected));

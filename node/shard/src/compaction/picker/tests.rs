@@ -1,4 +1,4 @@
-//! The choice alone: hand-made records, merges that only add up.
+//! Tests the policy alone, with synthetic records and merges that only add up sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
