@@ -39,11 +39,10 @@ pub enum Command {
         /// Its only block.
         record: Box<BlockRecord>,
     },
-    /// Blocks that are no longer wanted. Those that are gone already are ignored.
+    /// Removes blocks. Blocks that are already gone are ignored.
     Delete {
-        /// Which.
         ids: Vec<BlockId>,
-        /// Why; for the log.
+        /// Informational.
         reason: DeleteReason,
     },
     /// A new merged trace-id index, and old ones that it makes superfluous. Either may be left out.
@@ -54,19 +53,20 @@ pub enum Command {
         /// The uploaded index.
         new: Option<TraceIndexRecord>,
     },
-    /// The object is about to be uploaded: from here on until it is named it is this cluster's to delete.
+    /// Declares that the object is about to be uploaded. If it never enters the catalog, the garbage collector may
+    /// delete it.
     Announce {
-        /// Which; not named yet.
+        /// Must not be in the catalog yet.
         object: ObjectId,
     },
-    /// Announced objects that nobody can name any more and that are not in the bucket. Others are ignored.
+    /// Withdraws announcements of objects that are too old to be added and are not in the bucket. Other objects are
+    /// ignored.
     Withdraw {
-        /// Which.
         objects: Vec<ObjectId>,
     },
-    /// The object is deleted from the bucket.
+    /// Records that the object was deleted from the bucket.
     ForgetObject {
-        /// Which; must be pending.
+        /// Must be pending deletion.
         object: ObjectId,
     },
 }
@@ -96,7 +96,7 @@ pub struct Change {
 /// Why a command was refused. Nothing changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CatalogError {
-    /// Not open, or retired.
+    /// The generation is not open, or was retired.
     #[error("generation {group} is not covered by the catalog")]
     UnknownGroup { group: GroupKey },
     /// Another leader flushed, or this retries an accepted flush: check the watermark.
@@ -106,7 +106,6 @@ pub enum CatalogError {
         watermark: LogIndex,
         from: LogIndex,
     },
-    /// Covers nothing.
     #[error("empty range ({from}, {to}]")]
     EmptyRange { from: LogIndex, to: LogIndex },
     /// The generation still has entries outside blocks.
@@ -119,13 +118,12 @@ pub enum CatalogError {
     /// The upload took so long that the object may have been collected.
     #[error("object {} was named {age_nanos} ns ago", object.0)]
     NameTooOld { object: ObjectId, age_nanos: u64 },
-    /// A block to be replaced is gone: another compaction or retention was faster.
+    /// A block to be replaced was removed by another compaction or by retention.
     #[error("block {id} is not there")]
     NoSuchBlock { id: BlockId },
     /// The catalog has changed since an imported block was checked against it.
     #[error("the catalog has changed since revision {revision}")]
     Stale { revision: u64 },
-    /// A replacement of nothing.
     #[error("nothing to replace")]
     NothingToReplace,
     /// A replacement that would move spans between tenants.
@@ -137,16 +135,16 @@ pub enum CatalogError {
     /// An object id that is in use, or used twice.
     #[error("object {} is known already", object.0)]
     DuplicateObject { object: ObjectId },
-    /// A block in an object that the command does not bring.
+    /// A block's object is not part of the command.
     #[error("object {} is not part of the command", object.0)]
     UnknownObject { object: ObjectId },
     /// An object that no block is in.
     #[error("object {} has no blocks", object.0)]
     UnusedObject { object: ObjectId },
-    /// Numbers that contradict each other.
+    /// The fields of the record contradict each other.
     #[error("the record of block {id} contradicts itself")]
     Implausible { id: BlockId },
-    /// A trace-id index to be replaced is gone: somebody else was faster.
+    /// A trace-id index to be replaced was removed by a concurrent change.
     #[error("trace index {} is not there", object.0)]
     NoSuchIndex { object: ObjectId },
     /// A trace-id index of a tenant that has no blocks.
@@ -158,10 +156,10 @@ pub enum CatalogError {
     /// No room for more trace-id indexes of a tenant.
     #[error("tenant {tenant} would have more than {indexes_max} trace indexes")]
     TooManyIndexes { tenant: TenantId, indexes_max: usize },
-    /// Not waiting for its deletion.
+    /// The object is not pending deletion.
     #[error("object {} is not to be deleted", object.0)]
     NotPending { object: ObjectId },
-    /// A query may still read it.
+    /// A query may still read the object.
     #[error("object {} must be kept until {not_before_unix_nanos}", object.0)]
     TooEarly {
         object: ObjectId,

@@ -1,9 +1,8 @@
-//! The bytes of commands and of the whole catalog: a format byte, then protobuf fields without a schema file.
+//! The encoding of commands and of the whole catalog: a format byte, then protobuf fields without a schema file.
 //!
-//! Fields are only ever added, with new numbers; a reader passes over those it does not know, so a newer leader may
-//! send an older follower more than it needs. A change of meaning gets a new command, and the ring's feature level
-//! keeps it from being proposed before every node knows it. Equal values have equal bytes: fields are written in order
-//! and maps are sorted.
+//! Fields are only added, with new numbers, and a reader skips unknown ones, so a newer leader can replicate to an
+//! older follower. A change of meaning gets a new command, which the ring's feature level keeps from being proposed
+//! before every node knows it. Equal values have equal bytes: fields are written in order and maps are sorted.
 
 use std::sync::Arc;
 
@@ -22,7 +21,6 @@ const FORMAT: u8 = 1;
 type Result<T> = std::result::Result<T, DecodeError>;
 
 impl Command {
-    /// The command as it is proposed.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         match self {
@@ -87,7 +85,6 @@ impl Command {
         out
     }
 
-    /// The reverse of [`Command::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut command = None;
         each_field(fields_of(FORMAT, bytes)?, |entry| {
@@ -236,7 +233,6 @@ fn get_put_index(bytes: &[u8]) -> Result<Command> {
     })
 }
 
-/// The whole catalog.
 pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
     let mut out = vec![FORMAT];
     write_varint_field(&mut out, 1, view.revision);
@@ -352,7 +348,7 @@ fn get_pending(bytes: &[u8]) -> Result<PendingObject> {
     })
 }
 
-// The parts. A message's fields are numbered from 1 in the order of the struct.
+// Nested messages. Fields are numbered from 1 in the order of the struct.
 
 fn put_group(out: &mut Vec<u8>, group: GroupKey) {
     write_varint_field(out, 1, u64::from(group.shard.0));

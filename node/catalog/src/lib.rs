@@ -12,10 +12,10 @@
 //!   otherwise nothing changes.
 //! - **Nothing is deleted while it may be read.** An object leaves the catalog when no block is in it any more, and is
 //!   then listed for deletion not before [`DELETE_GRACE_NANOS`] later. It is forgotten only after that.
-//! - **An index is only an index.** Merged trace-id indexes are objects of a tenant beside its blocks. They come, go and are
-//!   replaced without a block being any more or less visible, and leave with the tenant's last block.
-//! - **Names do not wait.** A flush whose object was named more than [`NAME_AGE_MAX_NANOS`] ago is refused. The collector
-//!   of orphans deletes objects of twice that age that are not in the catalog, so it can never race a slow upload.
+//! - **Indexes do not affect visibility.** Merged trace-id indexes are objects of a tenant beside its blocks. Adding,
+//!   replacing or removing one changes no block. They are removed with the tenant's last block.
+//! - **Object names expire.** A flush whose object was named more than [`NAME_AGE_MAX_NANOS`] ago is refused. The
+//!   garbage collector deletes only orphans of twice that age, so it never races a slow upload.
 //! - **Announced before uploaded.** Every object is announced here first, after its content was complete. So an object
 //!   in the bucket that was never announced was not uploaded under this catalog, but perhaps under a newer copy of it,
 //!   and the collector leaves it alone (`shard::garbage_collector`).
@@ -49,13 +49,14 @@ use seeded_bugs::SeededBug;
 pub const DELETE_GRACE_NANOS: u64 = 3_600 * NANOS_PER_SECOND;
 /// How old the name of a flushed object may be. Half of the garbage collector's grace period.
 pub const NAME_AGE_MAX_NANOS: u64 = 12 * 3_600 * NANOS_PER_SECOND;
-/// Most blocks a catalog holds: about 300 MB of state, far beyond where older records should have been folded away.
+/// Most blocks in a catalog: about 300 MB of state, far more than compaction should leave.
 pub const BLOCKS_MAX: usize = 1_000_000;
-/// Most trace-id indexes of one tenant: each costs a lookup one small read. Sizes double from one to the next, so twenty are
-/// many.
+/// Most trace-id indexes of one tenant: each costs a lookup one small read. Sizes double from one to the next, so a
+/// tenant rarely has twenty.
 pub const TRACE_INDEXES_MAX: usize = 64;
-/// Most announced objects that were not named. Flushes that succeed leave none, so these are failed uploads of a day; beyond
-/// it the oldest is forgotten, and its object, if there is one, is unknown: nothing is deleted until somebody has looked.
+/// Most announced objects that are not in the catalog. Successful flushes leave none, so these are a day's failed
+/// uploads. Beyond the limit the oldest announcement is dropped. Its object, if it exists, then counts as unknown,
+/// which stops deletions until an operator has checked.
 pub const ANNOUNCED_MAX: usize = 10_000;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
@@ -63,14 +64,13 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 /// One generation of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
-    /// The shard.
     pub shard: ShardId,
     pub generation: Generation,
 }
 
 impl GroupKey {
-    /// Whether traces of a former generation may go on in this one: it is a later one of the same shard, or of one that was
-    /// split off, which has a higher number and began above the generation of the whole. Of others it may say so too.
+    /// Whether traces of the generation `former` may continue in this one: a later generation of the same shard, or of
+    /// a shard that was split off, which has a higher id and starts at a higher generation. May give false positives.
     pub fn may_follow(self, former: GroupKey) -> bool {
         self.generation > former.generation && self.shard >= former.shard
     }
@@ -87,18 +87,17 @@ impl fmt::Display for GroupKey {
 pub struct RingTime {
     /// Nanoseconds since the Unix epoch, never going backwards.
     pub unix_nanos: u64,
-    /// `false` after a jump: then ages prove nothing, nothing may be deleted for its age, and names are not judged.
+    /// `false` after a clock jump: nothing may then be deleted for its age, and the age of object names is not checked.
     pub is_trusted: bool,
 }
 
-/// The catalog's owner's side: the only place where it changes.
+/// The mutable catalog, owned by the ring's state machine.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Catalog {
     view: Arc<CatalogView>,
 }
 
 impl Catalog {
-    /// No groups, no blocks.
     pub fn new() -> Self {
         Self::default()
     }
@@ -108,7 +107,7 @@ impl Catalog {
         &self.view
     }
 
-    /// Starts to cover a generation's log, from its beginning. Says whether it was new.
+    /// Starts to cover a generation's log from its beginning. Returns whether the generation was new.
     pub fn open_group(&mut self, group: GroupKey) -> bool {
         if self.view.watermarks.contains_key(&group) {
             return false;
@@ -128,7 +127,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Takes one command, or refuses it and changes nothing.
+    /// Applies a command, or refuses it and changes nothing.
     pub fn apply(&mut self, command: Command, now: RingTime) -> Result<Change, CatalogError> {
         match command {
             Command::AddBlock {
@@ -332,7 +331,7 @@ impl Catalog {
         })
     }
 
-    /// Everything that must be true of blocks that are to be added; `leaving` make room for them.
+    /// Validates blocks that are to be added. The `leaving` blocks do not count towards the limit.
     fn check_new(&self, objects: &[ObjectRecord], records: &[BlockRecord], leaving: usize) -> Result<(), CatalogError> {
         let view = &*self.view;
         check_room(view.tenant_of.len() - leaving, records.len())?;
@@ -362,8 +361,8 @@ impl Catalog {
         }
     }
 
-    /// Adds the records of another catalog, or of a part of one; existing records are unchanged. For a catalog that is
-    /// put together from the object store, before anybody uses it. Says how many blocks were new.
+    /// Adds the records of another catalog, or of a part of one; existing records are unchanged. Used to rebuild a
+    /// catalog from the object store before it is in use. Returns the number of new blocks.
     ///
     /// Errors: [`CatalogError::Full`], and nothing changed.
     pub fn absorb(&mut self, part: &CatalogView) -> Result<usize, CatalogError> {
@@ -413,7 +412,7 @@ impl Catalog {
         Ok(new)
     }
 
-    /// The state to change, under the next revision. Readers keep their snapshots.
+    /// Copy-on-write access that advances the revision. Readers keep their snapshots.
     fn edit(&mut self) -> &mut CatalogView {
         let view = Arc::make_mut(&mut self.view);
         view.revision += 1;
@@ -425,7 +424,7 @@ impl Catalog {
         Self { view: Arc::new(view) }
     }
 
-    /// The ring's time was put back to `now`: a pending deletion waits no longer than if it had begun now.
+    /// Called after ring time was reset to `now`: no pending deletion waits longer than if it had begun now.
     pub fn wait_anew(&mut self, now: RingTime) {
         let latest = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
         if self
@@ -441,12 +440,11 @@ impl Catalog {
         }
     }
 
-    /// All of it as bytes; equal catalogs have equal bytes.
+    /// Equal catalogs have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         encoding::encode_view(&self.view)
     }
 
-    /// The reverse of [`Catalog::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Ok(Self {
             view: Arc::new(encoding::decode_view(bytes)?),
@@ -498,7 +496,7 @@ fn insert(
     added
 }
 
-/// Takes blocks out that are there; objects that nobody needs any more wait for their deletion.
+/// Removes those of the blocks that exist. Objects without blocks become pending deletions.
 fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
     let mut removed = 0;
     for id in ids {
@@ -530,7 +528,7 @@ fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
     removed
 }
 
-/// An object that nobody needs any more waits for its deletion.
+/// Makes an unneeded object a pending deletion.
 fn put_aside(pending: &mut BTreeMap<ObjectId, PendingObject>, object: Arc<ObjectRecord>, now: RingTime) {
     let not_before_unix_nanos = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
     pending.insert(

@@ -11,7 +11,7 @@ use super::GroupKey;
 /// A block that ends this much later than it was stored has spans with impossible times.
 pub const AHEAD_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
-/// Names an object in the bucket for ever. A version 7 UUID, so its name says when it was made.
+/// The unique id of an object in the bucket. A version 7 UUID, so it includes its creation time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ObjectId(pub BlockId);
 
@@ -20,7 +20,6 @@ pub struct ObjectId(pub BlockId);
 pub struct ByteRange {
     /// First byte.
     pub offset: u64,
-    /// How many.
     pub length: u64,
 }
 
@@ -63,7 +62,7 @@ pub struct ObjectRecord {
 pub enum SplitTraces {
     /// These, sorted. May name traces that are not split after all.
     Listed(Arc<[TraceId]>),
-    /// Too many to list: every trace of the block has to be looked for in the others.
+    /// Too many to list: every trace of the block may be split.
     All,
 }
 
@@ -73,11 +72,12 @@ impl Default for SplitTraces {
     }
 }
 
-/// The times and hashes of a block, by which it is chosen for a window or beside another block without being opened. Empty for blocks of releases that
-/// did not write it: then it may be anything that the other numbers of the record allow.
+/// The times and hashes that a block covers, for pruning without opening it. Empty for blocks of releases that did not
+/// write it; the other fields of the record then give the bounds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BlockExtent {
-    /// When its spans count ([`model::SpanTimes`]); empty: from its earliest to its latest.
+    /// The times that its spans cover ([`model::SpanTimes`]); if empty, the whole range from its earliest to its
+    /// latest.
     pub times: TimeCoverage,
     /// Times of the blocks that the traces in [`BlockRecord::split_traces`] are shared with. `None`: not known.
     pub shared_times: Option<TimeCoverage>,
@@ -110,7 +110,7 @@ impl BlockExtent {
 /// One tenant's spans in one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockRecord {
-    /// Names the block for ever.
+    /// Never reused.
     pub id: BlockId,
     pub tenant: TenantId,
     /// The object it is in.
@@ -123,9 +123,8 @@ pub struct BlockRecord {
     pub index: ByteRange,
     /// Bytes of the row groups, as counted by compaction and quotas.
     pub bytes: u64,
-    /// How many spans.
     pub spans: u64,
-    /// How many distinct traces.
+    /// Distinct traces.
     pub traces: u64,
     /// Start of its earliest span.
     pub min_unix_nanos: u64,
@@ -137,7 +136,6 @@ pub struct BlockRecord {
     pub level: u8,
     /// The traces that must be joined with other blocks.
     pub split_traces: SplitTraces,
-    /// By which it is chosen without being opened.
     pub extent: BlockExtent,
     /// Which entries it covers; `None` for merged blocks. Set by the catalog.
     pub source: Option<LogRange>,
@@ -145,12 +143,12 @@ pub struct BlockRecord {
     pub created_unix_nanos: u64,
 }
 
-/// A merged trace-id index over many blocks of one tenant. Which blocks stands in the object: those of them that have left
-/// the catalog are ignored, and those that came later are asked one by one.
+/// A merged trace-id index over many blocks of one tenant. The object lists the blocks. Lookups ignore those that have
+/// left the catalog, and read newer blocks one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceIndexRecord {
     pub tenant: TenantId,
-    /// The object it is. Its `footer` goes from the start of the index's directory to the end of the object.
+    /// Its `footer` extends from the start of the index's directory to the end of the object.
     pub object: ObjectRecord,
     /// How many blocks it was made of.
     pub blocks: u32,
@@ -159,7 +157,7 @@ pub struct TraceIndexRecord {
 }
 
 impl TraceIndexRecord {
-    /// Whether its numbers agree with each other.
+    /// Whether its fields are consistent.
     pub(super) fn is_plausible(&self) -> bool {
         let footer = self.object.footer;
         self.blocks > 0 && footer.length > 0 && footer.end() == Some(self.object.bytes)
@@ -167,7 +165,7 @@ impl TraceIndexRecord {
 }
 
 impl BlockRecord {
-    /// When its spans count.
+    /// The times that its spans cover.
     pub fn times(&self) -> TimeCoverage {
         match self.extent.times.is_empty() {
             true => TimeCoverage::of(self.min_unix_nanos, self.max_unix_nanos),
@@ -183,8 +181,8 @@ impl BlockRecord {
         }
     }
 
-    /// Near which times parts of its traces may be in other blocks. Without an extent, one span with a wrong clock would be
-    /// near everything, so only the last day counts.
+    /// The times near which other blocks may hold parts of its traces. Without an extent only the last day counts,
+    /// because one span with a wrong clock would make the block a neighbour of all others.
     fn with_joined_times<T>(&self, look: impl FnOnce(&[(u64, u64)]) -> T) -> T {
         if !self.extent.times.is_empty() {
             return look(self.extent.times.intervals());
@@ -193,7 +191,7 @@ impl BlockRecord {
         look(&[(self.min_unix_nanos.max(last_day), self.max_unix_nanos)])
     }
 
-    /// Whether any of its spans may lie so close to one of these times that a query brings their traces together.
+    /// Whether any of its spans may be close enough to these times for a query to join their traces.
     pub fn is_joined_with(&self, times: &TimeCoverage) -> bool {
         self.with_joined_times(|own| are_near(own, times.intervals(), JOINED_WITHIN_NANOS))
     }
@@ -206,8 +204,8 @@ impl BlockRecord {
         }
     }
 
-    /// Whether a query may have to bring together traces of both: they lie close enough, and one lists traces that it shares
-    /// with blocks of the other's time.
+    /// Whether a query may have to join traces of both blocks: they are close enough in time, and one lists traces that
+    /// it shares with blocks of the other's time.
     pub fn may_share_traces(&self, other: &Self) -> bool {
         let lists = |one: &Self, other: &Self| match (&one.split_traces, &one.extent.shared_times) {
             (SplitTraces::Listed(traces), _) if traces.is_empty() => false,
@@ -229,8 +227,8 @@ impl BlockRecord {
         self.max_unix_nanos > self.created_unix_nanos.saturating_add(AHEAD_NANOS)
     }
 
-    /// From when on its age counts: its latest span's end, or when it became visible if that end is impossible. Otherwise
-    /// one span with a wrong clock would keep its block for ever.
+    /// The time from which retention counts: its latest span's end, or when it became visible if that end is
+    /// impossible. Otherwise one span with a wrong clock would keep its block for ever.
     pub fn ages_from_unix_nanos(&self) -> u64 {
         if self.is_ahead() {
             self.created_unix_nanos
@@ -244,7 +242,7 @@ impl BlockRecord {
         self.min_trace <= *trace && *trace <= self.max_trace
     }
 
-    /// Whether its numbers agree with each other. A record that fails this was not made by a block writer.
+    /// Whether its fields are consistent, as they are in every record that a block writer made.
     pub(super) fn is_plausible(&self) -> bool {
         self.spans > 0
             && self.traces > 0

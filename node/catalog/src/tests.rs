@@ -537,7 +537,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the test keeps beside the catalog: which entries have ever been covered, and which spans each tenant has.
+/// The reference model: which entries were ever covered, and which spans each tenant has.
 #[derive(Default)]
 struct Model {
     now: u64,
@@ -826,7 +826,7 @@ fn a_trace_index_comes_is_replaced_and_goes_with_the_last_block() {
     assert!(catalog.view().knows_object(object_id(50)));
     assert_eq!(catalog.view().trace_indexes_of(&tenant(2)).count(), 0);
 
-    // What is refused changes nothing.
+    // A refused command changes nothing.
     let before = catalog.clone();
     let contradicting = TraceIndexRecord {
         blocks: 0,
@@ -946,8 +946,8 @@ fn catalogs_of_earlier_programs_open() {
     assert_eq!(announced.view().announced().collect::<Vec<_>>(), names);
 }
 
-/// What the ring's log holds of the catalog, one line per command; a new kind of command gets a new line.
-/// `WRITE_TESTDATA=1` writes the file where there is none.
+/// The catalog commands in the ring's log, one per line; a new kind of command gets a new line. `WRITE_TESTDATA=1`
+/// writes the file if it is missing.
 #[test]
 fn commands_of_version_1_are_read_and_written_for_ever() {
     let all_split = match merge(&[101, 201], 3, 1) {

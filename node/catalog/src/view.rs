@@ -1,4 +1,4 @@
-//! The catalog as readers see it: a value that never changes, with a revision to compare by.
+//! An immutable snapshot of the catalog, identified by its revision.
 //!
 //! A change copies the outer maps and the blocks of the tenants it touches, not those of others; records are shared.
 
@@ -32,7 +32,7 @@ pub struct CatalogView {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct LiveObject {
     pub(super) record: Arc<ObjectRecord>,
-    /// How many.
+    /// The number of blocks in it.
     pub(super) blocks: usize,
 }
 
@@ -46,14 +46,13 @@ pub struct TenantBlocks {
 /// An object that is no longer needed and may be deleted from some time on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PendingObject {
-    /// Which.
     pub object: Arc<ObjectRecord>,
     /// Ring time before which a query may still read it.
     pub not_before_unix_nanos: u64,
 }
 
 impl CatalogView {
-    /// Whether something is, or may still be, in the object store by the catalog's account.
+    /// Whether the catalog knows of any object that is, or may still be, in the object store.
     pub fn names_objects(&self) -> bool {
         !(self.objects.is_empty() && self.pending.is_empty() && self.index_tenants.is_empty())
     }
@@ -83,12 +82,10 @@ impl CatalogView {
         self.tenants.get(tenant).into_iter().flat_map(|blocks| blocks.iter())
     }
 
-    /// A block by its id.
     pub fn block(&self, id: BlockId) -> Option<&Arc<BlockRecord>> {
         self.tenants.get(self.tenant_of.get(&id)?)?.blocks.get(&id)
     }
 
-    /// How many blocks there are.
     pub fn block_count(&self) -> usize {
         self.tenant_of.len()
     }
@@ -122,7 +119,6 @@ impl CatalogView {
         blocks.into_iter().flat_map(|blocks| blocks.indexes.values())
     }
 
-    /// How many merged trace-id indexes there are.
     pub fn trace_index_count(&self) -> usize {
         self.index_tenants.len()
     }
@@ -163,7 +159,7 @@ impl CatalogView {
         part
     }
 
-    /// A catalog of one object and the blocks in it. Blocks that name another object, or none at all, make none.
+    /// A catalog of one object and its blocks; `None` if there are no blocks or one refers to another object.
     pub fn of_object(object: ObjectRecord, records: Vec<BlockRecord>) -> Self {
         let mut part = Self::default();
         let id = object.id;
@@ -176,7 +172,7 @@ impl CatalogView {
         part
     }
 
-    /// A catalog that knows nothing but that these objects may be in the bucket.
+    /// A catalog that holds only announcements of these objects.
     pub fn of_announced(objects: impl IntoIterator<Item = ObjectId>) -> Self {
         Self {
             announced: objects.into_iter().collect(),
@@ -250,7 +246,6 @@ impl TenantBlocks {
         self.blocks.values()
     }
 
-    /// How many.
     pub fn len(&self) -> usize {
         self.blocks.len()
     }

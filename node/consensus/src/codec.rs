@@ -1,9 +1,9 @@
 //! The binary encoding of Raft's state on disk and of its messages. openraft's types are never serialised by anyone
 //! else.
 //!
-//! Everything is little-endian. Each form opens with a format byte; a reader that meets a newer one says so instead of
-//! guessing. Integrity is the carrier's: the log checks every record, [`crate::snapshot`] its files, the transport its
-//! frames. Still, no bytes make this code panic or allocate more than their own length.
+//! Everything is little-endian. Each form opens with a format byte; a reader that meets a newer one fails instead of
+//! guessing. Checksums are elsewhere: the log checks every record, [`crate::snapshot`] its files, the transport its
+//! frames. Still, no input makes this code panic or allocate more than its own length.
 //!
 //! ```text
 //! log id      next u64 (position counted from 1, 0 = none) | term u64 | node u64
@@ -54,7 +54,6 @@ pub enum CodecError {
     /// Written by a newer program.
     #[error("format {found} is newer than {FORMAT}")]
     Format {
-        /// The format byte.
         found: u8,
     },
     /// A tag that no version wrote.
@@ -62,7 +61,6 @@ pub enum CodecError {
     Tag {
         /// The name of the tagged type.
         what: &'static str,
-        /// The tag.
         found: u8,
     },
     /// A list of voters that Raft cannot work with.
@@ -76,7 +74,7 @@ pub enum CodecError {
     OtherGroup,
 }
 
-/// A vote as the log keeps it.
+/// Encodes a vote for the WAL.
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     let mut out = BytesMut::with_capacity(18);
     out.put_u8(FORMAT);
@@ -93,7 +91,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
     Ok(vote)
 }
 
-/// A log id as the log keeps it beside a commit or purge position, which to the log are only numbers.
+/// Encodes the log id that is stored with a commit or purge position; the WAL itself knows only indexes.
 pub(crate) fn encode_log_id(log_id: &LogId) -> Bytes {
     let mut out = BytesMut::with_capacity(25);
     out.put_u8(FORMAT);
@@ -110,7 +108,7 @@ pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<LogId, CodecError> {
     Ok(log_id)
 }
 
-/// The bytes of one entry as the log keeps them.
+/// Encodes an entry for the WAL.
 pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     let (kind, data) = entry_parts(entry);
     let mut out = BytesMut::with_capacity(ENTRY_HEADER_BYTES + data.len());
@@ -173,7 +171,7 @@ pub(crate) fn entry_from_parts(log_id: LogId, kind: u8, data: Bytes) -> Result<E
     Ok(Entry::new(log_id, payload))
 }
 
-/// A snapshot as file and as message: one checksum over all of it.
+/// Encodes a snapshot for its file and for transfer, with one checksum over all of it.
 pub(crate) fn encode_snapshot(group: GroupId, meta: &SnapshotMeta, state: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(state.len() + 128);
     out.put_slice(SNAPSHOT_MAGIC);

@@ -27,7 +27,7 @@ pub enum Kind {
     Unavailable,
     /// Repair from a peer: bytes that were durable cannot be trusted any more.
     Corrupt,
-    /// Stop: this group is closed here, another owner took over.
+    /// Stop: the group is closed on this node, and another owner took over.
     Fenced,
     /// A bug, or a disk that failed; the group has stopped.
     Internal,
@@ -39,14 +39,14 @@ pub enum ConsensusError {
     /// More bytes than one entry may have.
     #[error("entry of {bytes} bytes exceeds the maximum of {bytes_max}")]
     EntryTooLarge { bytes: usize, bytes_max: usize },
-    /// The group has as many bytes waiting to be committed as it may.
+    /// The group's budget of uncommitted bytes is used up.
     #[error("group {group} has {in_flight_bytes} of {bytes_max} bytes in flight")]
     GroupThrottled {
         group: GroupId,
         in_flight_bytes: usize,
         bytes_max: usize,
     },
-    /// All groups of the node together have.
+    /// The node's budget of uncommitted bytes is used up.
     #[error("node has {in_flight_bytes} of {bytes_max} bytes in flight")]
     NodeThrottled { in_flight_bytes: usize, bytes_max: usize },
     /// The log has no room or its queue is full.
@@ -55,13 +55,12 @@ pub enum ConsensusError {
     /// Another member leads, or the leader is unknown (`None`).
     #[error("group {group} is led by {leader:?}")]
     NotLeader { group: GroupId, leader: Option<NodeId> },
-    /// The leader changed while the entry was under way: it may be committed or void.
+    /// The leader changed while the entry was in flight; it may or may not be committed.
     #[error("group {group} lost its leader while the entry was under way")]
     OutcomeUnknown { group: GroupId, leader: Option<NodeId> },
-    /// A majority could not be asked.
+    /// No majority could be reached.
     #[error("group {group} has no majority")]
     NoQuorum { group: GroupId },
-    /// Something that was awaited did not come in time.
     #[error("group {group}: {awaited} did not happen within {within:?}")]
     TimedOut {
         group: GroupId,
@@ -82,10 +81,10 @@ pub enum ConsensusError {
     /// The change of members was refused.
     #[error("change of members of group {group} was refused")]
     Members { group: GroupId, source: Source },
-    /// A leader would take its own vote.
+    /// The change would remove the leader from the voters.
     #[error("the leader of group {group} hands over before it loses its vote")]
     OwnVote { group: GroupId },
-    /// Entries that were asked for are in blocks by now.
+    /// The requested entries were purged.
     #[error("group {group} has purged entries up to {purged}")]
     Purged { group: GroupId, purged: LogIndex },
     /// Timings that contradict each other.
@@ -94,7 +93,7 @@ pub enum ConsensusError {
     /// A snapshot file could not be read or written.
     #[error("snapshot {path}")]
     Snapshot { path: PathBuf, source: io::Error },
-    /// Entries left the log for a snapshot that is not there any more.
+    /// The log was purged up to a snapshot that is missing.
     #[error("group {group} was purged up to {purged}, its snapshot reaches only {snapshot}")]
     SnapshotMissing {
         group: GroupId,
@@ -104,7 +103,8 @@ pub enum ConsensusError {
     /// Stored bytes cannot be decoded.
     #[error("group {group}: stored bytes do not decode")]
     Codec { group: GroupId, source: CodecError },
-    /// The group's log was damaged: it may have promised a vote or an entry that is gone. It must not take part.
+    /// The group's log is damaged, so a vote or an acknowledged entry may be lost. This member must not take part in
+    /// Raft.
     #[error("group {group} lost its promise: its part of the log is damaged")]
     LostPromise { group: GroupId },
     /// The log failed, and the group stopped.
@@ -116,7 +116,7 @@ pub enum ConsensusError {
 }
 
 impl ConsensusError {
-    /// Whether a proposal that got this answer may be committed all the same, so that a second try must be recognised.
+    /// Whether the proposal may be committed despite this error, so that a retry must be deduplicated.
     pub fn may_have_taken_effect(&self) -> bool {
         matches!(
             self,
@@ -147,7 +147,7 @@ impl ConsensusError {
             Self::Codec { .. } | Self::LostPromise { .. } | Self::SnapshotMissing { .. } => Kind::Corrupt,
             Self::Log { source, .. } => match source.kind() {
                 wal::ErrorKind::Corrupt => Kind::Corrupt,
-                // Also a full log: it was full for openraft, which then stops. `propose` refuses long before.
+                // Includes a full log, on which openraft stops the group. `propose` refuses long before that.
                 _ => Kind::Internal,
             },
             Self::Snapshot { source, .. } if source.kind() == io::ErrorKind::InvalidData => Kind::Corrupt,

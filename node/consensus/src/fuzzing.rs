@@ -1,8 +1,8 @@
 //! Fuzz targets: one per reader of stored or received bytes, for the fuzzer (`fuzz/`) and for the test that replays its
 //! corpus.
 //!
-//! Each takes any bytes, must not panic, and checks a property of the decoded value. Checksums would turn nearly every
-//! mutation away, so they are made right.
+//! Each takes any bytes, must not panic, and checks a property of the decoded value. Checksums are recomputed, since
+//! they would reject nearly every mutation.
 
 use bytes::Bytes;
 use model::{Generation, LogIndex, ShardId};

@@ -2,8 +2,8 @@
 //!
 //! Owned by the caller that opened it through [`crate::Groups`]; clones share it. Invariants:
 //! - [`Group::propose`] answers after the entry is synced on a majority and applied here.
-//! - An error says whether the entry may be committed all the same ([`ConsensusError::may_have_taken_effect`]); then a
-//!   second try needs its own way to be recognised.
+//! - An error says whether the entry may be committed anyway ([`ConsensusError::may_have_taken_effect`]); a retry must
+//!   then be deduplicated by the caller.
 //! - No bytes are accepted without a share of the budgets of the group and the node.
 //! - Entries leave the log only in [`Group::snapshot_and_purge`], and only below a snapshot that is on disk.
 //!
@@ -39,9 +39,9 @@ use crate::state_machine::{Machine, StateMachine};
 
 /// Maximum entry size. The proposer splits longer requests.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
-/// Bytes of proposals a group may have under way.
+/// Most bytes of proposals in flight per group.
 pub const GROUP_IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
-/// Bytes of proposals a node may have under way in all its groups.
+/// Most bytes of proposals in flight in all groups of a node.
 pub const NODE_IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 /// An entry's overhead beyond its data: headers in memory, log and messages. Keeps a flood of empty entries bounded.
 const ENTRY_OVERHEAD_BYTES: usize = 512;
@@ -74,7 +74,7 @@ impl<M> fmt::Debug for Group<M> {
     }
 }
 
-/// A proposal that was handed over in its turn and whose outcome is still open.
+/// A submitted proposal whose outcome is not known yet.
 ///
 /// Cancel: dropping it loses the outcome, not the entry.
 #[derive(Debug)]
@@ -105,12 +105,11 @@ impl<M> Group<M> {
         }
     }
 
-    /// Which group this is.
     pub fn id(&self) -> GroupId {
         self.core.id
     }
 
-    /// The node it lives on.
+    /// This member's node.
     pub fn node(&self) -> NodeId {
         self.core.node
     }
@@ -121,14 +120,14 @@ impl<M: Machine> Group<M> {
     ///
     /// Errors: `Rejected` (larger than [`ENTRY_BYTES_MAX`]), `Throttled` (a budget or the log is full), `NotLeader`,
     /// `Unavailable` (no majority, also on a leader that was just elected and has not heard from one yet; or the leader
-    /// changed while the entry was under way), `Fenced` (closed).
+    /// changed while the entry was in flight), `Fenced` (closed).
     ///
-    /// Cancel: the entry may be committed all the same.
+    /// Cancel: the entry may be committed anyway.
     pub async fn propose(&self, payload: Payload) -> Result<(LogIndex, M::Response), ConsensusError> {
         self.submit(payload).await?.outcome().await
     }
 
-    /// Hands an entry over without waiting for it: entries submitted one after the other are in the log in that order.
+    /// Submits an entry without waiting for its commit. Entries enter the log in the order of submission.
     pub async fn submit(&self, payload: Payload) -> Result<Submitted<M>, ConsensusError> {
         let core = &self.core;
         let bytes = payload.data().len();
@@ -158,8 +157,8 @@ impl<M: Machine> Group<M> {
 
     /// Waits until everything acknowledged before this call is applied here, and returns how far that is.
     ///
-    /// One round to a majority, shared by all calls that are waiting. On a leader that was just elected it also waits
-    /// for the entries of its predecessors.
+    /// Takes one round trip to a majority, shared by all waiting calls. A newly elected leader also waits for the
+    /// entries of its predecessors.
     pub async fn read_index(&self) -> Result<LogIndex, ConsensusError> {
         let core = &self.core;
         let barrier = core
@@ -235,8 +234,8 @@ impl<M: Machine> Group<M> {
         Ok((with_payload.collect(), reached))
     }
 
-    /// Takes a snapshot of the machine if it has anything newer to keep, and lets entries up to `upto` leave the log as
-    /// far as the snapshot covers them. Returns how far the snapshot reaches.
+    /// Takes a snapshot if the machine has newer state, and purges the log up to `upto`, as far as the snapshot covers
+    /// it. Returns the snapshot's index.
     ///
     /// Every member does this for itself. Entries above `upto` but below the snapshot stay readable.
     pub async fn snapshot_and_purge(&self, upto: LogIndex, within: Duration) -> Result<LogIndex, ConsensusError> {
@@ -260,8 +259,8 @@ impl<M: Machine> Group<M> {
         Ok(core.status().snapshot)
     }
 
-    /// [`Group::snapshot_and_purge`] of everything, but only when more than `entries_max` entries were applied since the
-    /// last snapshot; says whether it did. To be called now and then for a group like the ring, whose log nobody reads.
+    /// Takes a snapshot and purges the whole log if more than `entries_max` entries were applied since the last
+    /// snapshot; returns whether it did. Call it periodically for a group whose log is not read, such as the ring.
     pub async fn shorten_log(&self, entries_max: u64, within: Duration) -> Result<bool, ConsensusError> {
         let status = self.status();
         if status.applied.0 - status.snapshot.0.min(status.applied.0) <= entries_max {
@@ -338,16 +337,16 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// The corruption in this member's copy of the log; `None` while every read of it went well. The group may go on
-    /// all the same: a follower seldom reads, and the entry may leave the log before anybody needs it.
+    /// The corruption in this member's copy of the log; `None` while every read succeeded. The group may continue: a
+    /// follower rarely reads, and the entry may be purged before it is needed.
     pub fn damage(&self) -> Option<ConsensusError> {
         let source = self.core.log.failure()?;
         let group = self.core.id;
         (source.kind() == wal::ErrorKind::Corrupt).then_some(ConsensusError::Log { group, source })
     }
 
-    /// Gives leadership away if another voter can take it, and never stands for election again. It votes and keeps the log as
-    /// before.
+    /// Transfers leadership if another voter can take it, and never campaigns again. The member still votes and keeps
+    /// the log.
     pub async fn step_aside(&self, within: Duration) {
         self.core.resign(within).await;
     }

@@ -1,8 +1,8 @@
 //! Multi-Raft: all groups of one node share one log, one directory of snapshots, one budget, one entry point for peers.
 //!
-//! After a restart [`Groups::on_disk`] says which groups this node was a member of; each is opened with a new machine and
-//! comes back as far as it can alone. A group whose log was damaged refuses to open with [`crate::Kind::Corrupt`]: it
-//! may have promised a vote that is gone, so it must not take part again, see [`Groups::forget`].
+//! After a restart [`Groups::on_disk`] lists the groups that this node was a member of; each is opened with a new
+//! machine and recovers from its local state. A group whose log is damaged fails to open with [`crate::Kind::Corrupt`]:
+//! it may have lost a vote, so it must not take part again, see [`Groups::forget`].
 
 mod leadership_transfer;
 
@@ -32,25 +32,24 @@ use crate::raft::{Timing, index_of};
 use crate::snapshot::SnapshotFile;
 use crate::state_machine::{ErasedMachine, Machine, StateMachine};
 
-/// Bytes of entries kept as objects until they are applied, per group. As much as may be proposed and not answered.
+/// Most bytes of decoded entries cached per group until they are applied. Equals the budget of proposals in flight.
 const ENTRY_CACHE_BYTES_MAX: usize = GROUP_IN_FLIGHT_BYTES_MAX;
-/// For a whole snapshot, at 2 MB/s for the largest ring.
+/// The timeout of a snapshot transfer: the largest ring at 2 MB/s.
 const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(30);
 
 /// Options shared by all groups of a node.
 #[derive(Debug, Clone)]
 pub struct GroupsOptions {
-    /// This node.
     pub node: NodeId,
     /// Named in telemetry.
     pub cluster: String,
     /// Where snapshots live; beside the log, on the same disk. Must exist.
     pub snapshot_dir: PathBuf,
-    /// How patient the groups are.
+    /// Heartbeat and election timeouts.
     pub timing: Timing,
-    /// Bytes of proposals under way in one group.
+    /// Most bytes of proposals in flight in one group.
     pub group_in_flight_bytes_max: usize,
-    /// Bytes of proposals under way in all groups.
+    /// Most bytes of proposals in flight in all groups.
     pub node_in_flight_bytes_max: usize,
     /// While this is true, shards here apply no committed entries, as on a machine that is too busy. For simulations;
     /// `None` on a node.
@@ -88,7 +87,7 @@ struct Inner {
     open: Mutex<BTreeMap<GroupId, Slot>>,
 }
 
-/// A group that is being opened holds its place, so that it is opened once.
+/// A group reserves its slot while it is being opened, so that it is opened only once.
 enum Slot {
     Opening,
     Open(Arc<Core>),
@@ -131,15 +130,15 @@ impl Groups {
         self.inner.open.lock().keys().copied().collect()
     }
 
-    /// Bytes of proposals under way in all groups.
+    /// Bytes of proposals in flight in all groups.
     pub fn in_flight_bytes(&self) -> usize {
         self.inner.budget.in_flight_bytes()
     }
 
     /// Opens a group: installs its snapshot into `machine`, applies the entries known to be committed, and takes part.
     ///
-    /// A group that never was is empty and waits for [`Group::found`] or for a leader. A group of one voter leads, with
-    /// everything applied, within milliseconds; await [`Group::wait_recovered`] before serving from any group.
+    /// A new group is empty and waits for [`Group::found`] or for a leader. A group of one voter leads, with everything
+    /// applied, within milliseconds; await [`Group::wait_recovered`] before serving from any group.
     ///
     /// Errors: `Corrupt` when its log or snapshot was damaged.
     ///
@@ -245,8 +244,8 @@ impl Groups {
             .ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
     }
 
-    /// Gives away every leadership that another voter can take; for a planned stop. Groups without a successor, such as
-    /// those of one voter, keep it.
+    /// Before a planned stop, transfers every leadership that another voter can take. Groups without a successor, such
+    /// as those of one voter, keep their leader.
     pub async fn resign(&self, within: Duration) {
         let cores = self.cores();
         join_all(cores.iter().map(|core| core.resign(within))).await;

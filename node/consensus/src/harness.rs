@@ -77,7 +77,7 @@ impl Journal {
     }
 }
 
-/// Keeps everything, answers with how much there is. Refuses to understand "poison".
+/// Records every entry and responds with their count. Fails on the entry "poison".
 pub(crate) struct JournalMachine(pub(crate) Journal);
 
 impl Machine for JournalMachine {
@@ -214,7 +214,7 @@ impl Node {
         }
     }
 
-    /// Whether the disk under the log takes nothing from now on; of a simulated node.
+    /// Stalls or resumes the disk of a simulated node.
     pub(crate) fn stand_still(&self, yes: bool) {
         self.stands_still.store(yes, Ordering::Relaxed);
     }

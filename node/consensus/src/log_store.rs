@@ -4,7 +4,7 @@
 //! - An entry is readable when [`LogStore::append`] returns, and its callback runs after the sync, on the log's writer
 //!   thread, in order. [`LogStore::save_vote`] returns after the sync.
 //! - Votes, appends, truncations and purges go through one ordered stream, so no crash can keep a later one and lose an
-//!   earlier one. That is why truncations and purges need not be waited for.
+//!   earlier one. That is why truncations and purges need not be awaited.
 //! - Positions are counted from 1 in the log and from 0 in openraft; the conversion is in this file and in
 //!   [`crate::codec`].
 //!
@@ -16,10 +16,10 @@
 //! ends; it compares the two only in builds with debug assertions. So [`LogStore::entries_stream`] ends with an error, never
 //! quietly, when it lacks an entry at or below the commit position, which openraft saves before it asks.
 //!
-//! An entry can be missing there for one reason only, and then nobody needs it: the group was removed from this node while
-//! its worker still had something to apply. [`crate::Groups::forget`] therefore waits for the worker first. Other ways out
-//! of the log do not reach these entries: a purge waits for a snapshot that the same worker has taken or installed, which
-//! it does in its turn, after the entries below it; a truncation removes nothing committed; damage is an error of the read.
+//! An entry can be missing there only if the group was removed from this node while its worker still had entries to
+//! apply. [`crate::Groups::forget`] therefore waits for the worker first. Nothing else removes such entries: a purge
+//! waits for a snapshot, which the same worker takes or installs after applying the entries below it; a truncation
+//! removes nothing committed; damage is a read error.
 
 mod cache;
 
@@ -67,7 +67,7 @@ struct Shared {
     opened_in_term: u64,
     /// The commit position that openraft saved since the log was opened; 0 for none.
     committed: AtomicU64,
-    /// The first error that openraft was told; `None` while all is well.
+    /// The first error returned to openraft.
     failure: Mutex<Option<WalError>>,
 }
 
@@ -91,7 +91,7 @@ impl OwnEntries {
 impl LogStore {
     /// Opens the group's part of the log, which may be empty.
     ///
-    /// Errors: [`crate::Kind::Corrupt`] when the group lost something it had promised; it must neither vote nor answer.
+    /// Errors: [`crate::Kind::Corrupt`] if the group lost durable records; it must neither vote nor acknowledge.
     pub(crate) fn open(wal: Wal, group: GroupId, cache: Arc<EntryCache>) -> Result<Self, ConsensusError> {
         let key = group_key(group)?;
         let state = wal.state(key);
@@ -201,7 +201,7 @@ impl LogStore {
         (!entries.is_empty()).then_some(Ok(entries))
     }
 
-    /// Up to where entries have left the log.
+    /// The last purged entry.
     pub(crate) fn purged(&self) -> LogIndex {
         LogIndex(
             self.shared
@@ -231,7 +231,7 @@ impl LogStore {
 }
 
 impl Shared {
-    /// An error of the log on its way to openraft, which will stop the group and forget everything but the text.
+    /// Records an error of the log before it is returned to openraft, which stops the group and keeps only the text.
     fn failed(&self, error: WalError) -> io::Error {
         self.failure.lock().get_or_insert_with(|| error.clone());
         io::Error::other(error)
@@ -270,7 +270,7 @@ pub(crate) fn group_of(key: GroupKey) -> Option<GroupId> {
     }
 }
 
-/// An entry is not where it must be.
+/// The error for a missing entry.
 fn missing(raft_index: u64) -> io::Error {
     let text = format!("entry {} is missing in the log", raft_index + 1);
     io::Error::new(io::ErrorKind::NotFound, text)
@@ -323,7 +323,7 @@ fn encode_shared(entry: Entry) -> (Entry, EntryRecord) {
     (entry, record)
 }
 
-/// Entries without which the node cannot go on or cannot make room.
+/// Control entries may use the log's reserve, because the node needs them to continue or to free space.
 pub(crate) fn space_for(entries: &[Entry]) -> Space {
     let reserved = entries.iter().all(|entry| match &entry.payload {
         EntryPayload::Normal(payload) => payload.is_control(),
@@ -483,7 +483,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 }
 
-/// Positions of openraft for ours, exclusive end: entries above `after`.
+/// The openraft position of the first entry above `after`.
 pub(crate) fn first_above(after: LogIndex) -> u64 {
     raft_index(after).map_or(0, |index| index + 1)
 }

@@ -4,9 +4,9 @@
 //! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
 //! Requirements on an implementation:
-//! - Deliver to the member it was told to, or fail. Never answer for it: a made-up answer to a vote loses data.
-//! - [`PeerNetwork::stream`] keeps requests in order and many of them under way at once, answers in the same order,
-//!   and ends its answers when the requests end.
+//! - Deliver to the addressed member, or fail. Never answer on its behalf: a fabricated vote loses data.
+//! - [`PeerNetwork::stream`] keeps requests in order and pipelined, answers in the same order, and ends its answers
+//!   when the requests end.
 //! - Keep [`TrafficClass::Control`] off the connection that carries entries, so that a large append cannot delay a heartbeat.
 //!
 //! Out of scope: authentication and address lookup (`server` asks the ring).
@@ -30,9 +30,7 @@ use crate::payload::GroupId;
 /// One member of one group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
-    /// The node it lives on.
     pub node: NodeId,
-    /// The group it is a member of.
     pub group: GroupId,
 }
 
@@ -43,7 +41,7 @@ pub enum TrafficClass {
     Control,
     /// Entries.
     Entries,
-    /// Snapshots: large and patient.
+    /// Snapshots: large, and not urgent.
     Snapshot,
 }
 
@@ -53,7 +51,7 @@ pub enum PeerError {
     /// The node cannot be reached; wait before trying again.
     #[error("peer cannot be reached")]
     Unreachable(#[source] Source),
-    /// The connection broke under the message; another try may work at once.
+    /// The connection broke during the call; an immediate retry may succeed.
     #[error("connection to peer broke")]
     Broken(#[source] Source),
     /// The node is there but refused: it has no such group, or did not understand.
@@ -80,7 +78,7 @@ pub trait PeerNetwork: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>>;
 }
 
-/// The network of a node that is alone.
+/// The network of a standalone node.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoPeers;
 

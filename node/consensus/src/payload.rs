@@ -1,10 +1,9 @@
 //! The payload of a proposal, and its position in the log.
 //!
-//! A [`Payload`] is bytes that travel and are stored, plus an optional hint that does neither: the object the bytes
-//! were made from. A leader that proposes an entry gets the same object back when the entry is applied a few
-//! milliseconds later, so that it need not decompress and decode the bytes that it has just encoded. A hint is never
-//! the only copy of anything: after a restart, on a follower, or when the cache of recent entries was full, an entry
-//! arrives without it.
+//! A [`Payload`] is the bytes that are replicated and stored, plus an optional in-memory hint: the object that they
+//! were encoded from. The leader gets the same object back when its entry is applied a few milliseconds later, so it
+//! need not decompress and decode the bytes again. The hint is only an optimization: it is absent after a restart, on a
+//! follower, and after eviction from the entry cache.
 
 use std::any::Any;
 use std::fmt;
@@ -31,7 +30,7 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// Where an entry stands in the log of its group.
+/// An entry's position in the log of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Applied {
     /// The entry's index, counted from 1.
@@ -90,7 +89,7 @@ impl Payload {
         self.hint.clone()?.downcast().ok()
     }
 
-    /// The same hint over bytes that are equal but live elsewhere, so that one buffer serves log and cache.
+    /// The same hint with equal bytes in another buffer, so that log and cache share one copy.
     pub(crate) fn rehomed(&self, data: Bytes) -> Self {
         debug_assert_eq!(self.data, data, "rehoming must not change the bytes");
         Self {

@@ -62,7 +62,7 @@ pub(crate) fn raft_index(index: LogIndex) -> Option<u64> {
     index.0.checked_sub(1)
 }
 
-/// How patient a group is. The defaults suit disks whose sync takes tens of milliseconds; tests shorten them.
+/// Heartbeat and election timeouts. The defaults suit disks whose sync takes tens of milliseconds; tests shorten them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Between two heartbeats of a leader.
@@ -112,8 +112,8 @@ impl Timing {
             // Counts entries; bytes are capped in the log reader.
             max_payload_entries: 300,
             install_snapshot_timeout: 30_000,
-            // Bytes are budgeted before a proposal reaches openraft, so these only need to be long enough not to be
-            // the narrow place: at 1 KiB an entry the group's budget is 32 Ki proposals.
+            // Bytes are budgeted before a proposal reaches openraft, so these only need to be long enough not to be the
+            // bottleneck: at 1 KiB an entry the group's budget is 32 Ki proposals.
             api_channel_size: Some(32_768),
             notification_channel_size: Some(8_192),
             state_machine_channel_size: Some(1_024),

@@ -1,16 +1,16 @@
 //! The ring: the metadata Raft group, which holds the members, the shard map and the block catalog.
 //!
-//! [`RingState`] is pure: a command and the time stamp that came with it in, a changed state or a refusal out, the same
-//! on every member. [`RingMachine`] lets a [`crate::Group`] replicate it and gives readers an immutable copy after every
-//! run of commands. The ring is not on the path of a write: without it, spans are still taken and recent queries still
-//! answered; only flushes and changes of the map wait.
+//! [`RingState`] is deterministic: it applies or refuses a command using only the command's timestamp. [`RingMachine`]
+//! lets a [`crate::Group`] replicate it and gives readers an immutable copy after every run of commands. The ring is
+//! not on the write path: without it, spans are still accepted and recent queries answered; only flushes and changes of
+//! the map wait.
 //!
 //! Invariants:
 //! - The shards' ranges partition the hash space. A generation number is used once per shard, ever.
 //! - A generation that was replaced stays listed as [`Sealed`] until blocks cover its log up to its last entry, so readers
 //!   never lose sight of entries that an unaware leader still acknowledged.
-//! - Ring time never goes backwards by itself, only by [`Body::ResetClock`]. A jump of more than [`JUMP_NANOS`] makes it
-//!   untrusted until it has gone on calmly for as long: then nothing may be deleted for its age.
+//! - Ring time goes backwards only by [`Body::ResetClock`]. After a jump of more than [`JUMP_NANOS`] it is untrusted
+//!   until it has advanced steadily for as long; meanwhile nothing may be deleted for its age.
 //! - Every lease holder has a fencing token that was never issued before.
 //! - A command that carries a [`Guard`] does nothing once that lease has passed on.
 //! - Equal states encode to equal bytes; a snapshot taken and installed changes nothing.
@@ -48,20 +48,20 @@ pub type RingResponse = Result<RingChange, RingCommandError>;
 /// The ring's state at some point of its log.
 #[derive(Debug, Clone, Default)]
 pub struct RingView {
-    /// Which entries are in it.
+    /// The last applied entry.
     pub applied: LogIndex,
     /// The state after the applied entries.
     pub state: RingState,
 }
 
-/// Answers that a member remembers. A node that forwarded a command to the leader waits for the answer here for
-/// seconds; the ring agrees on some tens of commands in a second.
+/// Most results that a member keeps. A node that forwarded a command to the leader waits seconds for its result here,
+/// and the ring commits some tens of commands per second.
 const ANSWERS_MAX: usize = 4_096;
 
 /// The results of the ring's latest commands, on this member.
 ///
-/// The same commands give the same answers everywhere, so a node that had another one propose for it learns the answer by
-/// applying the command itself; then its own view shows the change too.
+/// Results are deterministic, so a node that forwarded a command learns the result by applying it; by then its own view
+/// shows the change too.
 #[derive(Debug, Clone, Default)]
 pub struct RingAnswers {
     latest: Arc<Mutex<VecDeque<(LogIndex, RingResponse)>>>,

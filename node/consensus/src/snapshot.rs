@@ -4,11 +4,11 @@
 //! beside the log: to a temporary name, synced, renamed, directory synced. Only then may the log below it be purged.
 //!
 //! Invariants:
-//! - The file that bears the group's name is whole. Power lost at any line leaves the old one or the new one.
+//! - The file under the group's name is complete. A power failure at any step leaves the old or the new snapshot.
 //! - It never goes backwards: a snapshot at or below the current one is not written. A slow builder that finishes after
 //!   a newer snapshot was installed from the leader therefore changes nothing.
-//! - A snapshot from the leader is on disk before openraft hears of it: for openraft a snapshot that cannot be installed
-//!   is the end of the group, while one that is refused before comes again when there is room.
+//! - A snapshot from the leader is on disk before it is passed to openraft, which stops the group if an install fails.
+//!   A snapshot refused earlier is sent again.
 //!
 //! Out of scope: a snapshot's contents (the machine), when one is taken ([`crate::Group::snapshot_and_purge`]).
 
@@ -119,7 +119,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Like [`Self::store`], and takes no room if it was received.
+    /// Like [`Self::store`], but needs no more disk space if the snapshot was received before.
     pub(crate) fn install(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<()> {
         let mut received = self.received.lock();
         if received.as_ref() != Some(meta) {

@@ -1,8 +1,8 @@
 //! Adapts our state machine trait to openraft's.
 //!
-//! A [`Machine`] is a plain synchronous object that turns committed entries into state, in order, once each. This file
-//! feeds it: in runs, giving the runtime back between them, and answering proposers only after the machine had the
-//! chance to publish a run to its readers, so that a proposer can read its own writes.
+//! A [`Machine`] is a synchronous object that applies committed entries in order, once each. This file feeds it in runs
+//! and yields to the runtime between them. Proposers are answered only after the machine has published a run to its
+//! readers, so that a proposer can read its own writes.
 //!
 //! A snapshot may describe an older state than the one applied ([`SnapshotPoint::At`]): a shard's snapshot stands at its
 //! flush watermark and the log keeps the live tail above it. To label such a snapshot, [`History`] remembers which
@@ -29,7 +29,7 @@ use crate::payload::{Applied, GroupId, Payload};
 use crate::raft::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
-/// After this many bytes applied in one go the runtime gets a turn: a machine that decodes spends about 2 ms on them.
+/// A run ends after this many bytes, on which a decoding machine spends about 2 ms.
 const RUN_BYTES: usize = 512 << 10;
 /// A run also ends after this many entries.
 const RUN_ENTRIES: usize = 64;
@@ -42,7 +42,7 @@ pub trait Machine: Send + 'static {
     /// The result type of [`crate::Group::propose`].
     type Response: Send + Sync + 'static;
 
-    /// Takes in one committed entry. Must depend on nothing but the state and the arguments.
+    /// Applies one committed entry. Must depend only on the state and the arguments.
     ///
     /// Errors stop the group for good, on every member alike: they are for entries that cannot be understood, such as
     /// those of a newer program. A command that is understood but refused is a response.
@@ -54,7 +54,7 @@ pub trait Machine: Send + 'static {
         let _ = applied;
     }
 
-    /// The state to keep. Everything at or below the point may then leave the log.
+    /// The state to persist. The log may then be purged up to its point.
     fn snapshot(&self) -> MachineSnapshot;
 
     /// Replaces the state by a snapshot that was taken at `at`.
@@ -64,7 +64,7 @@ pub trait Machine: Send + 'static {
 /// A machine's state at some point of its log.
 #[derive(Debug, Clone)]
 pub struct MachineSnapshot {
-    /// Which entries are in it.
+    /// The entries that it covers.
     pub point: SnapshotPoint,
     /// The state, in the machine's own versioned bytes.
     pub state: Bytes,
@@ -215,7 +215,7 @@ impl StateMachine {
         }
     }
 
-    /// Lets the machine know which entries this node proposed.
+    /// Tells the machine which entries this node proposed.
     pub(crate) fn knowing(mut self, own: OwnEntries) -> Self {
         self.own = Some(own);
         self
@@ -261,7 +261,7 @@ impl StateMachine {
         run.drain(..).for_each(|(responder, answer)| responder.send(answer));
     }
 
-    /// Up to where a snapshot taken now, or the current one, reaches.
+    /// The last entry that a snapshot taken now, or the current one, covers.
     pub(crate) fn offered_snapshot(&mut self) -> Option<LogId> {
         let next = self.next_snapshot().and_then(|(meta, _)| meta.last_log_id);
         next.or_else(|| self.file.current().and_then(|meta| meta.last_log_id))
@@ -399,10 +399,10 @@ pub(crate) struct SnapshotBuilder {
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = Bytes;
 
-    /// Writes on a thread that may wait for the disk: a few megabytes and a sync would hold up one of few workers.
+    /// Writes on a blocking thread, because a few megabytes and a sync would hold up one of the runtime's few workers.
     ///
-    /// A disk that does not take the snapshot is no error: to openraft that would be the end of the group, and all that
-    /// is lost is that the log stays as long as it is. A caller that waits for the snapshot asks again.
+    /// A failed write is not returned as an error, on which openraft would stop the group; the log just stays longer. A
+    /// caller that waits for the snapshot asks again.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>> {
         let (file, next) = (self.file.clone(), self.next.take());
         let write = move || {
@@ -413,8 +413,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
                     Err(error) => tracing::error!(%error, file = ?file, "cannot write a snapshot; the old one stays"),
                 }
             }
-            // Without any, the snapshot of the beginning: openraft asks for one when it opens a log that was purged.
-            // Ours was not, or `Groups::open` would have refused it.
+            // Without a snapshot, returns an empty one. openraft asks for a snapshot when it opens a purged log, and
+            // `Groups::open` refuses a purged log that has none.
             let (meta, snapshot) = file.read()?.unwrap_or_else(|| (SnapshotMeta::default(), Bytes::new()));
             Ok(Snapshot { meta, snapshot })
         };

@@ -65,13 +65,12 @@ pub enum WalError {
 pub enum ErrorKind {
     /// Fix the request: it breaks the contract of the log and would fail again.
     Rejected,
-    /// Slow down and try again: the queue drains at the speed of the disk.
     Throttled,
     /// Free space (flush and purge) or wait for it; nothing was written.
     Full,
     /// Repair from a peer: bytes that were durable cannot be trusted any more.
     Corrupt,
-    /// Stop and ask an operator: the directory belongs to someone else, or to a newer program.
+    /// Stop and ask an operator: the directory belongs to another process or node, or to a newer program.
     Foreign,
     /// The file system failed while opening; opening again may work.
     Unavailable,

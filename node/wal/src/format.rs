@@ -14,7 +14,7 @@
 //!   forged inside a payload without knowledge of the incarnation, is no record here.
 //! - `segment` invalidates the old records in a recycled segment.
 //! - `mark` is the position below which everything was durable when the record was written.
-//! - `group_seq` counts the records of one group, so that after a hole one can tell which groups lost something.
+//! - `group_seq` counts the records of one group, so that recovery can tell which groups lost records in a hole.
 //! - `sequence` 0 in a segment header means a spare that was never used; `oldest` and `previous_end` describe the data
 //!   that must still be there in front of this segment, see [`crate::recovery`].
 
@@ -33,7 +33,7 @@ pub(crate) const RECORD_HEADER_BYTES: usize = 64;
 /// Records start at multiples of this.
 pub(crate) const RECORD_ALIGN: usize = 8;
 
-/// A place in the log. Orders as the log does.
+/// A position in the log, ordered as the log is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Position {
     pub(crate) segment: u64,
@@ -56,13 +56,13 @@ pub(crate) enum Kind {
     Vote = 2,
     /// How far the group is committed; best effort.
     Committed = 3,
-    /// Entries above `index` are void, all of them with [`FLAG_ALL`].
+    /// Truncates the entries above `index`, or all of them with [`FLAG_ALL`].
     TruncateAfter = 4,
     /// Entries up to `index` are no longer needed.
     PurgeTo = 5,
     /// The group is gone with everything before this record.
     GroupDrop = 6,
-    /// Something durable of the group was lost; holds until it is dropped.
+    /// The group lost a durable record. Applies until the group is dropped.
     LostPromise = 7,
     /// An empty record whose mark covers the records before it.
     Mark = 8,
@@ -83,13 +83,13 @@ impl Kind {
         })
     }
 
-    /// Says whether the newest record of this kind must be kept for as long as the group lives.
+    /// Whether the newest record of this kind must be kept for as long as the group exists.
     pub(crate) fn is_state(self) -> bool {
         matches!(self, Self::Vote | Self::Committed | Self::PurgeTo | Self::LostPromise)
     }
 }
 
-/// The record was copied here from an older segment that is being freed; it changes nothing but its place.
+/// The record was copied here from an older segment that is being freed; only its position changes.
 pub(crate) const FLAG_MOVED: u8 = 1;
 /// [`Kind::TruncateAfter`] leaves no entry.
 pub(crate) const FLAG_ALL: u8 = 2;
@@ -190,9 +190,9 @@ pub(crate) enum HeaderBlock {
     Ours(SegmentHeader),
     /// Intact, but written by a newer program.
     Newer(u32),
-    /// Some of it looks like ours, no copy is intact; or it is all zeros or short.
+    /// No copy is intact, but part of the block looks like a header; or it is all zeros or short.
     Damaged,
-    /// Nothing of it is ours.
+    /// The file is not a segment.
     Foreign,
 }
 
@@ -216,8 +216,8 @@ impl SegmentHeader {
         block
     }
 
-    /// Reads a header block. When both copies are intact and differ (the power went while a spare was being taken into
-    /// use) the newer one counts: the records of the former life are dead by then.
+    /// Reads a header block. If both copies are intact and differ (power failed while a spare was being reused), the
+    /// newer one counts: the segment's old records are obsolete by then.
     pub(crate) fn decode(block: &[u8]) -> HeaderBlock {
         let mut best: Option<Self> = None;
         let mut familiar = block.len() < SEGMENT_HEADER_BYTES as usize || block.iter().all(|byte| *byte == 0);

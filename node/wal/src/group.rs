@@ -56,15 +56,15 @@ pub(crate) struct Group {
     /// Index of `slots[0]`; without meaning when there is none.
     pub(crate) first: u64,
     pub(crate) slots: VecDeque<Slot>,
-    /// Entries behind a gap that damage has left: of no use to the group, but perhaps nowhere else. Kept until the group,
-    /// which has lost its promise, is dropped.
+    /// Entries after a gap that damage left. The group cannot use them, but they may be the only copy, so they are kept
+    /// for salvage until the group is dropped.
     pub(crate) severed: Vec<(u64, Slot)>,
     pub(crate) vote: Option<StateRecord>,
     pub(crate) committed: Option<StateRecord>,
     pub(crate) purged: Option<(PurgeMark, Position)>,
     /// Where the damage is, and the record that remembers it.
     pub(crate) lost: Option<(Position, StateRecord)>,
-    /// Entries below this index may have been copied forward; from it on, places grow with the index.
+    /// Entries below this index may have been copied forward; from it on, positions grow with the index.
     pub(crate) moved_below: u64,
     /// Number of the group's next record.
     pub(crate) next_seq: u32,
@@ -110,7 +110,7 @@ impl Group {
         self.slots.push_back(slot);
     }
 
-    /// Removes the entries above `index`, all for `None`; says whether there were any.
+    /// Removes the entries above `index`, all for `None`; returns whether there were any.
     pub(crate) fn truncate_after(&mut self, index: Option<u64>, releases: &mut Releases) -> bool {
         let keep = match index {
             Some(index) if index >= self.first => (index - self.first).saturating_add(1),
@@ -149,7 +149,7 @@ impl Group {
         }
     }
 
-    /// Says whether there is nothing to remember. Such a group may be forgotten with the last segment it wrote to.
+    /// Whether the group has no records to keep. It may then be forgotten with the last segment that it wrote to.
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
             && self.vote.is_none()

@@ -150,7 +150,8 @@ impl Log {
             .iter()
             .map(|entry| self.check_size(entry.payload.len()))
             .collect::<Result<Vec<_>, _>>()?;
-        // Checksums are the only work that grows with the bytes: done here, in the callers' threads, without the lock.
+        // Checksums are the only work that grows with the bytes, so they are computed on the callers' threads, without
+        // the lock.
         let crcs: Vec<u32> = entries.iter().map(|entry| crc(&entry.payload)).collect();
         let mut state = self.state.lock();
         self.wait_for_room(&mut state, &sizes, space, self.options.queue_bytes_max)?;
@@ -203,7 +204,7 @@ impl Log {
         Ok(())
     }
 
-    /// A group that lost its promise takes nothing but its removal.
+    /// A group that lost durable records accepts only its removal.
     fn check_group(&self, state: &State, group: GroupKey) -> Result<(), WalError> {
         match state.groups.get(&group).and_then(|index| index.lost.as_ref()) {
             Some((at, _)) => Err(WalError::LostPromise {
@@ -342,8 +343,8 @@ impl Log {
         Ok(())
     }
 
-    /// Remembers that the group lost its promise; does nothing if that is known, or if there is no room to write it
-    /// (then it is found again).
+    /// Writes a [`Kind::LostPromise`] record, unless there is one or there is no room; the next recovery then finds the
+    /// loss again.
     pub(crate) fn place_lost(&self, state: &mut State, group: GroupKey, at: crate::format::Position) {
         if state.groups.get(&group).is_some_and(|index| index.lost.is_some()) {
             return;

@@ -15,7 +15,7 @@ pub enum WriterMode {
     Manual,
 }
 
-/// Knobs of the log. There is no default for the incarnation, hence no `Default`.
+/// Has no `Default`, because the incarnation has none.
 pub struct WalOptions {
     /// Identity of this node on this disk. Segments of any other incarnation are refused.
     pub incarnation: u64,
@@ -33,12 +33,12 @@ pub struct WalOptions {
     pub pool_retry: Duration,
     /// Bound of bytes accepted but not yet synced; appends above it wait.
     pub queue_bytes_max: usize,
-    /// How much one write and sync takes at most. 8 MiB: more only adds to the latency of the first caller.
+    /// Most bytes per write and sync. More than 8 MiB only adds to the latency of the first caller.
     pub batch_bytes_max: usize,
     /// Bound of recent entries kept in memory after they are durable, for followers that are almost up to date.
     pub cache_bytes_max: usize,
     pub writer_mode: WriterMode,
-    /// Called once, before any caller hears of it, when a write or sync failed. A process that serves should abort
+    /// Called once, before any caller gets the error, when a write or sync failed. A process that serves should abort
     /// here: after a failed sync the disk's contents are unknown.
     pub on_fatal: Box<dyn Fn(&WalError) + Send + Sync>,
     /// Monotonic time for the sync metrics; the log itself never reads a clock.

@@ -37,7 +37,7 @@ pub(crate) struct SpareSegment {
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     pub(crate) ready: VecDeque<SpareSegment>,
-    /// To be removed.
+    /// Spares to be removed.
     pub(crate) surplus: Vec<SpareSegment>,
     /// The last attempt to create a spare failed.
     pub(crate) disk_full: bool,
@@ -129,8 +129,8 @@ pub(crate) fn fill_with_zeros(file: &dyn VfsFile, from: u64, to: u64) -> io::Res
 }
 
 impl Log {
-    /// Says whether a spare should be written now. An empty log gets by without: the pool starts to fill when an eighth
-    /// of the first segment is used.
+    /// Whether a spare should be written now. An empty log needs none: the pool starts to fill when an eighth of the
+    /// first segment is used.
     pub(crate) fn wants_spare(&self, state: &State) -> bool {
         let used = state.tail.offset - SEGMENT_HEADER_BYTES;
         let in_use = state.segments.len() > 1 || used > state.active_capacity() / 8;
@@ -142,7 +142,7 @@ impl Log {
         ready < wanted && state.segments.len() + ready < self.options.segments_max()
     }
 
-    /// Writes one spare, without the lock; says whether it worked.
+    /// Writes one spare, without the lock; returns whether it succeeded.
     pub(crate) fn add_spare(&self) -> bool {
         let file_number = {
             let mut state = self.state.lock();
@@ -188,7 +188,7 @@ impl Log {
         }
     }
 
-    /// The life of the pool's thread: born in open, dies when the log closes or is poisoned.
+    /// The pool's thread. Runs until the log is closed or poisoned.
     pub(crate) fn run_pool(&self) {
         loop {
             let mut state = self.state.lock();

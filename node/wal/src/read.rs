@@ -1,4 +1,4 @@
-//! Reading entries back: from memory if they are there, else from the segment, checked every time.
+//! Reads entries from the cache, or from their segment with a checksum check.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::record::{EntryRecord, GroupKey, Salvaged};
 use crate::state::State;
 use crate::vfs::VfsFile;
 
-/// Where a payload can be had without the lock.
+/// The location of a payload, which can be read without the lock.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) at: Position,
@@ -129,7 +129,7 @@ impl Log {
     }
 }
 
-/// The first entry at or behind `index`, also behind a gap.
+/// The first entry at or after `index`, also after a gap.
 fn first_from(state: &State, group: GroupKey, index: u64) -> Option<(u64, u64, Place)> {
     let known = state.groups.get(&group)?;
     let whole = known.last().map(|_| index.max(known.first));

@@ -1,4 +1,4 @@
-//! The log's writes and fsync on the real file system: `pread`, `pwritev`, `fdatasync`, `flock`.
+//! Writes and fsync of the write-ahead log on the real file system: `pread`, `pwritev`, `fdatasync`, `flock`.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
@@ -15,7 +15,6 @@ const SLICES_MAX: usize = 1024;
 const FOLDER_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
-/// The real file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealVfs;
 
@@ -155,7 +154,7 @@ impl VfsFile for RealFile {
     }
 
     fn forget_cached(&self) {
-        // Advice: that it is not taken costs nothing but reading from memory.
+        // Only advice: if it is ignored, the next read comes from the page cache.
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 }

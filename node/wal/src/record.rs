@@ -19,7 +19,7 @@ impl fmt::Display for GroupKey {
 /// One Raft entry: its position and an opaque payload.
 ///
 /// `payload` is kept as it is while the entry is in the queue or the cache. A small slice of a large buffer keeps the
-/// whole buffer alive: hand in bytes of the size they say.
+/// whole buffer alive: pass a buffer of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryRecord {
     pub index: u64,
@@ -57,13 +57,13 @@ pub struct GroupState {
 pub struct Salvaged {
     /// Entries that are intact, in order. Between them some may be gone.
     pub entries: Vec<EntryRecord>,
-    /// The last entry that was looked at; `None` when there was none left.
+    /// The last entry that was examined; `None` if none was left.
     pub reached: Option<u64>,
     /// How many of those were damaged.
     pub damaged: u64,
 }
 
-/// Which room an entry may take.
+/// The disk space that an entry may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Space {
     /// Data: refused before it touches the reserve.

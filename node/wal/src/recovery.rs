@@ -1,14 +1,13 @@
 //! Crash recovery: scans the directory, discards a torn tail, and reports lost data.
 //!
-//! Which segments count: the newest header says which was the `oldest` live one when it was written. A segment is only
-//! reused or removed after a newer header, on disk, moved `oldest` past it; so everything from there to the newest must
-//! be present and whole, and everything before it is a spare whatever it contains. Segments that were freed since are
-//! simply read again.
+//! The newest header names the `oldest` segment that was live when it was written. A segment is reused or removed only
+//! after a newer durable header has moved `oldest` past it. So every segment from there to the newest must be present
+//! and intact, and every earlier one is a spare whatever it contains. Segments that were freed since are read again.
 //!
-//! Torn tail or corruption: `mark`, the highest position that any record of the last segment says was durable, decides
-//! (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). A bad record at or above it was
-//! never acknowledged: the log is cut there. Below it, or in an older segment, it was: nothing is cut, and the groups
-//! that may have lost something are named.
+//! The `mark`, the highest position that any record of the last segment declares durable, distinguishes a torn tail
+//! from corruption (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). A bad record
+//! at or above it was never acknowledged, and the log is truncated there. A bad record below it, or in an older
+//! segment, was acknowledged: nothing is truncated, and the groups that may have lost records are reported.
 //!
 //! After a failed sync the page cache may show bytes that never reached the disk. Data above the mark is therefore
 //! written once more and synced before anyone may build on it.
@@ -46,7 +45,7 @@ pub struct Recovery {
     pub torn_tail: Option<TornTail>,
     /// Locations of corrupt bytes that had been durable.
     pub damage: Vec<Damage>,
-    /// Groups that may have lost something they promised to keep, oldest damage first found, also from earlier opens.
+    /// Groups that may have lost durable records, including those found by earlier opens.
     pub lost_promises: Vec<LostPromise>,
 }
 
@@ -120,7 +119,7 @@ impl Opened {
         )
     }
 
-    /// Tidies up, once everything else is safe.
+    /// Removes leftover files, once everything else is durable.
     pub(crate) fn tidy(&self, vfs: &dyn Vfs, dir: &Path) -> Result<(), WalError> {
         for path in &self.unfinished {
             vfs.remove(path).map_err(|error| WalError::io("remove", path, error))?;
@@ -183,7 +182,7 @@ fn survey_file(vfs: &dyn Vfs, path: PathBuf, incarnation: u64) -> Result<Surveye
             });
         }
         HeaderBlock::Ours(header) => (Some(header), Some(header.sequence)),
-        // The first record knows; it was written after the header was durable.
+        // The first record has the sequence number; it was written after the header was durable.
         HeaderBlock::Damaged | HeaderBlock::Foreign if let Some(first) = RecordHeader::decode(record, incarnation) => {
             (None, Some(first.segment))
         }
@@ -485,7 +484,7 @@ impl<'a> Rebuild<'a> {
         Ok(until)
     }
 
-    /// Judges the last segment, makes its tail durable and returns where it ends.
+    /// Checks the last segment, makes its tail durable and returns where it ends.
     fn last_segment(&mut self, file: &Surveyed, sequence: u64, capacity: u32) -> io::Result<u32> {
         let scanner = self.scanner(file, sequence, capacity);
         let found = scanner.scan()?;
@@ -515,7 +514,7 @@ impl<'a> Rebuild<'a> {
             }
             kept += 1;
         }
-        // Intact-looking records behind the end would come back to life once new records reach up to them.
+        // Intact-looking records after the end would become valid again once new records reach up to them.
         let stale_end = found.iter().skip(kept).filter_map(as_record).map(Scanned::end).max();
         if let Some(stale_end) = stale_end {
             self.recovery.torn_tail = Some(TornTail {
@@ -542,7 +541,7 @@ fn as_record(found: &Found) -> Option<&Scanned> {
     }
 }
 
-/// Returns up to where the last segment was durable. Its header alone says that everything before it was.
+/// The position up to which the last segment was durable. Its header alone proves that for all earlier segments.
 fn highest_mark(found: &[Found], sequence: u64) -> u32 {
     let marks = found.iter().filter_map(as_record).map(|record| record.header.mark);
     let marks = marks.filter(|mark| mark.segment == sequence).map(|mark| mark.offset);

@@ -1,8 +1,8 @@
 //! Log replay: rebuilds the groups' state from records in log order. Pure: no file is touched here.
 //!
-//! A hole in the log hides records of unknown groups. The numbers in `group_seq` say afterwards whose: a group whose
-//! next record carries the expected number lost nothing. One that does not, or that never writes again, lost its
-//! promise; so did one whose newest vote or purge mark has bad bytes.
+//! A hole in the log hides records of unknown groups. The numbers in `group_seq` identify them afterwards: a group
+//! whose next record has the expected number lost nothing. Any other group, including one that never writes again,
+//! counts as having lost records; so does one whose newest vote or purge mark is corrupt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,7 +39,7 @@ struct Replaying {
 }
 
 impl Replay {
-    /// Takes note that records may be missing here.
+    /// Notes a hole at this position.
     pub(crate) fn hole(&mut self, at: Position) {
         self.last_hole = Some(at);
         for group in self.groups.values_mut() {

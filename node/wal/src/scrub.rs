@@ -1,16 +1,15 @@
 //! Scrubbing: rereads sealed segments in the background, so that bit rot is found while the spans are still in memory
 //! or on other nodes.
 //!
-//! Owns [`Scrub`], a place in the log that the owner moves on by [`crate::Wal::scrub`], at its own pace and in its own
-//! thread. Read-only: the effect of damage on groups is decided by [`crate::recovery`] at the next open, and by reads
-//! that hit it.
+//! The owner advances a [`Scrub`] cursor with [`crate::Wal::scrub`], at its own pace and on its own thread. Scrubbing
+//! only reads: [`crate::recovery`] at the next open, and reads that hit the damage, decide its effect on groups.
 //!
 //! Invariants:
 //! - Every record of a segment is checked, header and payload, also dead ones: recovery has to walk over them.
 //! - Only sealed segments are read. Data that is not yet durable may legitimately be torn.
 //! - A segment may be recycled while it is read. So bytes count as damaged only if they read badly twice and the
 //!   segment was not recycled meanwhile.
-//! - The disk is read, not its cache: pages are given up first.
+//! - The disk is read, not the page cache: cached pages are dropped first.
 
 use std::io;
 use std::sync::Arc;
@@ -20,11 +19,11 @@ use crate::log::Log;
 use crate::scan::Scanner;
 use crate::vfs::VfsFile;
 
-/// Where the next step goes on. The default is before the oldest segment.
+/// The cursor of a scrub. The default is before the oldest segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Scrub {
     segment: u64,
-    /// 0: its header comes first.
+    /// 0: the segment header is next.
     offset: u32,
 }
 
@@ -34,7 +33,7 @@ pub struct ScrubStep {
     pub bytes: u64,
     /// Corrupt or unreadable locations.
     pub damage: Vec<DamagedPlace>,
-    /// All sealed segments were looked at; the next step begins with the oldest again.
+    /// All sealed segments were checked; the next step begins with the oldest again.
     pub is_over: bool,
 }
 
@@ -45,7 +44,7 @@ pub struct DamagedPlace {
     pub offset: u32,
 }
 
-/// A sealed segment under the scrub's eyes.
+/// The sealed segment that is being scrubbed.
 struct Sealed {
     sequence: u64,
     file: Arc<dyn VfsFile>,
@@ -76,7 +75,7 @@ impl Log {
             }
             let (mut next, mut is_good) = self.check(&sealed, at, &mut step.bytes);
             if !is_good {
-                // A read that failed in passing is not to be answered from memory again.
+                // A transiently failed read must not be answered from the page cache again.
                 sealed.file.forget_cached();
                 (next, is_good) = self.check(&sealed, at, &mut step.bytes);
             }
@@ -105,7 +104,7 @@ impl Log {
         })
     }
 
-    /// Checks the header block or record at `at`; returns where the next record is, and whether all is well.
+    /// Checks the header block or record at `at`; returns where the next record is, and whether this one is intact.
     fn check(&self, sealed: &Sealed, at: u32, read: &mut u64) -> (u32, bool) {
         let checked = if at == 0 {
             sealed.file.forget_cached();
@@ -118,7 +117,7 @@ impl Log {
                 *read += u64::from(next - at);
                 (next, true)
             }
-            // A record that cannot be read, or told where it ends: go on at the next one that can.
+            // The record is unreadable or its length is unknown: continue at the next intact one.
             Ok(None) | Err(_) => {
                 let scanner = Scanner {
                     file: &*sealed.file,
@@ -143,7 +142,7 @@ impl Log {
         let is_ours = |header: &SegmentHeader| {
             (header.sequence, header.incarnation) == (sealed.sequence, self.options.incarnation)
         };
-        // One bad copy of the two is damage: the second would be the end of the segment.
+        // One bad copy counts as damage, because losing the other would lose the segment.
         let copies = SegmentHeader::copies(&block);
         let is_good = matches!(SegmentHeader::decode(&block), HeaderBlock::Ours(header) if is_ours(&header))
             && copies.iter().all(|copy| copy.as_ref().is_some_and(is_ours));

@@ -4,7 +4,7 @@
 //! after a failed sync the pages look clean, so that a second sync "succeeds" without writing them. Every choice comes
 //! from the seed: the same calls give the same bytes.
 //!
-//! Handles and locks from before a [`SimVfs::crash`] are dead: the process that held them is.
+//! A [`SimVfs::crash`] invalidates all earlier handles and locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that an entry that was admitted on this
-//! node, or is under way from a leader, still finds room: for Raft a refused append is the end. A full file system
+//! node, or is in flight from a leader, still finds room: openraft stops a group whose append fails. A full file system
 //! counts as a full quota, see [`crate::pool`].
 
 use crate::WalError;
@@ -17,10 +17,10 @@ use crate::options::WalOptions;
 use crate::record::{GroupKey, Space};
 use crate::state::State;
 
-/// The level of space pressure, by the action that it calls for.
+/// The level of space pressure, named after the action that it calls for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing.
+    /// No action.
     Normal,
     /// Flush the groups that pin the oldest segments.
     FlushAdvised,
@@ -52,7 +52,7 @@ pub struct Pin {
     pub index: u64,
 }
 
-/// The thresholds, worked out once. For a small quota the reserve pushes them below their percentages.
+/// The thresholds, computed once. For a small quota the reserve pushes them below their percentages.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     /// Ordinary entries may open segments up to this number.
@@ -64,7 +64,7 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn new(options: &WalOptions) -> Self {
         let ordinary_segments = options.segments_max() - options.reserved_segments as usize;
-        // Two segments between the last that `admit` lets in and the last that `append` takes.
+        // Two segments of headroom between the limits of `admit` and `append`.
         let headroom_bytes = (ordinary_segments as u64 - 2) * u64::from(options.segment_bytes);
         let reject_bytes = (options.quota_bytes / 100 * 85).min(headroom_bytes);
         let advise_bytes = (options.quota_bytes / 100 * 70).min(reject_bytes / 100 * 85);
@@ -130,8 +130,8 @@ impl Log {
         Ok(())
     }
 
-    /// Whether ordinary entries of so many bytes find room in segments that stand already, or that the file system has room
-    /// for. The reserve is not theirs.
+    /// Whether this many bytes of ordinary entries fit into existing segments, or into new ones that the file system
+    /// has room for. The reserve does not count.
     fn disk_has_room(&self, state: &State, bytes: u64) -> bool {
         // Entries do not fill a segment to its end: half of it may stay empty.
         let wanted = bytes.saturating_mul(2);

@@ -1,7 +1,7 @@
 //! Everything the log knows in memory, under one lock.
 //!
-//! A record gets its place here, when it is accepted, not when it is written: so the index is right at once, a call
-//! that finds no spare segment is refused before anything happened, and the writer only copies bytes.
+//! A record gets its position when it is accepted, not when it is written. So the index is correct at once, a call that
+//! finds no spare segment is refused without side effects, and the writer only copies bytes.
 //!
 //! Invariants: records are queued in the order of their places; `durable <= tail`; the live bytes of a segment
 //! shrink only when the record that made them dead is durable, so a segment without live bytes is free for good.
@@ -33,7 +33,7 @@ pub(crate) struct Segment {
     pub(crate) opened: bool,
 }
 
-/// A record before it has a place.
+/// A record that has no position yet.
 #[derive(Debug)]
 pub(crate) struct NewRecord {
     pub(crate) kind: Kind,
@@ -45,9 +45,9 @@ pub(crate) struct NewRecord {
     pub(crate) payload_crc: u32,
 }
 
-/// One thing for the writer to do, in order.
+/// One item of the writer's queue.
 pub(crate) struct Pending {
-    /// `None` for a call that changes nothing but whose completion has its turn.
+    /// `None` for a call that writes nothing but whose completion must run in order.
     pub(crate) record: Option<PendingRecord>,
     /// The space freed once this record is durable.
     pub(crate) releases: Releases,
@@ -100,9 +100,9 @@ pub(crate) struct State {
     pub(crate) pool: Pool,
     pub(crate) poisoned: Option<crate::WalError>,
     pub(crate) closing: bool,
-    /// Something in the queue is waited for.
+    /// A caller waits for an item in the queue.
     pub(crate) wake: bool,
-    /// The oldest segment, while its remnants are on their way to the tail.
+    /// The oldest segment, while its live records are being copied to the tail.
     pub(crate) moving: Option<u64>,
     pub(crate) writer: Option<ThreadId>,
     /// The tail just after the last mark.
@@ -130,7 +130,7 @@ impl State {
         rotations
     }
 
-    /// Gives the record its place at the tail and queues it; `None`, with nothing changed, if there is no room.
+    /// Assigns the record its position at the tail and queues it; `None`, with nothing changed, if there is no room.
     pub(crate) fn place(
         &mut self,
         record: NewRecord,
@@ -184,7 +184,7 @@ impl State {
         Some(at)
     }
 
-    /// Queues a record that says nothing but how far the log is durable.
+    /// Queues a record that only states how far the log is durable.
     pub(crate) fn place_mark(&mut self) -> bool {
         let record = NewRecord {
             kind: Kind::Mark,
@@ -231,7 +231,7 @@ impl State {
         self.recent.nodes.push_back(node);
     }
 
-    /// Forgets durable payloads, oldest first, until the cache is within its bound.
+    /// Evicts durable payloads, oldest first, until the cache is within its bound.
     pub(crate) fn evict(&mut self, bytes_max: usize) {
         while self.recent.bytes > bytes_max
             && self.recent.nodes.front().is_some_and(|node| node.at < self.durable)
@@ -258,7 +258,7 @@ impl State {
         }
     }
 
-    /// Hands the oldest segments back to the pool for as long as nothing in them is needed.
+    /// Returns the oldest segments to the pool while they have no live records.
     pub(crate) fn retire(&mut self) {
         while let Some(entry) = self.segments.first_entry() {
             let sequence = *entry.key();

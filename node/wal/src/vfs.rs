@@ -1,5 +1,5 @@
-//! The virtual file system (VFS): the few file operations the log needs, so that a test can take the power away between
-//! any two of them.
+//! The virtual file system (VFS): the few file operations the log needs, so that a test can simulate a power failure
+//! between any two of them.
 //!
 //! Two implementations: [`crate::RealVfs`] and [`crate::SimVfs`]. The contract: bytes are durable only after
 //! [`VfsFile::sync_data`], names only after [`Vfs::sync_dir`].
@@ -9,13 +9,12 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A file system.
 pub trait Vfs: Debug + Send + Sync {
     /// Creates `dir` and its parents, durably; fine if it exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Takes the lock file at `path`, and the folder it is in, for as long as the returned guard lives.
     ///
-    /// Errors: `WouldBlock` when someone else holds it.
+    /// Errors: `WouldBlock` if another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsLock>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn VfsFile>>;
@@ -23,7 +22,6 @@ pub trait Vfs: Debug + Send + Sync {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn VfsFile>>;
     /// Renames within one directory, replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Returns the files of `dir` (not its directories), sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>>;
@@ -35,9 +33,7 @@ pub trait Vfs: Debug + Send + Sync {
 
 /// An open file; it stays usable when renamed.
 pub trait VfsFile: Debug + Send + Sync {
-    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Says whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

@@ -46,7 +46,7 @@ pub struct Wal {
     threads: Arc<Threads>,
 }
 
-/// Joins the threads when the last handle goes. The threads hold the log, not this.
+/// Joins the threads when the last handle is dropped. The threads hold the log, not this.
 struct Threads {
     log: Arc<Log>,
     handles: Mutex<Vec<JoinHandle<()>>>,
@@ -123,7 +123,7 @@ impl Wal {
         self.log.append(group, entries, Space::Ordinary, done)
     }
 
-    /// As [`Wal::append`], with a choice of the room that may be taken.
+    /// As [`Wal::append`], with a choice of the space that may be used.
     pub fn append_with(
         &self,
         group: GroupKey,
@@ -162,7 +162,7 @@ impl Wal {
         self.log.purge_to(group, PurgeMark { index, term, payload }, done)
     }
 
-    /// Forgets the group and all it had, also that it lost its promise.
+    /// Removes the group with all its records, including a [`crate::LostPromise`].
     pub fn drop_group(&self, group: GroupKey, done: Completion) -> Result<(), WalError> {
         self.log.drop_group(group, done)
     }
@@ -223,8 +223,8 @@ impl Wal {
         self.log.usage_of(&self.log.state.lock())
     }
 
-    /// Returns how long the write and sync that is under way has taken so far; zero when there is none. Milliseconds on
-    /// a healthy disk; seconds mean that the disk is stalled.
+    /// The duration so far of the running write and sync; zero if there is none. Milliseconds on a healthy disk;
+    /// seconds mean that the disk is stalled.
     pub fn writing_for(&self) -> Duration {
         let since = *self.log.writing_since.lock();
         since.map_or(Duration::ZERO, |since| {
@@ -232,16 +232,16 @@ impl Wal {
         })
     }
 
-    /// Says whether data of this size should be accepted now. To be asked before data is proposed, and by a follower
-    /// before it takes a batch; votes and the like need not ask.
+    /// Admission control: whether data of this size should be accepted now. Call it before proposing data, and on a
+    /// follower before taking a batch. Votes and other small records need no admission.
     ///
     /// Errors: `Full` (answer 503), `Throttled` (answer 429), `Fatal`.
     pub fn admit(&self, bytes: usize) -> Result<(), WalError> {
         self.admit_beside(bytes, bytes)
     }
 
-    /// Admits `bytes` when `under_way` bytes were let in and may not be in the log yet, `bytes` among them: there must
-    /// be room for all of them, because an append that is refused later is the end of its group.
+    /// Admits `bytes` while `under_way` admitted bytes, `bytes` among them, may not be in the log yet. There must be
+    /// room for all of them, because an append that fails later stops its group.
     pub fn admit_beside(&self, bytes: usize, under_way: usize) -> Result<(), WalError> {
         let state = self.log.state.lock();
         if let Some(error) = &state.poisoned {
@@ -260,7 +260,6 @@ impl Wal {
         self.log.pins(&self.log.state.lock())
     }
 
-    /// Returns the level alone.
     pub fn level(&self) -> Level {
         self.usage().level
     }
@@ -276,18 +275,17 @@ impl Wal {
         self.log.begin_wipe()
     }
 
-    /// Takes the next step of a wipe and returns the files that are left: to be called until there are none. Waits for the disk.
+    /// Takes the next step of a wipe and returns the remaining files; call it until there are none. Blocks on the disk.
     pub fn wipe(&self) -> Result<Vec<PathBuf>, WalError> {
         self.log.wipe()
     }
 
-    /// Returns the counters.
     pub fn metrics(&self) -> &WalMetrics {
         &self.log.metrics
     }
 
-    /// Writes one batch; says whether there was anything to do. Under [`WriterMode::Manual`] this is the only way records
-    /// reach the disk; under [`WriterMode::Threads`] it is harmless and pointless.
+    /// Writes one batch; returns whether there was one. Under [`WriterMode::Manual`] this is the only way records reach
+    /// the disk; under [`WriterMode::Threads`] it has no use.
     pub fn drive(&self) -> bool {
         self.log.step()
     }

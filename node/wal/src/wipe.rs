@@ -5,8 +5,8 @@
 //! ```text
 //! rotate to a fresh segment ─► live records are copied forward ─► rotate again ─► condemned files are removed
 //! ```
-//! The second rotation writes the header after which recovery no longer expects them. These are the log's ordinary steps, so
-//! power may go at any point; a wipe is not remembered then, and is begun again.
+//! The second rotation writes the header after which recovery no longer expects them. These are the log's ordinary
+//! steps, so they are safe against a power failure; the wipe is not persisted and must then be started again.
 
 use std::path::PathBuf;
 

@@ -24,7 +24,7 @@ use crate::space::Level;
 use crate::state::{NewRecord, Pending, State};
 use crate::vfs::VfsFile;
 
-/// A segment is emptied by copying when less than one part in this many of it is still needed.
+/// A segment is emptied by copying when its live bytes fall below its size divided by this.
 const REMNANT_PARTS: u64 = 20;
 
 struct Batch {
@@ -57,7 +57,7 @@ struct Remnant {
 }
 
 impl Log {
-    /// Writes one batch; says whether there was anything to do.
+    /// Writes one batch; returns whether there was one.
     pub(crate) fn step(&self) -> bool {
         let guard = self.stepping.lock();
         let stepped = self.step_locked();
@@ -65,7 +65,7 @@ impl Log {
         stepped
     }
 
-    /// As [`Log::step`], but does nothing when a step is under way.
+    /// As [`Log::step`], but does nothing while another step runs.
     pub(crate) fn try_step(&self) -> bool {
         let Some(guard) = self.stepping.try_lock() else {
             return false;
@@ -255,7 +255,7 @@ impl Log {
         }
     }
 
-    /// Ends the life of the log: the owner hears of it first, so that it can abort before anyone acts on the news.
+    /// Poisons the log. The owner is told first, so that it can abort before any caller acts on the error.
     pub(crate) fn poison(&self, error: WalError, batch: Vec<Pending>) {
         let queued = {
             let mut state = self.state.lock();
@@ -273,9 +273,9 @@ impl Log {
         }
     }
 
-    /// Copies the few live records of the oldest segment to the tail. The old place stays until the copy is durable,
-    /// since it is released by it: power may go at any moment, one of the two is always there. The copies take their
-    /// turn in the queue, so whatever made other records of the segment dead is durable before it is freed.
+    /// Copies the few live records of the oldest segment to the tail. The old record is released only when its copy is
+    /// durable, so one of the two survives any power failure. The copies are queued in order, so the records that made
+    /// the rest of the segment obsolete are durable before it is freed.
     fn move_remnants(&self) {
         let (sequence, remnants) = {
             let mut state = self.state.lock();
@@ -319,7 +319,7 @@ impl Log {
         self.gauge(&state);
     }
 
-    /// Says `false` when there is no room.
+    /// Returns `false` if there is no room.
     fn move_one(&self, state: &mut State, remnant: &Remnant, payload: Bytes) -> bool {
         if current_place(state, remnant) != Some(remnant.place.at) {
             return true;
@@ -388,7 +388,7 @@ impl Log {
         placed
     }
 
-    /// The life of the writer thread: born in open, dies when the log is closed and drained, or poisoned.
+    /// The writer thread. Runs until the log is closed and drained, or poisoned.
     pub(crate) fn run_writer(&self) {
         self.state.lock().writer = Some(thread::current().id());
         let ran = panic::catch_unwind(panic::AssertUnwindSafe(|| {
@@ -410,7 +410,7 @@ impl Log {
             self.finish();
         }));
         if let Err(panic) = ran {
-            // A completion panicked, or we did: no caller may wait for ever for a writer that is gone.
+            // A completion or the writer panicked: fail all waiting callers.
             let source = Arc::new(io::Error::other("the writer thread panicked"));
             self.poison(
                 WalError::Fatal {
@@ -509,7 +509,7 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
     remnants
 }
 
-/// Returns where the thing is now, if it still exists.
+/// The record's current position, if it still exists.
 fn current_place(state: &State, remnant: &Remnant) -> Option<Position> {
     let group = state.groups.get(&remnant.group)?;
     match remnant.kind {

@@ -1,4 +1,4 @@
-//! Bad bytes: told apart from a torn tail, never read as an entry, never dropped without a word.
+//! Tests corruption: it is distinguished from a torn tail, never read as an entry, and always reported.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -1,4 +1,4 @@
-//! Disks that fail, fill up, or belong to somebody else.
+//! Tests disks that fail, fill up, or belong to another node.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

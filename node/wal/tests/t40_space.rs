@@ -1,4 +1,4 @@
-//! Segments come and go: levels, pins, recycling, and quiet groups that must not hold anything up.
+//! Tests disk space: levels, pins, recycling, and idle groups that must not pin segments.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -1,4 +1,4 @@
-//! Real threads, many groups, and the power going at any moment: acknowledged entries survive.
+//! Tests with real threads, many groups and power failures at any moment that acknowledged entries survive.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

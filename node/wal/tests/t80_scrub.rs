@@ -1,4 +1,4 @@
-//! Damage in sealed segments is found before anybody needs them; nothing else is called damage.
+//! Tests that scrubbing finds damage in sealed segments and reports no false positives.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -1,4 +1,4 @@
-//! The messages peers exchange, as bytes.
+//! The encoding of Raft RPCs between peers.
 //!
 //! A [`PeerMessage`] is a small head and the data of the entries as separate buffers, so that a transport that can
 //! gather buffers copies each entry once. Heads open with a format byte and a kind byte.

@@ -36,7 +36,7 @@ pub(crate) struct Core {
     pub(crate) node_budget: Arc<Budget>,
     /// Shutdown was requested; otherwise a stop is a failure.
     pub(crate) closing: AtomicBool,
-    /// This member never stands for election again.
+    /// This member never campaigns again.
     pub(crate) has_resigned: AtomicBool,
 }
 
@@ -72,12 +72,12 @@ impl Core {
             .map_err(|fatal| self.fatal(fatal))
     }
 
-    /// Whether it may stand for election.
+    /// Whether this member may campaign.
     pub(crate) fn may_stand(&self) -> bool {
         !self.has_resigned.load(Ordering::Acquire)
     }
 
-    /// Gives leadership to the voter that is furthest, if there is another one, and never stands again.
+    /// Transfers leadership to the most up-to-date other voter, if any, and never campaigns again.
     pub(crate) async fn resign(&self, within: Duration) {
         let status = self.status();
         self.has_resigned.store(true, Ordering::Release);
@@ -102,7 +102,7 @@ impl Core {
         }
     }
 
-    /// Stands for election now instead of after a timeout.
+    /// Starts an election without waiting for a timeout.
     pub(crate) async fn elect(&self) -> Result<(), ConsensusError> {
         self.raft
             .trigger()

@@ -21,7 +21,7 @@ use crate::log_store::{entry_bytes, space_for};
 use crate::network::PeerError;
 use crate::raft::{LeaderId, Types, Vote};
 
-/// How often a full queue of the log is looked at again; it drains at the speed of the disk.
+/// The polling interval while the log's queue is full; it drains at the speed of the disk.
 const ROOM_RETRY: Duration = Duration::from_millis(5);
 /// One second in total, well within the leader's RPC timeout.
 const ROOM_TRIES: u32 = 200;
@@ -70,7 +70,7 @@ impl Core {
         }
     }
 
-    /// Answers a stream of appends in order, many of them under way at once. Ends with its input, or after an error.
+    /// Answers a pipelined stream of appends in order. Ends with its input, or after an error.
     pub(crate) fn answer_stream(
         self: &Arc<Self>,
         messages: BoxStream<'static, PeerMessage>,
@@ -118,11 +118,10 @@ impl Core {
         installed.map_err(|error| PeerError::Refused(error.into()))
     }
 
-    /// Waits until the log takes these entries without holding up its caller, and refuses them when it cannot.
+    /// Waits until the log can take these entries without blocking, and refuses them otherwise.
     ///
-    /// For openraft a refused append is the end of the group here; refused before that, the leader tries again later.
-    /// The limit is higher for longer than that of [`super::Group::propose`], so that an entry that a leader has
-    /// accepted finds room.
+    /// openraft stops the group if an append fails; a request refused here is retried by the leader instead. This check
+    /// is more lenient than that of [`super::Group::propose`], so that an entry that a leader has accepted finds room.
     async fn make_room(&self, request: &AppendEntriesRequest<Types>) -> Result<(), PeerError> {
         if request.entries.is_empty() || space_for(&request.entries) == Space::Reserved {
             return Ok(());

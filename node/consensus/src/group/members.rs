@@ -12,9 +12,9 @@ use super::{Group, Leadership};
 use crate::error::ConsensusError;
 use crate::state_machine::Machine;
 
-/// How often a founder asks members that may not have opened the group yet.
+/// The interval of a founder's pre-votes to members that may not have opened the group yet.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How often it asks at most; openraft's own elections go on after that.
+/// Most such pre-votes; openraft's own elections continue afterwards.
 const ASKS_MAX: usize = 20;
 
 /// A learner this close to the leader's last entry has caught up.
@@ -23,9 +23,9 @@ const CAUGHT_UP_ENTRIES: u64 = 8;
 impl<M: Machine> Group<M> {
     /// Founds the group with these voters, of which this node must be one; nothing happens if it has been founded.
     ///
-    /// One voter is enough to call it, the others learn of it from the first leader. Several may call it if they name
-    /// the same voters. A group of one voter leads when this returns, within milliseconds. Of several voters a majority has to
-    /// have the group open: this returns when an election is on, or after two seconds.
+    /// It is enough that one voter calls this; the others learn of the group from the first leader. Several may call it
+    /// with the same voters. A sole voter leads within milliseconds, before this returns. With several voters, a
+    /// majority must have opened the group: this returns when an election has started, or after two seconds.
     pub async fn found(&self, voters: &BTreeSet<NodeId>) -> Result<(), ConsensusError> {
         let core = &self.core;
         let members: BTreeMap<u64, EmptyNode> = voters.iter().map(|node| (node.0, EmptyNode {})).collect();
@@ -55,9 +55,9 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// openraft stands once when a group is founded, and again after its election timeout. Members open a group at
-    /// different times, and one that has not yet cannot vote. So the founder asks whether it would be elected
-    /// (pre-vote), which is not disruptive, until a majority says so: then an election begins, and is given its time.
+    /// openraft campaigns once when a group is founded, and again after its election timeout. Members open a group at
+    /// different times and cannot vote before that. So the founder repeats a pre-vote, which is not disruptive, until a
+    /// majority grants it, and then waits for the election.
     async fn stand_until_heard(&self) -> Result<(), ConsensusError> {
         let (core, mut leadership) = (&self.core, self.leadership());
         let mut term = u64::MAX;
@@ -67,7 +67,7 @@ impl<M: Machine> Group<M> {
             if let Ok(over) = tokio::time::timeout(ASK_AGAIN, leadership.wait_for(is_over)).await {
                 return over.map(|_| ()).ok_or_else(|| core.stopped());
             }
-            // openraft has stood in term 1.
+            // openraft has campaigned in term 1.
             term = leadership.current().term.max(1);
             let asking = core.raft.trigger().elect(true).await;
             asking.map_err(|fatal| core.fatal(fatal))?;
@@ -114,8 +114,8 @@ impl<M: Machine> Group<M> {
 
     /// Makes these nodes, and no others, the voters; they must be members already. Former voters stay as learners.
     ///
-    /// Errors: `Rejected` when this node is not one of them. openraft lets a leader without a vote lead on, and panics at
-    /// its next change of members: such a leader hands over first.
+    /// Errors: `Rejected` when this node is not one of them. openraft lets a leader without a vote continue, and panics
+    /// at its next change of members: such a leader must transfer leadership first.
     pub async fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), ConsensusError> {
         let core = &self.core;
         if !voters.contains(&core.node) {

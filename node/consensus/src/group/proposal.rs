@@ -1,9 +1,9 @@
 //! An in-flight proposal: its share of the byte budgets, and the channel to the proposer.
 //!
-//! openraft bounds messages, not bytes: with 64 KiB entries its queues would hold gigabytes. So every proposal first takes
-//! a [`Permit`] from its group's [`Budget`] and from its node's. The permit travels with the responder and is given back
-//! when openraft is done with the entry, not when the caller loses interest: a dropped future still has its bytes in
-//! the log's queue.
+//! openraft bounds messages, not bytes: with 64 KiB entries its queues would hold gigabytes. So every proposal first
+//! takes a [`Permit`] from its group's [`Budget`] and from its node's. The permit travels with the responder and is
+//! released when openraft is done with the entry, not when the caller stops waiting: a dropped future still has its
+//! bytes in the log's queue.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::error::ConsensusError;
 use crate::payload::GroupId;
 use crate::raft::Types;
 
-/// Bytes that may be under way at once.
+/// A limit on bytes in flight.
 #[derive(Debug)]
 pub(crate) struct Budget {
     bytes_max: usize,
@@ -64,7 +64,7 @@ impl Drop for Reservation {
     }
 }
 
-/// A share of both budgets, given back when dropped.
+/// A share of both budgets, released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     _group: Reservation,
@@ -117,7 +117,7 @@ impl<T> ProposalResponder<T> {
 impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
     fn on_complete(self, result: T) {
         drop(self.permit);
-        // The caller may have gone; the entry is committed all the same.
+        // The caller may be gone; the entry is committed anyway.
         let _ = self.done.send(result);
     }
 }

@@ -12,8 +12,8 @@ use wal::sim_vfs::Crash;
 use crate::harness::{JournalMachine, Node, SOON, propose, single, until};
 use crate::{ConsensusError, ENTRY_BYTES_MAX, GroupId, GroupsOptions, Kind, MemoryNetwork, Payload, Timing};
 
-/// In simulated time, with a node's own patience: an election takes more than 3 s, openraft's own clock ticks every
-/// 100 ms.
+/// In simulated time, with production timeouts: an election takes more than 3 s, and openraft's clock ticks every 100
+/// ms.
 #[tokio::test(start_paused = true)]
 async fn a_group_of_one_leads_at_once() {
     let at_once = Duration::from_millis(50);

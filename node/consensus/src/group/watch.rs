@@ -18,7 +18,7 @@ use crate::raft::{Types, index_of};
 pub struct Leadership {
     /// `None` while an election is on, or when the leader has not been heard of yet.
     pub leader: Option<NodeId>,
-    /// The term this is true for. Together with `leader` it names one reign.
+    /// The term of this information. With `leader` it identifies one period of leadership.
     pub term: u64,
     /// Whether the leader is this node.
     pub is_leader: bool,
@@ -73,27 +73,27 @@ impl fmt::Debug for LeadershipWatch {
     }
 }
 
-/// Where a group stands on this node.
+/// The state of a group on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
     pub leadership: Leadership,
-    /// The last entry in the log here.
+    /// The last entry in this node's log.
     pub last: LogIndex,
-    /// Up to where a majority has it, as far as this node heard.
+    /// The commit index, as far as this node knows.
     pub committed: LogIndex,
-    /// Up to where the machine has it.
+    /// The last applied entry.
     pub applied: LogIndex,
-    /// Up to where the snapshot on disk reaches.
+    /// The last entry that the snapshot on disk covers.
     pub snapshot: LogIndex,
-    /// Up to where entries have left the log.
+    /// The last purged entry.
     pub purged: LogIndex,
     /// The voters, of both configurations during joint consensus.
     pub voters: BTreeSet<NodeId>,
     /// Non-voting members.
     pub learners: BTreeSet<NodeId>,
-    /// How far each other member has the log on disk; only on the leader.
+    /// The match index of each other member; only on the leader.
     pub matched: BTreeMap<NodeId, LogIndex>,
-    /// For how long nothing has been heard of each member; only on the leader.
+    /// The time since each member last answered; only on the leader.
     pub silent: BTreeMap<NodeId, Duration>,
     /// Bytes proposed here and not answered yet.
     pub in_flight_bytes: usize,

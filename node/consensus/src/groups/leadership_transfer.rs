@@ -1,11 +1,11 @@
 //! Raft leader election and failover: which member starts an election when the leader falls silent, and when.
 //!
-//! openraft waits until the leader's lease is over and then for a time it draws, 4.5 to 6 s in all with
-//! [`Timing::default`]: the drawn time keeps followers from standing against each other. Here they take turns instead: the
-//! first one stands when the lease is over, the next one a moment later. openraft's own timeouts go on behind it.
+//! openraft waits for the leader's lease to end and then for a random timeout, which keeps followers from competing:
+//! 4.5 to 6 s in all with [`Timing::default`]. Here followers take turns instead: the first campaigns when the lease
+//! ends, the next one [`TURN`] later. openraft's own timeouts remain as a fallback.
 //!
-//! Invariants: a member first asks whether it would be elected (pre-vote), and a member that has heard from the leader
-//! within its lease refuses. A slow disk silences no leader: heartbeats are sent and noted without a sync.
+//! Invariants: a member first asks for a pre-vote, which members refuse if they have heard from the leader within its
+//! lease. A slow disk does not silence a leader, because heartbeats need no sync.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +23,13 @@ use crate::raft::{Timing, Types};
 type Instant = InstantOf<Types>;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Between one successor and the next: a vote is two messages and a sync, whose p99 is 10 to 60 ms.
+/// The delay between successive candidates: a vote is two messages and a sync, whose p99 is 10 to 60 ms.
 const TURN: Duration = Duration::from_millis(200);
 
 impl Groups {
-    /// Has groups elect a new leader soon after theirs fell silent. Never ends.
+    /// Starts elections soon after a leader falls silent. Never returns.
     ///
-    /// Cancel: elections then take openraft's time.
+    /// Cancel: elections then wait for openraft's timeouts.
     pub async fn replace_silent_leaders(&self) {
         let mut looks = BTreeMap::<GroupId, Instant>::new();
         loop {
@@ -51,7 +51,7 @@ impl Groups {
 }
 
 impl Core {
-    /// Stands for election if the leader is silent and it is this member's turn. Returns when to look again.
+    /// Campaigns if the leader is silent and it is this member's turn. Returns when to check again.
     async fn stand_if_silent(&self, timing: Timing) -> Instant {
         let (me, salt, lease) = (
             self.node.0,
@@ -69,7 +69,7 @@ impl Core {
         match turn.await {
             Ok(Some(turn)) if turn > now => turn,
             Ok(Some(_)) if self.may_stand() => {
-                // Fails only when the group has ended. Without a majority it asks as often as a leader would have spoken.
+                // Fails only if the group has ended. Without a majority this repeats at the heartbeat interval.
                 let _ = self.raft.trigger().elect(true).await;
                 now + timing.heartbeat
             }
@@ -78,8 +78,8 @@ impl Core {
     }
 }
 
-/// How many others stand before `me`; `None` for a non-voter. The order differs from group to group, so that one node's
-/// leaderships do not all go to one other.
+/// How many voters campaign before `me`; `None` for a non-voter. The order differs between groups, so that one node's
+/// leaderships are spread over the others.
 fn place_among_heirs(voters: impl Iterator<Item = u64>, leader: u64, me: u64, salt: u64) -> Option<u32> {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15; // Knuth's multiplicative hash
     let rank = |node: u64| ((node ^ salt).wrapping_mul(ODD), node);

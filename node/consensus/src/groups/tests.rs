@@ -33,7 +33,7 @@ async fn t90_a_single_node_applies_its_log_again_after_a_crash() {
     }
 }
 
-/// The power goes while proposals are under way: those answered before are there, the others once or not at all.
+/// Power fails while proposals are in flight: acknowledged ones survive, the others are applied at most once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_was_answered_before_the_power_went_is_there() {
     for seed in 0..8 {

@@ -4,8 +4,8 @@
 //! back and decodes nothing. Applied entries are evicted at once: a follower that lags reads bytes from the log's own
 //! cache.
 //!
-//! Invariants: the entries are contiguous, and the newest one here is the newest of the log unless the cache is
-//! empty. Losing an entry costs a decode, never an answer.
+//! Invariants: the entries are contiguous, and the newest one here is the newest of the log unless the cache is empty.
+//! An evicted entry is decoded again from the log.
 
 use std::collections::VecDeque;
 
@@ -29,7 +29,7 @@ struct Inner {
 }
 
 impl EntryCache {
-    /// A cache that forgets its oldest entries above `bytes_max`.
+    /// A cache that evicts its oldest entries above `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,

@@ -219,7 +219,7 @@ async fn a_stream_that_lacks_a_committed_entry_ends_with_an_error() {
     );
 }
 
-/// The commit position reaches the disk at leisure; it must never point behind the log.
+/// The commit position is written lazily; it must never point beyond the log.
 #[tokio::test]
 async fn a_commit_position_beyond_the_log_is_cut_to_it() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);

@@ -34,11 +34,11 @@ use crate::raft::{LeaderId, Types, Vote};
 type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, bytes::Bytes>;
 type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// How long a stream may stand still.
+/// Timeouts of a peer's client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StreamLimits {
-    /// A request without answer for this long breaks the stream. Longer than a slow sync, shorter than for ever: a peer
-    /// that hangs must not hold a window of entries (openraft's own limit would be one heartbeat).
+    /// A request unanswered for this long breaks the stream, so that a hung peer does not hold a window of entries.
+    /// Longer than a slow sync; openraft's own limit would be one heartbeat.
     pub(crate) stall_max: Duration,
     /// For a whole snapshot.
     pub(crate) snapshot_max: Duration,
@@ -82,7 +82,7 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
-/// Speaks to one member.
+/// The client for one member.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     network: Arc<dyn PeerNetwork>,
@@ -107,7 +107,7 @@ impl PeerClient {
         decode(&answer).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
-    /// Heartbeats: one request, one answer, on the lane that entries cannot block.
+    /// For heartbeats: a single call on the control connection, which entries cannot block.
     async fn append_one(&self, request: AppendEntriesRequest<Types>, within: Duration) -> Appended {
         self.call(
             TrafficClass::Control,
@@ -164,11 +164,11 @@ impl NetStreamAppend<Types> for PeerClient {
 
 /// Ends a stream that would never send anything again.
 ///
-/// When the log has let go of entries that a member lacks, openraft sends it a snapshot. An earlier order to send just
-/// those entries may be taken up again meanwhile: the log has none of them, and openraft goes on asking a hundred times
-/// a second, ignoring its work after the snapshot. The member then gets nothing until the next election. All of these
-/// requests are empty although something is committed behind them; one such request is how a commit is made known. At
-/// the end of a stream openraft looks for new orders.
+/// When the log has purged entries that a member lacks, openraft sends it a snapshot. Meanwhile it may resume an
+/// earlier command to send just those entries. It then sends a hundred empty requests a second and ignores its work
+/// after the snapshot, so the member gets nothing until the next election. These requests are empty although later
+/// entries are committed; a single such request is normal, and announces a commit. When a stream ends, openraft checks
+/// for new commands.
 fn while_there_is_use(
     input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
@@ -193,7 +193,7 @@ enum Pipeline {
         to: Peer,
         input: Requests,
     },
-    /// Many requests may be under way.
+    /// Many requests may be in flight.
     Open {
         answers: Answers,
         outstanding: Arc<AtomicUsize>,
@@ -229,8 +229,8 @@ impl Pipeline {
     }
 }
 
-/// The next answer; an error is the last item. Standing still is an error only while something is owed, and owed for
-/// all of the last half of `stall_max`: a request sent just before the look at the clock gets its full time.
+/// The next answer; an error is the last item. A stall is an error only if a request was outstanding for the whole last
+/// half of `stall_max`, so a request sent just before the check gets its full time.
 async fn next_answer(
     mut answers: Answers,
     outstanding: Arc<AtomicUsize>,

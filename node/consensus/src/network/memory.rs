@@ -46,7 +46,6 @@ struct Wires {
 }
 
 impl MemoryNetwork {
-    /// No nodes, all links up.
     pub fn new() -> Self {
         Self::default()
     }
@@ -59,7 +58,7 @@ impl MemoryNetwork {
         })
     }
 
-    /// Makes the groups of `node` reachable, replacing those of an earlier life.
+    /// Makes the groups of `node` reachable, replacing those from before a restart.
     pub fn attach(&self, node: NodeId, groups: &Groups) {
         self.wires.lock().nodes.insert(node, groups.downgrade());
     }

@@ -1,4 +1,4 @@
-//! Three members over a network in memory, in simulated time: leaders come and go, nothing acknowledged does.
+//! Tests three members on an in-memory network in simulated time: leaders change, and no acknowledged entry is lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -255,7 +255,7 @@ async fn t20_every_entry_is_its_proposers_own() {
     cluster.stop().await;
 }
 
-/// In simulated time, with a node's own patience. A client waits for this, and is promised five seconds in all.
+/// In simulated time, with production timeouts. A client waits for this, and is promised five seconds in all.
 #[tokio::test(start_paused = true)]
 async fn t20_a_dead_leader_is_replaced_when_its_lease_is_over() {
     let mut cluster = Cluster::as_patient_as(Timing::default(), 3).await;

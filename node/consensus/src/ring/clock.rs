@@ -3,21 +3,21 @@
 
 use catalog::RingTime;
 
-/// A step further than this is a jump. As long as objects are kept after their last use, so that a clock that is wrong by
-/// less cannot delete anything too early.
+/// A larger step counts as a jump. Equals the grace period of deleted objects, so a smaller clock error cannot delete
+/// anything too early.
 pub const JUMP_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// See the header of this file. The leader stamps at least one command per minute, so a calm clock never jumps.
+/// The leader stamps at least one command per minute, so a correct clock never jumps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RingClock {
     /// Nanoseconds since the Unix epoch; 0 before the first command.
     pub unix_nanos: u64,
-    /// Where the last jump led to; `None` if there was none.
+    /// The time after the last jump; `None` if there was none.
     pub jumped_to_unix_nanos: Option<u64>,
 }
 
 impl RingClock {
-    /// Takes a stamp. An older one changes nothing: the leader's clock is behind.
+    /// Advances to a command's timestamp. An older one, from a leader whose clock is behind, changes nothing.
     pub(crate) fn advance(&mut self, stamp_unix_nanos: u64) {
         if stamp_unix_nanos <= self.unix_nanos {
             return;
@@ -29,7 +29,7 @@ impl RingClock {
         self.unix_nanos = stamp_unix_nanos;
     }
 
-    /// An operator corrects it, in either direction. It must prove itself again.
+    /// An operator's correction, in either direction. It counts as a jump.
     pub(crate) fn reset(&mut self, unix_nanos: u64) {
         *self = Self {
             unix_nanos,
@@ -43,7 +43,6 @@ impl RingClock {
             .is_none_or(|jump| self.unix_nanos.saturating_sub(jump) >= JUMP_NANOS)
     }
 
-    /// As the catalog wants it.
     pub fn now(&self) -> RingTime {
         RingTime {
             unix_nanos: self.unix_nanos,

@@ -9,7 +9,7 @@ use super::{Lease, LeaseName, NodeRecord, ShardRecord};
 /// A proposed command with its timestamp and optional lease guard.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RingCommand {
-    /// When, nanoseconds since the Unix epoch: the proposer's wall clock, until the ring's leader puts its own stamp there.
+    /// The proposer's wall clock, until the ring's leader replaces it with its own.
     pub stamp_unix_nanos: u64,
     /// The lease without which it must do nothing; `None` for commands that need none.
     pub guard: Option<Guard>,
@@ -19,7 +19,6 @@ pub struct RingCommand {
 /// A lease that must still be held when the command is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guard {
-    /// Which lease.
     pub lease: LeaseName,
     /// The proposing node.
     pub holder: NodeId,
@@ -30,9 +29,9 @@ pub struct Guard {
 /// The operation of a command.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Body {
-    /// Nothing but to move the clock.
+    /// Only advances the clock.
     Tick,
-    /// Founds the cluster. Done again with the same cluster id it does nothing.
+    /// Founds the cluster. Idempotent for the same cluster id.
     Bootstrap {
         /// Random, made once by the caller.
         cluster: u128,
@@ -54,7 +53,6 @@ pub enum Body {
     },
     /// A former generation's seal is committed: nothing will come after `last`.
     Seal {
-        /// Which generation.
         key: GroupKey,
         /// The generation's final entry.
         last: LogIndex,
@@ -63,28 +61,24 @@ pub enum Body {
     Retire(GroupKey),
     /// An operator gives up a sealed generation's unflushed spans: its disks are gone.
     Abandon(GroupKey),
-    /// Sets a tenant's settings, which mean nothing to the ring.
+    /// Stores a tenant's settings as opaque bytes. No node proposes it; it is part of format version 1.
     PutTenant {
         tenant: TenantId,
-        /// Limits, retention and the like, as `server` encodes them.
         settings: Bytes,
     },
-    /// Forgets a tenant's settings.
+    /// Removes a tenant's settings. No node proposes it; it is part of format version 1.
     RemoveTenant(TenantId),
     /// Takes or renews a lease.
     AcquireLease {
-        /// Which.
         lease: LeaseName,
         holder: NodeId,
         /// From the ring time of this command on; at most ten minutes.
         duration_nanos: u64,
     },
-    /// Gives a lease back.
+    /// Releases a lease, if it is still held with this fencing token.
     ReleaseLease {
-        /// Which.
         lease: LeaseName,
         holder: NodeId,
-        /// With which fence.
         fence: u64,
     },
     /// Lets newer commands be proposed from now on.
@@ -96,8 +90,8 @@ pub enum Body {
     },
     /// A change of the catalog.
     Catalog(catalog::Command),
-    /// A part of a catalog that was put together from the object store. Only before the cluster is founded; done again it does
-    /// nothing.
+    /// Adds a part of a catalog that was rebuilt from the object store. Idempotent, and allowed only before the cluster
+    /// is founded.
     Restore(catalog::Catalog),
 }
 
@@ -107,7 +101,7 @@ pub enum RingChange {
     Done,
     /// Nothing was left to do.
     AlreadyDone,
-    /// The lease is given.
+    /// The lease was granted.
     Leased(Lease),
     /// The catalog changed.
     Catalog(catalog::Change),
@@ -140,7 +134,7 @@ pub enum RingCommandError {
     /// No members, too many, unknown ones, or a preferred leader that is not a member.
     #[error("bad members of shard {shard}")]
     BadMembers { shard: ShardId },
-    /// The number is not new.
+    /// The generation number was used before.
     #[error("shard {shard} has used generations up to {newest}")]
     GenerationUsed { shard: ShardId, newest: Generation },
     /// Not a former generation.
@@ -149,10 +143,9 @@ pub enum RingCommandError {
     /// The generation was sealed at another entry.
     #[error("generation {key} is sealed at {last}")]
     SealedElsewhere { key: GroupKey, last: LogIndex },
-    /// A record that no node would send, or one node too many.
+    /// The record is invalid, or there are too many nodes.
     #[error("bad record of node {node}")]
     BadNode { node: NodeId },
-    /// Unknown node.
     #[error("node {node} is unknown")]
     NoSuchNode { node: NodeId },
     /// The node still has, or may have, entries.
@@ -164,7 +157,6 @@ pub enum RingCommandError {
     /// Some node does not understand that level.
     #[error("node {node} understands feature level {level}")]
     NodeTooOld { node: NodeId, level: u32 },
-    /// The catalog refused.
     #[error("catalog refused")]
     Catalog(#[from] catalog::CatalogError),
 }

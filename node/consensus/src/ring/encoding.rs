@@ -1,7 +1,7 @@
-//! The bytes of ring commands and of the ring's state: a format byte, then protobuf fields without a schema file.
+//! The encoding of ring commands and of the ring's state: a format byte, then protobuf fields without a schema file.
 //!
 //! The rules are those of the catalog's encoding: fields are only added, unknown ones are ignored, equal values have
-//! equal bytes. An unknown *command* is an error, because a member that skipped it would no longer be like the others; the
+//! equal bytes. An unknown *command* is an error, because a member that skipped it would diverge from the others; the
 //! feature level keeps such commands from being proposed too early.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +50,6 @@ impl RingCommand {
         }
     }
 
-    /// The command as it is proposed.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         write_fixed64(&mut out, 1, self.stamp_unix_nanos);
@@ -63,7 +62,6 @@ impl RingCommand {
         out
     }
 
-    /// The reverse of [`RingCommand::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let (mut stamp, mut guard, mut body) = (None, None, None);
         each_field(fields_of(FORMAT, bytes)?, |entry| {
@@ -217,7 +215,6 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
 }
 
 impl RingState {
-    /// All of it as bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         write_bytes(&mut out, 1, &self.cluster.to_be_bytes());
@@ -249,7 +246,6 @@ impl RingState {
         out
     }
 
-    /// The reverse of [`RingState::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut state = Self::default();
         let (mut nodes, mut tenants) = (BTreeMap::new(), BTreeMap::new());

@@ -12,7 +12,7 @@ use model::NodeId;
 pub const LEASES_MAX: usize = 1_024;
 /// Longest name.
 pub(super) const NAME_BYTES_MAX: usize = 200;
-/// Longest a lease is given for at once. A holder renews; a dead one must not block a job for longer.
+/// The longest lease. A live holder renews it; a dead one must not block a job for longer.
 pub(super) const DURATION_NANOS_MAX: u64 = 600 * 1_000_000_000;
 
 /// The job that a lease covers, for example `compaction/<tenant>`.
@@ -22,13 +22,12 @@ pub type LeaseName = Arc<str>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
     pub holder: NodeId,
-    /// Greater than any fence given before, for any job.
+    /// The fencing token: greater than any issued before, for any lease.
     pub fence: u64,
     /// Ring time.
     pub expires_unix_nanos: u64,
 }
 
-/// All leases.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leases {
     pub(crate) last_fence: u64,
@@ -41,12 +40,11 @@ impl Leases {
         self.by_name.get(name)
     }
 
-    /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = (&LeaseName, &Lease)> {
         self.by_name.iter()
     }
 
-    /// Gives or renews a lease; `None` if another node holds it, or if it cannot be given at all.
+    /// Grants or renews a lease; `None` if another node holds it, the name is invalid or there are too many leases.
     pub(crate) fn acquire(&mut self, name: LeaseName, holder: NodeId, duration: u64, now: u64) -> Option<Lease> {
         let held = self.by_name.get(&name).filter(|lease| lease.expires_unix_nanos > now);
         let fence = match held {
@@ -71,7 +69,7 @@ impl Leases {
         Some(lease)
     }
 
-    /// Gives a lease back; says whether it was held with this fence.
+    /// Releases a lease; returns whether it was held with this fencing token.
     pub(crate) fn release(&mut self, name: &str, holder: NodeId, fence: u64) -> bool {
         let is_held = self.is_held(name, holder, fence);
         if is_held {
@@ -80,7 +78,7 @@ impl Leases {
         is_held
     }
 
-    /// Ends every lease, held or expired: the time by which they expire has been put back.
+    /// Ends every lease, because ring time was reset.
     pub(crate) fn end_all(&mut self) {
         self.by_name.clear();
     }

@@ -16,19 +16,15 @@ pub const MEMBERS_MAX: usize = 7;
 /// Placement hashes from `first` to `last`, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HashRange {
-    /// Lowest.
     pub first: u64,
-    /// Highest.
     pub last: u64,
 }
 
 impl HashRange {
-    /// Whether the hash is in it.
     pub fn contains(self, hash: u64) -> bool {
         self.first <= hash && hash <= self.last
     }
 
-    /// Whether some hash is in both.
     pub fn overlaps(self, other: Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }
@@ -47,7 +43,6 @@ impl HashRange {
 /// One shard as it is now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRecord {
-    /// Which.
     pub id: ShardId,
     /// The hashes that the shard owns.
     pub range: HashRange,
@@ -57,7 +52,7 @@ pub struct ShardRecord {
     pub members: BTreeSet<NodeId>,
     /// The preferred leader; one of the members.
     pub preferred: NodeId,
-    /// Whether the generation takes over its predecessor's dedup set. Not if the predecessor could not be asked.
+    /// Always false: no generation takes over its predecessor's deduplication set. Part of format version 1.
     pub inherits: bool,
 }
 
@@ -89,9 +84,9 @@ pub struct ShardMap {
     pub epoch: u64,
     /// The current generations.
     pub shards: BTreeMap<ShardId, ShardRecord>,
-    /// Former generations that readers must still ask.
+    /// Former generations that queries must still read.
     pub sealed: BTreeMap<GroupKey, Sealed>,
-    /// The highest generation number used by each shard, also by shards that are no more.
+    /// The highest generation number used by each shard, including shards that no longer exist.
     pub(crate) newest: BTreeMap<ShardId, Generation>,
 }
 

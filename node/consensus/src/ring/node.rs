@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::NodeId;
 
-/// Most nodes in one ring; beyond, cells are the answer.
+/// Most nodes in one ring. A larger installation needs several clusters.
 pub const NODES_MAX: usize = 1_000;
 /// Longest pod name, zone or address: a DNS name and a port.
 pub(crate) const NAME_BYTES_MAX: usize = 320;
@@ -25,9 +25,9 @@ pub enum NodeState {
 pub struct NodeRecord {
     /// Random, made when the disk was first used.
     pub id: NodeId,
-    /// The pod that has the disk now; a name for people.
+    /// The pod that has the disk now; informational.
     pub pod: Arc<str>,
-    /// Where it is; members of a shard are spread over zones.
+    /// Members of a shard are spread over zones.
     pub zone: Arc<str>,
     /// Where peers reach it, `host:port`.
     pub address: Arc<str>,

@@ -19,7 +19,7 @@ pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
 /// A tenant's settings and when they changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TenantRecord {
-    /// Means something to `server` only.
+    /// Opaque to the ring.
     pub settings: Bytes,
     /// The value of [`RingState::tenants_version`] when they were set.
     pub version: u64,
@@ -51,7 +51,7 @@ impl RingState {
         self.cluster != 0
     }
 
-    /// Takes a command or refuses it. Depends on nothing but the state and the command.
+    /// Applies a command or refuses it. Depends only on the state and the command.
     pub fn apply(&mut self, command: RingCommand) -> Result<RingChange, RingCommandError> {
         self.clock.advance(command.stamp_unix_nanos);
         if let Some(guard) = command.guard
@@ -270,7 +270,7 @@ impl RingState {
         Ok(RingChange::Done)
     }
 
-    /// A number that is equal on members whose states are equal; to be compared at equal positions.
+    /// A checksum of the state, for comparing members at the same log index.
     pub fn digest(&self) -> u64 {
         checksum(CrcAlgorithm::Crc64Nvme, &self.encode())
     }
