@@ -2,9 +2,9 @@
 //! per row.
 //!
 //! The schema is the value of the key [`KEY`] in the Parquet footer: base64 of an Arrow IPC message, which is a
-//! FlatBuffer. Its tables are those of Arrow's `Schema.fbs` and `Message.fbs`; the numbers below are the places of
-//! their fields. Writing the few types that blocks have takes less than a page; the crates of Arrow that could do it as
-//! well take longer to compile than the rest of this one.
+//! FlatBuffer. Its tables are those of Arrow's `Schema.fbs` and `Message.fbs`; the numbers below are the indexes of
+//! their fields. Writing the few types that blocks have takes little code, whereas the Arrow crates take longer to
+//! compile than the rest of this crate.
 //!
 //! Nothing here reads a schema: a block is read by its index.
 
@@ -68,7 +68,7 @@ fn field(buffer: &mut FlatBufferBuilder<'_>, column: usize, name: &str, schema: 
     let form = schema.form(column);
     let name = buffer.create_string(name);
     let (kind, data_type) = data_type(buffer, form);
-    // Readers take a field without a list of children for a damaged one.
+    // Readers treat a field without a list of children as corrupt.
     let children = buffer.create_vector::<Table>(&[]);
     let dictionary = (form == Form::Text).then(|| {
         let index = int(buffer, 32, true);

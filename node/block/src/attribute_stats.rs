@@ -44,7 +44,7 @@ pub(crate) struct DistinctTexts {
 }
 
 impl DistinctTexts {
-    /// Adds values; `false` once there are too many, and then the set is of no more use.
+    /// Adds values. Returns `false` once there are too many; the set is incomplete from then on.
     #[must_use]
     pub(crate) fn add<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>, max: usize, bytes_max: usize) -> bool {
         for value in values {
@@ -141,7 +141,7 @@ impl AttributeStats {
         entry.values += values;
         let bytes: usize = texts.clone().map(<[u8]>::len).sum();
         let kept = match &mut entry.listed {
-            // No need to look at each of a million values to know that they are too many.
+            // The count alone shows that there are too many values.
             Some(_) if texts.len() > CATALOGUE_VALUES_MAX || bytes > CATALOGUE_VALUE_BYTES_MAX => false,
             Some(listed) => listed.add(texts.clone(), CATALOGUE_VALUES_MAX, CATALOGUE_VALUE_BYTES_MAX),
             None => false,

@@ -461,7 +461,7 @@ impl<'a> Batch<'a> {
             })
             .collect();
         let heat = if def.hot { Heat::Hot } else { Heat::Cold };
-        // Another tenant's column in the same object is no business of this section's catalogue.
+        // A column of another tenant in the same object does not belong in this section's catalogue.
         let occurs = found.iter().flatten().any(|a| !a.rows().is_empty());
         let number = if occurs {
             self.section.attribute_stats.number(&key.key, key.value_type)
@@ -599,7 +599,7 @@ fn rows_of<'s, 'a: 's>(
         .filter_map(|(base, a)| Some((*base, a.as_ref()?.rows())))
 }
 
-/// Numbers the values of several columns through, as payloads for [`Placed::new`].
+/// Numbers the values of several columns consecutively, as payloads for [`Placed::new`].
 fn numbered<'a>(
     columns: impl Iterator<Item = (u32, &'a [u32])> + Clone,
 ) -> impl Iterator<Item = (u32, &'a [u32], std::ops::Range<u32>)> + Clone {
@@ -692,7 +692,7 @@ impl<'a> OtherValues<'a> {
     }
 }
 
-/// The dictionaries of several sources as one.
+/// The merged dictionary of several sources.
 pub(crate) struct GlobalText<'a> {
     pub values: Vec<&'a [u8]>,
     /// Per source; `None` when there is only one, whose ids then are the global ones.

@@ -1,4 +1,4 @@
-//! Bloom filters that say "certainly not in this block" for trace ids and for attributes that look like ids.
+//! Bloom filters for trace ids and for attributes that look like ids.
 //!
 //! A split-block filter as Parquet specifies it (eight odd multipliers, 256-bit blocks, the block picked by
 //! multiply-shift), but of any number of blocks: Parquet's own writer rounds up to a power of two and so spends up to
@@ -8,7 +8,7 @@
 //! directory at their front (see [`crate::format`]). Hashes are xxh3-64 with a seed per column, so that the same value
 //! in two columns is two keys and one shared filter can serve every tail attribute.
 //!
-//! Never a false "no" for a value that was inserted; nothing else is promised.
+//! A filter has false positives, but no false negatives.
 
 use twox_hash::XxHash3_64;
 
@@ -59,7 +59,7 @@ pub(crate) fn build(hashes: &[u64], size: usize) -> Vec<u8> {
     words.iter().flatten().flat_map(|w| w.to_le_bytes()).collect()
 }
 
-/// Asks a filter's bytes. An empty filter knows nothing and so answers yes.
+/// Probes a filter. An empty filter returns true.
 pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
     let blocks = filter.len() / BLOCK_BYTES;
     if blocks == 0 {

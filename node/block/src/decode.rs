@@ -13,9 +13,9 @@ use crate::rows::Text;
 use crate::schema::Form;
 use crate::{rle, split};
 
-/// Decompressed bytes of one page that are accepted without looking at its stored size …
+/// A page may decompress to this many bytes, whatever its stored size.
 const PAGE_BYTES_FREE: u64 = 64 << 20;
-/// … and per stored byte beyond that. Ordinary pages are below ten; a bomb is beyond.
+/// Beyond that, the largest compression ratio accepted, against decompression bombs. Ordinary pages stay below ten.
 const PAGE_RATIO_MAX: u64 = 4_096;
 
 /// Corrupt bytes at this offset of the chunk.
@@ -34,7 +34,7 @@ pub(crate) struct Decoded {
     pub values: Plain,
 }
 
-/// Decoded values, not yet given a meaning.
+/// Decoded values in their physical type.
 #[derive(Debug, Clone)]
 pub(crate) enum Plain {
     Ids { ids: Vec<u32>, dictionary: Dictionary },
@@ -54,7 +54,7 @@ pub(crate) enum Dictionary {
 }
 
 impl Dictionary {
-    /// In the query's vocabulary; `None` for trace ids.
+    /// As a [`model::column`] dictionary; `None` for trace ids.
     pub(crate) fn into_dict(self) -> Option<Dict> {
         match self {
             Dictionary::Text(Text { offsets, bytes }) => Some(Dict::Bytes { offsets, bytes }),
@@ -81,11 +81,10 @@ pub(crate) struct DataPage<'a> {
     /// In the row group.
     pub first_row: u32,
     pub rows: u32,
-    /// Which of the rows have a value, unless all have.
+    /// Definition levels; empty if every row has a value.
     pub levels: &'a [u8],
     /// Encoded.
     pub values: &'a [u8],
-    /// How many.
     pub count: usize,
 }
 
@@ -137,7 +136,8 @@ impl Chunk<'_> {
         self.decode_pages(from..to, from as u32 * PAGE_ROWS)
     }
 
-    /// The values of `wanted`, rows that ascend, as far as there are any. Rows are listed and count from the chunk's first.
+    /// The values at the ascending rows `wanted`, for those that have one. The result lists its rows, counted from the
+    /// chunk's first.
     pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
         let dictionary = self.dictionary()?;
         let mut sink = Sink::new(self.form, dictionary, wanted.len());
@@ -210,7 +210,7 @@ impl Chunk<'_> {
         })
     }
 
-    /// Hands over data pages, which ascend, one by one: checked, and decompressed if need be.
+    /// Visits the ascending data pages one by one, verified and decompressed.
     pub(crate) fn each_page(
         &self,
         pages: impl Iterator<Item = usize>,
@@ -403,8 +403,8 @@ impl Sink {
         }
     }
 
-    /// Takes in the values at `places` of a page alone, which ascend. `scratch` is for encodings that have to unpack
-    /// the others too.
+    /// Appends only the values at the ascending `places` of a page. `scratch` is for encodings that must unpack all
+    /// values.
     fn push_some(
         &mut self,
         page: &DataPage<'_>,
@@ -444,7 +444,7 @@ impl Sink {
         Some(match self {
             Sink::Ids { ids, dictionary } => {
                 let len = u32::try_from(dictionary.len()).ok()?;
-                // Every id is looked at, which one loop without a way out does several at a time.
+                // A loop without early exit, so that it is vectorized.
                 if ids.iter().fold(false, |bad, id| bad | (*id >= len)) {
                     return None;
                 }
@@ -487,7 +487,7 @@ impl Decoded {
         self
     }
 
-    /// As a column of the query's vocabulary.
+    /// As a [`model::column`] column.
     pub(crate) fn into_column(self, form: Form) -> Column {
         let signed = |values: Vec<u64>| values.into_iter().map(u64::cast_signed).collect();
         let values = match self.values {

@@ -2,7 +2,7 @@
 //! the row group and picks the encoding.
 //!
 //! Ids arrive numbered for the whole batch and are renumbered in order of appearance, so a row group's dictionary holds
-//! only its own values. Text that was not interned gets a try at a dictionary per row group: rows are sorted by trace,
+//! only its own values. Text that was not interned is tried with a dictionary per row group: rows are sorted by trace,
 //! so an id that was unique in arrival order repeats here. The choice between dictionary and PLAIN is made on the row
 //! group's own values, never on a guess.
 
@@ -15,7 +15,7 @@ use crate::schema::Form;
 
 /// Dictionaries up to this many bytes are not worth a decompression call.
 const SMALL_DICTIONARY_BYTES: usize = 256;
-/// Text is looked at this often before its dictionary may be given up early.
+/// The number of values sampled before a text dictionary may be abandoned.
 const TEXT_SAMPLE: usize = 2048;
 /// Numbers that lie this close together are looked up by difference instead of by hash.
 const DIRECT_RANGE: u64 = 1 << 16;
@@ -43,9 +43,9 @@ pub(crate) struct Chunker {
 /// How scans use a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Heat {
-    /// Often: ids stay uncompressed.
+    /// Scanned often: ids stay uncompressed.
     Hot,
-    /// Seldom.
+    /// Scanned rarely.
     Cold,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct EncodedColumn {
     pub chunks: Vec<EncodedChunk>,
 }
 
-/// A finished chunk. The bytes are exactly as long as they must be: thousands of chunks wait for their turn to be written.
+/// A finished chunk. Its buffer has no spare capacity, because thousands of chunks wait to be written.
 #[derive(Debug)]
 pub(crate) struct EncodedChunk {
     pub bytes: Bytes,
@@ -107,7 +107,7 @@ impl Chunker {
         Ok(())
     }
 
-    /// Where zstd goes for a dictionary chunk.
+    /// Which pages of a dictionary chunk are compressed.
     fn compression(&self, heat: Heat) -> Compress {
         match heat {
             Heat::Hot if self.dictionary.len() <= SMALL_DICTIONARY_BYTES => Compress::Nothing,
@@ -116,7 +116,7 @@ impl Chunker {
         }
     }
 
-    /// Text by ids into `values`. Answers how many distinct values the chunk has.
+    /// Encodes text given as ids into `values`. Returns the chunk's number of distinct values.
     pub(crate) fn interned(
         &mut self,
         extent: Extent<'_>,
@@ -161,8 +161,8 @@ impl Chunker {
         Ok(distinct)
     }
 
-    /// Text that was not interned: `places` index into `values`. Answers how many distinct values the chunk has (all of
-    /// them where counting was given up).
+    /// Encodes text that was not interned: `places` index into `values`. Returns the chunk's number of distinct values,
+    /// or of all values if the dictionary was abandoned.
     pub(crate) fn text(
         &mut self,
         extent: Extent<'_>,

@@ -1,14 +1,14 @@
 //! Errors of reading and writing blocks, classified by the caller's next step.
 //!
-//! Every variant that speaks of bytes names the object and the offset inside it, so that an operator can look at the
-//! very place. Nothing here is retried by this crate: [`Kind`] tells the caller whether that would help.
+//! Every variant about bytes names the object and the offset in it. This crate retries nothing; [`Kind`] tells the
+//! caller whether a retry would help.
 
 use std::sync::Arc;
 
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The input can never become a block (or was asked for wrongly): fix the caller.
+    /// The input cannot become a block, or the request is invalid: fix the caller.
     Rejected,
     /// The object store did not answer: try again later.
     Unavailable,
@@ -18,7 +18,7 @@ pub enum Kind {
     Corrupt,
     /// Written by a newer version: upgrade this node.
     TooNew,
-    /// A broken promise of our own: a bug.
+    /// A broken invariant: a bug.
     Internal,
 }
 
@@ -28,17 +28,14 @@ pub enum Error {
     /// Stored bytes failed a checksum or a structural check.
     #[error("block {object}: {what} at byte {offset} is corrupt")]
     Corrupt {
-        /// The object's path.
         object: Arc<str>,
         /// Where in the object, in bytes.
         offset: u64,
-        /// Which part it was.
         what: &'static str,
     },
     /// A format version this code does not know.
     #[error("block {object}: format version {found} is newer than {known}")]
     TooNew {
-        /// The object's path.
         object: Arc<str>,
         /// The version found.
         found: u16,
@@ -48,7 +45,6 @@ pub enum Error {
     /// The section belongs to another tenant than the catalog said.
     #[error("block {object}: section at byte {offset} belongs to another tenant")]
     WrongTenant {
-        /// The object's path.
         object: Arc<str>,
         /// Where the section's index starts.
         offset: u64,
@@ -56,13 +52,11 @@ pub enum Error {
     /// The object store failed.
     #[error("block {object}: reading bytes {start}..{end}")]
     Store {
-        /// The object's path.
         object: Arc<str>,
         /// First byte asked for.
         start: u64,
         /// One past the last byte asked for.
         end: u64,
-        /// The object store's error.
         #[source]
         source: Arc<object_store::Error>,
     },
@@ -75,19 +69,14 @@ pub enum Error {
     /// The spans do not fit into the format's bounds.
     #[error("{what} is {found}, above the limit of {limit}")]
     TooLarge {
-        /// The name of the counted quantity.
         what: &'static str,
-        /// How much there was.
         found: u64,
-        /// The bound.
         limit: u64,
     },
     /// A column, row group or section was asked for that the block does not have.
     #[error("{what} {number} does not exist in this block")]
     NoSuch {
-        /// The kind of item requested.
         what: &'static str,
-        /// The requested number.
         number: u64,
     },
     /// The span table rejected data decoded by this crate.
@@ -95,7 +84,6 @@ pub enum Error {
     Model(#[source] model::proto::Malformed),
 }
 
-/// The crate's result.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {

@@ -1,4 +1,4 @@
-//! A section's Bloom filters, opened: "is this trace, or this text, certainly not in the block?"
+//! A section's open Bloom filters, which rule out traces and attribute values.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::section::{
     trace_check,
 };
 
-/// A trace id as filters know it: hashed once, then asked of many blocks.
+/// A trace id hashed once, for probing the filters of many blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceHash {
     id: u64,
@@ -32,7 +32,7 @@ impl From<&TraceId> for TraceHash {
     }
 }
 
-/// Which traces are certainly not in a section: the part of its filters that says so, which is read without the others.
+/// The trace-id filters of a section. They can be read without its attribute filters.
 #[derive(Debug, Clone)]
 pub struct TraceFilter {
     ids: Bytes,
@@ -40,7 +40,7 @@ pub struct TraceFilter {
 }
 
 impl TraceFilter {
-    /// Reads the front of a bloom section of about so many traces: one request, and seldom a second one.
+    /// Reads the front of a bloom section with about `traces` traces: one request, rarely two.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
         let object: Arc<str> = object.into();
         let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
@@ -51,7 +51,7 @@ impl TraceFilter {
             offset: section.start,
             what: "bloom section",
         };
-        // `None`: the filters lie further behind.
+        // `None`: the filters extend beyond these bytes.
         let open = |bytes: Bytes| {
             let directory = read_directory(&bytes).ok_or_else(corrupt)?;
             let is_here = |place: &FilterPlace| place.range.end <= bytes.len();
@@ -84,7 +84,7 @@ impl TraceFilter {
     }
 }
 
-/// See the module's documentation. Meant to be cached; 4 bytes per trace and about 0.5 per span.
+/// Meant to be cached; 4 bytes per trace and about 0.5 per span.
 #[derive(Debug, Clone)]
 pub struct Filters {
     bytes: Bytes,
@@ -102,14 +102,14 @@ impl Filters {
         Ok(Self { bytes, by_seed })
     }
 
-    /// Reads a bloom section: one request, which needs no index and may go beside the one for it.
+    /// Reads a bloom section with one request. It needs no index, so both can be read concurrently.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, range: Range<u64>) -> Result<Self> {
         let object: Arc<str> = object.into();
         let open = |bytes| Self::open(&object, range.start, bytes);
         read_checked(reader, &object, range.clone(), open).await
     }
 
-    /// The part of them that is about traces.
+    /// The trace-id filters alone.
     pub fn of_traces(&self) -> TraceFilter {
         let part = |seed| {
             self.filter(seed)
@@ -133,8 +133,8 @@ impl Filters {
         may_hold(TRACE_SEED, id) && may_hold(TRACE_CHECK_SEED, check)
     }
 
-    /// False only if no span of the section has `attribute` with the text `value`. Asks the filter of the attribute's
-    /// column, the list of its values, or the filter of the tail, whichever knows.
+    /// False only if no span of the section has `attribute` with the text `value`. Uses the filter of the attribute's
+    /// column, the list of its values, or the filter of the tail, whichever applies.
     pub fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
         let Some(number) = index.catalogue_number(attribute) else {
             return !index.lacks_key(&attribute.key);

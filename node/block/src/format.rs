@@ -22,7 +22,7 @@
 //!
 //! bloom section ── "VBLM" version:u16 count:u16 { seed:u64 offset:u32 length:u32 crc:u32 } x count, crc:u32, filters
 //! ```
-//! Integers outside Parquet's own structures are little endian or LEB128. Every byte a reader of ours looks at is under
+//! Integers outside Parquet's own structures are little endian or LEB128. Every byte that our reader uses is covered by
 //! a CRC: pages by their own (stored in the chunks part), the index by its part's, filters by the directory's.
 //!
 //! Rows. `desc` counts the rows of a span's subtree below it, so the subtree of row `r` is `r + 1 .. r + 1 + desc`.
@@ -77,11 +77,11 @@ pub(crate) fn number_dictionary_pays(values: usize, distinct: usize) -> bool {
     distinct * 4 <= values || values < 64
 }
 
-/// Distinct values per 64k rows from which a text column counts as id-like and gets a filter … A request's id stands in
-/// every span of its trace, so 64k spans have some two thousand of them; a filter costs ten bits per distinct value, so
-/// choosing a column too many costs next to nothing.
+/// A text column with at least this many distinct values per 64k rows counts as id-like and gets a filter. A request id
+/// is repeated in every span of its trace, so 64k spans have about two thousand. A filter costs ten bits per distinct
+/// value, so a wrong choice is cheap.
 pub(crate) const ID_LIKE_DISTINCT: u64 = 1_024;
-/// … if its values are at most this long on average: longer text is not looked up whole.
+/// An id-like column's values are at most this long on average; longer text is not searched by equality.
 pub(crate) const ID_LIKE_MEAN_BYTES: u64 = 64;
 /// Bits per key of the trace-id filter: 0.1 %, one block in a thousand is opened for nothing.
 pub(crate) const TRACE_FILTER_BITS: f64 = 16.9;
@@ -90,9 +90,9 @@ pub(crate) const VALUE_FILTER_BITS: f64 = 10.5;
 /// One part in this many of the row groups' bytes may go to attribute filters: 1.5 %.
 pub(crate) const VALUE_FILTER_DIVISOR: u64 = 66;
 
-/// Distinct values of a key that the attribute statistics list whole, and their bytes together. Names people choose from a menu.
+/// Most distinct values of a key that the attribute statistics list. The lists feed autocompletion.
 pub const CATALOGUE_VALUES_MAX: usize = 256;
-/// See [`CATALOGUE_VALUES_MAX`].
+/// Most bytes of the listed values of one key.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 16 << 10;
 /// Keys the attribute statistics describe; the rest are counted. The same bound as the live table's columns.
 pub const CATALOGUE_KEYS_MAX: usize = 4_096;
@@ -124,16 +124,16 @@ pub(crate) const ROW_GROUPS_MAX: usize = 65_536;
 
 /// Marks an index section.
 pub(crate) const INDEX_MAGIC: [u8; 4] = *b"VBIX";
-/// A flag of an index section: behind its parts stand the keys of events' and links' attributes.
+/// A flag of an index section: the attribute keys of events and links follow its parts.
 pub(crate) const HAS_NESTED_KEYS: u16 = 1;
-/// A flag of an index section: [`crate::Field::StartSeconds`] is rounded up. The first blocks rounded down, which does not
-/// say on which side of a whole second a span starts that is asked for up to that second.
+/// A flag of an index section: [`crate::Field::StartSeconds`] is rounded up. The first blocks rounded down, which
+/// cannot tell whether a span starts exactly at the second that ends an interval.
 pub(crate) const SECONDS_ARE_ROUNDED_UP: u16 = 2;
-/// A flag of an index section: server spans stand below the client spans whose ids they share. In earlier blocks they stand
-/// beside them, as do their children below either.
+/// A flag of an index section: a server span is stored as the child of the client span whose id it shares. In blocks
+/// without the flag they are siblings, and their children may be below either.
 pub(crate) const SERVERS_STAND_BELOW_CLIENTS: u16 = 4;
-/// A flag of an index section: behind its other parts stand those keys of spans' attributes for which the statistics had no
-/// room. Without it a reader that wants all keys has to look at the spans.
+/// A flag of an index section: its last part lists the span attribute keys for which the statistics had no room.
+/// Without it, a reader that needs all keys must read the spans.
 pub(crate) const HAS_OTHER_KEYS: u16 = 8;
 /// A flag of an index section: a [`crate::summary`] ends where the section begins.
 pub(crate) const HAS_SUMMARY: u16 = 16;

@@ -1,8 +1,8 @@
 //! Fuzz targets: one per reader of bytes of an object, for the fuzzer (`fuzz/`) and for the test that replays its
 //! corpus.
 //!
-//! Checksums turn nearly every mutation away at the first look, so the decoders behind them have entries of their own. Each
-//! takes any bytes and must not panic, loop or allocate beyond its bounds.
+//! Checksums reject nearly every mutation, so the decoders behind them have their own targets. Each takes any bytes and
+//! must not panic, loop or allocate beyond its bounds.
 
 use std::sync::Arc;
 
@@ -130,7 +130,7 @@ pub fn column_chunk(data: &[u8]) {
         let start = at.saturating_add(page.header as usize);
         at = start.saturating_add(page.stored as usize);
         page.crc = bytes.get(start..at).map_or(0, crc32);
-        // The real bound is a gigabyte; the fuzzer's patience is shorter.
+        // The real bound is a gigabyte, which is too slow for fuzzing.
         page.plain = page.plain.min(1 << 20);
     }
     for optional in [false, true] {

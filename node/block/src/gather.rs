@@ -1,4 +1,4 @@
-//! Brings the values of one column from wherever they stand in the sources into row order, one row group at a time.
+//! Reorders the values of one column from source order into row order, one row group at a time.
 //!
 //! A column that many spans have is scattered into one array by position; a rare one is sorted by position instead, so
 //! that four hundred rare keys do not cost four hundred arrays. Either way a column holds at most eight bytes per span
@@ -38,7 +38,7 @@ impl Placed {
                     }
                 }
             }
-            // A sender's count may be any number, also the one that marks an empty slot.
+            // A sender's count may equal the marker of an empty slot.
             if !has_marker {
                 return Self::Dense(dense);
             }

@@ -37,7 +37,6 @@ pub struct Fence {
     pub last_trace: TraceId,
     /// First byte in the object.
     pub offset: u64,
-    /// Bytes.
     pub length: u64,
     /// Spans.
     pub rows: u32,
@@ -58,7 +57,6 @@ pub struct Fence {
 /// A block's statistics for one span attribute.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttributeSummary {
-    /// Which attribute.
     pub attribute: AttributeKey,
     /// Spans that have it.
     pub values: u64,
@@ -175,7 +173,7 @@ impl BlockIndex {
         if c.array() != Some(INDEX_MAGIC) {
             return Err(corrupt("index head", 0));
         }
-        // The version is looked at before the checksum: a later version may well check another way.
+        // The version is checked before the checksum, because a later version may use another checksum.
         let version = c.u16().unwrap_or_default();
         if version > VERSION {
             return Err(Error::TooNew {
@@ -373,17 +371,14 @@ impl BlockIndex {
         &self.tenant
     }
 
-    /// Totals of the section.
     pub fn totals(&self) -> &Totals {
         &self.totals
     }
 
-    /// The columns.
     pub fn schema(&self) -> &Schema {
         &self.schema
     }
 
-    /// The row groups.
     pub fn fences(&self) -> &[Fence] {
         &self.fences
     }
@@ -446,7 +441,7 @@ impl BlockIndex {
         keys
     }
 
-    /// Whether no span has a key, as far as that is known without looking at them.
+    /// Whether the index proves that no span has this key.
     pub(crate) fn lacks_key(&self, key: &[u8]) -> bool {
         let is_listed = |others: &Vec<Box<[u8]>>| others.binary_search_by(|other| (**other).cmp(key)).is_ok();
         match &self.other_keys {
@@ -465,8 +460,8 @@ impl BlockIndex {
         self.seconds_are_rounded_up
     }
 
-    /// Whether server spans stand below the client spans whose ids they share, as [`model::tree`] has it. Earlier blocks
-    /// may have to be asked: [`crate::RowGroup::may_share_ids`].
+    /// Whether a server span is stored as the child of the client span whose id it shares, as [`model::tree`] defines.
+    /// For earlier blocks see [`crate::RowGroup::may_share_ids`].
     pub fn servers_stand_below_clients(&self) -> bool {
         self.servers_stand_below_clients
     }

@@ -1,13 +1,13 @@
 //! The merge step of compaction: makes one larger block of several blocks of one tenant.
 //!
-//! A merge walks all inputs in trace order, in batches of a few row groups: it takes every trace below a bound for which
-//! all inputs have been read far enough, lays the rows out afresh (pieces of a trace meet here, so subtrees and parent
-//! distances are computed anew) and appends them to the writer. Spans that are equal in everything they say are kept once.
-//! The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
+//! A merge walks all inputs in trace order, in batches of a few row groups. It takes every trace below a bound up to
+//! which all inputs have been read, lays the rows out again (pieces of a trace meet here, so subtrees and parent
+//! distances are recomputed) and appends them to the writer. Identical spans are kept once. The summaries of the inputs
+//! are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input (about 4 MB each) and one decoded batch
-//! ([`MergeOptions::batch_rows`], about 350 bytes a row), whatever the size of the inputs. Time is CPU but for the reads:
-//! run it where seconds without an await hurt nobody.
+//! ([`MergeOptions::batch_rows`], about 350 bytes a row), whatever the size of the inputs. A merge is CPU-bound and may
+//! run for seconds without yielding, so run it on a blocking thread.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -81,7 +81,7 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
         }
     }
     writer.begin(&tenant, summary);
-    // With many inputs a batch must span at least a page of each, or pages are decoded again and again.
+    // With many inputs a batch must span at least a page of each, or pages are decoded repeatedly.
     let target = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
     let mut inputs: Vec<Input<'_>> = inputs.iter().map(Input::new).collect();
     loop {
@@ -138,7 +138,7 @@ fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     }
 }
 
-/// Decodes, lays out and writes all rows below `bound` but a small last row group, and answers the bound below which
+/// Decodes, lays out and writes all rows below `bound`, except a small last row group. Returns the bound below which
 /// everything was written.
 fn write_batch<W: Write + Send>(
     writer: &mut BlockWriter<W>,
@@ -170,7 +170,7 @@ fn write_batch<W: Write + Send>(
     Ok(put_back.or(bound))
 }
 
-/// One block on its way through a merge.
+/// One input of a merge and its read position.
 #[derive(Debug)]
 struct Input<'a> {
     block: &'a Block,

@@ -21,7 +21,7 @@ pub(crate) enum Nested {
     Links,
 }
 
-/// The keys of a section in the making.
+/// The keys collected while a section is written.
 #[derive(Debug)]
 pub(crate) struct NestedKeys([Option<DistinctTexts>; 2]);
 
@@ -32,7 +32,8 @@ impl Default for NestedKeys {
 }
 
 impl NestedKeys {
-    /// Takes note of the keys in raw events or links, tags included. Malformed input costs the list, not the block.
+    /// Records the keys in raw events or links, tags included. Malformed input discards the list but does not fail the
+    /// block.
     pub(crate) fn add(&mut self, nested: Nested, raw: SparseView<'_>) {
         let place = &mut self.0[nested as usize];
         if let Some(listed) = place

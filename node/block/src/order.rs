@@ -3,7 +3,7 @@
 //! Pure: rows in, a [`Layout`] out. Preorder makes structure arithmetic: the subtree of row `r` is the `desc` rows
 //! after it, and its parent is `pdelta` rows before it. [`model::tree`] assigns the parents. Where following the
 //! distance back does not give the very id that the span named, that id is stored beside it: parents that never
-//! arrived, spans that name themselves, links in a circle, and server spans that share the id of their client's.
+//! arrived, spans that name themselves, links in a cycle, and server spans that share the id of their client's.
 //!
 //! Siblings are ordered by start, then span id, so that the same spans give the same order wherever they come from.
 
@@ -57,7 +57,8 @@ pub(crate) struct Layout {
     pub pdelta: Vec<u32>,
     pub traces: Vec<TraceSlot>,
     pub groups: Vec<Group>,
-    /// Positions of spans below another than their parent id names, ascending: see [`model::tree`]. Mostly none.
+    /// Ascending positions of spans whose parent in the tree is not the one that their parent id names, see
+    /// [`model::tree`]. Usually empty.
     pub adopted: Vec<u32>,
 }
 
@@ -67,8 +68,8 @@ impl Layout {
         self.desc.len()
     }
 
-    /// Takes the last row group out again when it is less than half full and another stands before it, and answers its
-    /// first trace: these rows are written with the next batch. A piece of a trace that was cut stays.
+    /// Removes the last row group if it is less than half full and not the only one, and returns its first trace; its
+    /// rows are written with the next batch. A piece of a cut trace is never removed.
     pub(crate) fn put_back_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
@@ -232,7 +233,7 @@ fn gather(sources: &[RowsView<'_>], bases: &[u32], rows: &[u32], nodes: &mut Vec
     nodes.sort_unstable_by_key(Node::order);
 }
 
-/// Drops every span that equals an earlier one in all it says. Only spans of one id and start are compared.
+/// Drops every span that is identical to an earlier one. Only spans with the same id and start are compared.
 fn drop_equal(sources: &[RowsView<'_>], bases: &[u32], nodes: &mut Vec<Node>) {
     if nodes.windows(2).all(|w| (w[0].start, w[0].id) != (w[1].start, w[1].id)) {
         return;
@@ -310,7 +311,7 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
     });
 }
 
-/// Places every span that a root or orphan leads to, in preorder, and answers how many.
+/// Places every span that a root or orphan leads to, in preorder, and returns their number.
 fn place_trees(base: u32, scratch: &mut Scratch, layout: &mut Layout) -> usize {
     let Scratch {
         nodes,
@@ -349,7 +350,7 @@ fn place_trees(base: u32, scratch: &mut Scratch, layout: &mut Layout) -> usize {
     out as usize
 }
 
-/// Cuts the parent link of the earliest span of every circle. Expects [`place_trees`] to have placed the rest.
+/// Cuts the parent link of the earliest span of every cycle. Expects [`place_trees`] to have placed the rest.
 fn open_circles(scratch: &mut Scratch) {
     let Scratch {
         parent_of,
@@ -363,7 +364,7 @@ fn open_circles(scratch: &mut Scratch) {
         if place[from as usize] != NONE {
             continue;
         }
-        // Upwards from any span that no root leads to, one ends up in a circle; the span need not be in it itself.
+        // Following parents from a span that no root leads to ends in a cycle; the span itself need not be in it.
         let mut at = from;
         while walked_for[at as usize] != from {
             walked_for[at as usize] = from;
@@ -482,7 +483,7 @@ fn fill_groups(sources: &[RowsView<'_>], layout: &mut Layout) {
     layout.groups.extend(open);
 }
 
-/// Makes `from..to` a piece of its own: no link leaves it.
+/// Makes `from..to` a separate piece, without parent links to rows outside it.
 fn cut(layout: &mut Layout, from: u32, to: u32) {
     for at in from..to {
         let i = at as usize;

@@ -7,8 +7,7 @@
 //!
 //! Page headers are Thrift compact structs, written with literal field tags: they are three shapes of a dozen bytes.
 //! Our reader does not parse them: the metadata that it needs is in [`ChunkMeta`], which goes into the index section
-//! under its checksum, so that a flipped bit in a header can confuse nobody but foreign readers (who have the page
-//! CRC).
+//! under its checksum, so that a flipped bit in a header affects only foreign readers (which have the page CRC).
 
 use crate::format::{PAGE_ROWS, ZSTD_LEVEL};
 use crate::{rle, split};
@@ -84,7 +83,6 @@ pub(crate) enum Presence<'a> {
 /// The rows of a chunk.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Extent<'a> {
-    /// How many.
     pub rows: u32,
     /// Which of them hold a value.
     pub presence: Presence<'a>,
@@ -163,7 +161,7 @@ impl ChunkEncoder {
         })
     }
 
-    /// Appends the chunk of a column with `rows` rows to `out` and answers how to read it back.
+    /// Appends the chunk of a column with `rows` rows to `out` and returns its metadata.
     pub(crate) fn encode(
         &mut self,
         extent: Extent<'_>,

@@ -1,7 +1,7 @@
 //! Range reads: the source of a block's bytes.
 //!
-//! [`RangeReader`] stands between the reader and the object store so that a cache or a circuit breaker can be put
-//! there. It answers whole ranges or an error: never fewer bytes.
+//! [`RangeReader`] abstracts the object store, so that a cache or a circuit breaker can be put in front of it. It
+//! returns whole ranges or an error, never fewer bytes.
 //!
 //! A read that fails its checksum is repeated once before the error is reported: bits flip on the wire more often than
 //! at rest.
@@ -29,23 +29,23 @@ pub trait RangeReader: Debug + Send + Sync {
     /// Cancel: nothing is left behind.
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>>;
 
-    /// Reads again, past whatever is kept, ranges whose bytes did not match their checksums.
+    /// Rereads ranges whose bytes failed their checksums, bypassing any cache.
     fn read_again<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
         self.read(object, ranges)
     }
 
-    /// Is told of bytes that did not match their checksums twice.
+    /// Reports bytes that failed their checksums twice.
     fn damaged(&self, error: &Error) {
         let _ = error;
     }
 }
 
-/// Whether bytes are asked for for the first time, or because they were wrong.
+/// Whether bytes are read for the first time, or again after a checksum failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadAttempt {
-    /// From wherever they are.
+    /// May be served from a cache.
     First,
-    /// From where they were written.
+    /// Bypasses caches.
     Again,
 }
 
@@ -62,7 +62,7 @@ impl ReadAttempt {
         }
     }
 
-    /// Whether this outcome is to be had with a second look; the reader is told when that is over.
+    /// Whether this outcome calls for a second read. Reports to the reader if the second read was corrupt too.
     pub(crate) fn is_not_enough<T>(self, reader: &Arc<dyn RangeReader>, outcome: &Result<T>) -> bool {
         match outcome {
             Err(error) if error.kind() == Kind::Corrupt => {
@@ -76,7 +76,7 @@ impl ReadAttempt {
     }
 }
 
-/// Reads one range and takes it apart, looking twice.
+/// Reads and parses one range, with one retry if it is corrupt.
 pub(crate) async fn read_checked<T>(
     reader: &Arc<dyn RangeReader>,
     object: &Arc<str>,
@@ -108,7 +108,6 @@ pub struct StoreReader {
 }
 
 impl StoreReader {
-    /// Reads from `store`.
     pub fn new(store: Arc<dyn ObjectStore>) -> Self {
         Self { store }
     }
@@ -130,7 +129,7 @@ impl StoreReader {
             Ok(bytes) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
             Ok(bytes) => Err(truncated(range.start + bytes.len() as u64)),
             Err(source) => {
-                // A range beyond the end is refused by some stores in words only: ask how long the object is.
+                // Some stores report a range beyond the end only in the error's text, so check the object's length.
                 if !matches!(source, object_store::Error::NotFound { .. })
                     && let Ok(meta) = self.store.head(&path).await
                     && meta.size < range.end
@@ -158,8 +157,7 @@ impl RangeReader for StoreReader {
     }
 }
 
-/// Joins ranges that lie close together into one read and takes the answer apart again: a few bytes too many cost less
-/// than another request.
+/// Coalesces nearby ranges into one read and splits the result again: a few extra bytes cost less than another request.
 #[derive(Debug, Clone)]
 pub struct JoiningReader {
     inner: Arc<dyn RangeReader>,
@@ -232,7 +230,6 @@ pub struct MemoryReader {
 }
 
 impl MemoryReader {
-    /// Reads from `bytes`, whatever the object's name.
     pub fn new(bytes: Bytes) -> Self {
         Self { bytes }
     }

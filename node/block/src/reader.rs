@@ -1,4 +1,4 @@
-//! The Parquet reader: reads a block by range, opens a section, fetches column chunks, answers columns and traces.
+//! The Parquet reader: opens a section, fetches column chunks by range, and decodes columns and traces.
 //!
 //! [`Block`] is cheap to make from a cached [`BlockIndex`]; it holds no bytes of the object. [`Block::row_group`]
 //! fetches the requested columns, one range each, and gives a [`RowGroup`], from which columns are decoded on demand,
@@ -97,8 +97,8 @@ impl Block {
         Filters::read(&self.reader, &self.object, location.bloom.clone()).await
     }
 
-    /// The object ranges that [`Block::row_group`] asks for, ascending: one for each column, so that caches keep columns
-    /// and not whatever stood between them. [`crate::JoiningReader`] makes fewer reads of them.
+    /// The object ranges that [`Block::row_group`] asks for, ascending: one for each column, so that caches keep
+    /// columns and not the bytes between them. [`crate::JoiningReader`] makes fewer reads of them.
     pub fn ranges(&self, group: usize, columns: Columns<'_>) -> Result<Vec<Range<u64>>> {
         let fence = self.index.fences().get(group).ok_or(Error::NoSuch {
             what: "row group",
@@ -140,7 +140,8 @@ impl Block {
         again
     }
 
-    /// Fetches columns of a row group. Nothing is checked before it is decoded; [`Block::read_row_group`] looks twice.
+    /// Fetches columns of a row group. Nothing is checked before it is decoded; [`Block::read_row_group`] retries
+    /// corrupt reads.
     pub async fn row_group(&self, group: usize, columns: Columns<'_>) -> Result<RowGroup> {
         self.fetch(group, columns, ReadAttempt::First).await
     }
@@ -258,7 +259,6 @@ impl RowGroup {
         })
     }
 
-    /// The index it belongs to.
     pub fn index(&self) -> &Arc<BlockIndex> {
         &self.index
     }
@@ -273,7 +273,7 @@ impl RowGroup {
         self.index.fences()[self.group].rows as usize
     }
 
-    /// Never: a row group holds at least one span.
+    /// Always false: a row group holds at least one span.
     pub fn is_empty(&self) -> bool {
         false
     }
@@ -554,7 +554,8 @@ impl RowGroup {
             dictionary: Dictionary::Numbers(bases),
         } = &bases
         {
-            // As the writer has it. Without a list of the bases, which would be as long as that of the starts.
+            // The inverse of the writer's encoding. Builds no list of the bases, which would be as long as that of the
+            // starts.
             if ids.len() != starts.len() {
                 return Err(corrupt());
             }
@@ -633,7 +634,7 @@ impl RowGroup {
 
     fn of_resources(&self, field: Field, rows: Option<Vec<u32>>, ids: Vec<u32>, dict: Arc<Dict>) -> Result<Column> {
         let owners = dict.view().len() as u32;
-        // Every id is looked at, which one loop without a way out does several at a time.
+        // A loop without early exit, so that it is vectorized.
         if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {
             return Err(self.corrupt(
                 field.ordinal(),

@@ -131,7 +131,7 @@ pub(crate) fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
     bytes.is_empty().then_some(())
 }
 
-/// Appends `base + i` for every one-bit `i` of `count` definition levels (bit width 1), and answers how many there were.
+/// Appends `base + i` for every one-bit `i` of `count` definition levels (bit width 1), and returns their number.
 pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<u32>) -> Option<usize> {
     let mut bytes = ByteReader::new(bytes);
     let before = rows.len();

@@ -22,12 +22,10 @@ pub struct TextView<'a> {
 }
 
 impl<'a> TextView<'a> {
-    /// Number of strings.
     pub fn len(&self) -> usize {
         self.offsets.len().saturating_sub(1)
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -59,7 +57,6 @@ pub struct CountsView<'a> {
 /// One attribute column: sparse, of one type.
 #[derive(Debug, Clone, Copy)]
 pub struct AttributeView<'a> {
-    /// The attribute's key.
     pub key: &'a [u8],
     /// The type of its values.
     pub value_type: ValueType,
@@ -143,12 +140,10 @@ fn interned(interner: &model::table::Interner) -> TextView<'_> {
 }
 
 impl<'a> RowsView<'a> {
-    /// Number of rows.
     pub fn len(&self) -> usize {
         self.trace.len()
     }
 
-    /// Whether there is no row.
     pub fn is_empty(&self) -> bool {
         self.trace.is_empty()
     }
@@ -230,7 +225,7 @@ impl<'a> RowsView<'a> {
         });
     }
 
-    /// Bytes that are equal for equal spans whatever columns they stand in: the span with its attribute fields sorted,
+    /// A canonical encoding, equal for equal spans whatever their columns: the span with its attribute fields sorted,
     /// then resource and scope.
     pub(crate) fn canonical(&self, row: u32, out: &mut Vec<u8>) {
         otlp::write_span(out, &self.parts(row), |out| {
@@ -255,7 +250,7 @@ impl<'a> RowsView<'a> {
     }
 }
 
-/// An attribute field in the spelling of [`model::table::write_attribute`] where that loses nothing.
+/// Re-encodes an attribute field as [`model::table::write_attribute`] does, where that is lossless.
 fn respell(entry: &model::proto::Entry<'_>) -> Vec<u8> {
     let plain = || {
         let pair = otlp::read_key_value(entry.bytes().ok()?).ok().filter(|p| p.is_plain)?;
@@ -340,14 +335,12 @@ impl Default for Text {
 }
 
 impl Text {
-    /// Adds a string.
     pub fn push(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
         self.offsets
             .push(u32::try_from(self.bytes.len()).expect("a row group's text is bounded far below 4 GiB"));
     }
 
-    /// Borrows it.
     pub fn view(&self) -> TextView<'_> {
         TextView {
             offsets: &self.offsets,
@@ -366,7 +359,6 @@ pub struct Sparse {
 }
 
 impl Sparse {
-    /// Borrows it.
     pub fn view(&self) -> SparseView<'_> {
         SparseView {
             rows: &self.rows,
@@ -378,7 +370,6 @@ impl Sparse {
 /// One owned attribute column. Its rows are always listed.
 #[derive(Debug, Clone)]
 pub struct Attribute {
-    /// Which attribute.
     pub key: AttributeKey,
     /// Rows and values.
     pub column: Column,
@@ -421,12 +412,10 @@ pub struct Owners {
 }
 
 impl SpanRows {
-    /// Number of rows.
     pub fn len(&self) -> usize {
         self.trace.len()
     }
 
-    /// Whether there is no row.
     pub fn is_empty(&self) -> bool {
         self.trace.is_empty()
     }
@@ -474,7 +463,6 @@ impl SpanRows {
         Ok(())
     }
 
-    /// Borrows them.
     pub fn view(&self) -> RowsView<'_> {
         let counts = |(rows, counts): &'_ (Vec<u32>, Vec<u32>)| -> (usize, usize) { (rows.len(), counts.len()) };
         debug_assert!(self.dropped.iter().all(|d| counts(d).0 == counts(d).1));
@@ -625,7 +613,7 @@ impl Builder {
         }
     }
 
-    /// Adds the value of `row`; no when that row has one already or the type differs.
+    /// Adds the value of `row`; returns false if that row has one already or the type differs.
     pub(crate) fn push(&mut self, row: u32, value: ValueRef<'_>) -> bool {
         if self.rows.last() == Some(&row) {
             return false;

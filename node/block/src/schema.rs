@@ -48,7 +48,6 @@ pub enum Field {
     Status,
     /// W3C flags.
     Flags,
-    /// The span's name.
     Name,
     /// `service.name` of the resource; null when it has none or it is not text.
     Service,
@@ -232,14 +231,12 @@ impl Form {
 /// An attribute of spans: one key, one type.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AttributeKey {
-    /// The key.
     pub key: Box<[u8]>,
     /// The type of its values.
     pub value_type: ValueType,
 }
 
 impl AttributeKey {
-    /// Names an attribute.
     pub fn new(key: &[u8], value_type: ValueType) -> Self {
         Self {
             key: key.into(),
@@ -267,7 +264,6 @@ impl AttributeKey {
 /// One attribute column of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttributeDef {
-    /// Which attribute.
     pub attribute: AttributeKey,
     /// Whether more than a tenth of the spans have it, so that its ids stay uncompressed.
     pub(crate) hot: bool,
@@ -368,7 +364,7 @@ impl Schema {
         Field::ALL.len() + self.attributes.len()
     }
 
-    /// Never: the fixed columns are always there.
+    /// Always false: the fixed columns are always there.
     pub fn is_empty(&self) -> bool {
         false
     }

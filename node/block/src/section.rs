@@ -1,4 +1,4 @@
-//! One tenant's part of a block in the making: everything that outlives a batch of rows.
+//! The writer's state for one tenant's section: everything that outlives a batch of rows.
 
 use std::ops::Range;
 
@@ -21,8 +21,8 @@ use crate::summary::Summary;
 
 /// The filter of trace ids. No attribute's seed is this: those hash a key.
 pub(crate) const TRACE_SEED: u64 = 0;
-/// A second filter of trace ids, over the first one's hashes: a trace that both let pass is here but for one in a
-/// million. Blocks of releases before it have only the first.
+/// A second filter of trace ids, over the first one's hashes. Together they give one false positive in a million.
+/// Blocks of earlier releases have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 /// The filter of all text in the tail.
 pub(crate) const TAIL_SEED: u64 = 1;
@@ -47,7 +47,6 @@ impl ResourceIds {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Section {
     pub tenant: TenantId,
@@ -125,7 +124,7 @@ impl Section {
         self.scopes.intern(blob).0
     }
 
-    /// Takes note of names that occur.
+    /// Records the span names that occur.
     pub(crate) fn add_names<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) {
         if let Some(listed) = &mut self.names
             && !listed.add(names, LISTED_NAMES_MAX, 4 * CATALOGUE_VALUE_BYTES_MAX)

@@ -1,8 +1,8 @@
 //! Predicate pushdown: classifies a column's rows by a filter's verdict on its dictionary, without materializing the
 //! column.
 //!
-//! A filter is asked once per entry of the dictionary. If it wants none, no data page is looked at; else ids become bits
-//! as they are unpacked, a page at a time, so that nothing longer than a page is written and read again.
+//! A filter is evaluated once per dictionary entry. If it matches none, no data page is decoded. Otherwise ids are
+//! turned into bits as they are unpacked, a page at a time, so no intermediate buffer is longer than a page.
 
 use model::column::{Dict, Sorted, Verdict};
 
@@ -102,7 +102,7 @@ const NO_ENTRY: u32 = 1 << 16;
 
 /// Verdicts by id.
 enum Table {
-    /// Ids of up to eight bits cannot point beside it, so nothing has to be checked for each row.
+    /// Ids of up to eight bits cannot be out of range, so rows need no bounds check.
     Small(Box<[u32; 256]>),
     Large(Vec<u32>),
 }

@@ -1,7 +1,7 @@
 //! Parquet's BYTE_STREAM_SPLIT for eight-byte values: all first bytes, then all second bytes, and so on.
 //!
-//! Times and doubles share their high bytes, so zstd sees seven boring streams and one noisy one. Both directions go
-//! through 8 x 8 byte transposes, a few operations per value instead of eight loads.
+//! Times and doubles share their high bytes, so zstd sees seven compressible streams and one noisy one. Both directions
+//! go through 8 x 8 byte transposes, a few operations per value instead of eight loads.
 
 /// Appends the eight byte streams of `values`.
 pub(crate) fn encode(values: &[u64], out: &mut Vec<u8>) {

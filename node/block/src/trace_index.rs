@@ -1,8 +1,8 @@
 //! A trace-id index over many blocks: which blocks, and which row group of each, hold a trace.
 //!
-//! Ids are random, so no range of ids excludes a block; without this index a lookup asks the filter of every block. With
-//! it a lookup reads one page of about 16 KB and then the row groups that really hold the trace. [`TraceIndexWriter`] makes it
-//! of blocks of one tenant and of former indexes; it is only an index, so it may be lost and written again.
+//! Ids are random, so no range of ids excludes a block; without this index a lookup probes the filter of every block.
+//! With it a lookup reads one page of about 16 KB and then the row groups that hold the trace. [`TraceIndexWriter`]
+//! builds it from blocks of one tenant and from existing indexes; a lost index can be built again.
 //!
 //! ```text
 //! file ── page 0 … n   entries sorted by hash: delta of the 40-bit hash, block ordinal, row group (LEB128 each)

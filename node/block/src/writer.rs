@@ -81,7 +81,6 @@ pub struct BlockSummary {
     pub sections: Vec<SectionSummary>,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct BlockWriter<W: Write + Send> {
     file: SerializedFileWriter<Counted<W>>,

@@ -1,4 +1,4 @@
-//! A wrong byte is an error that names the object, or harmless; never a wrong row.
+//! Tests that a corrupt byte is harmless or gives an error that names the object, and never a wrong row.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

@@ -1,5 +1,5 @@
-//! A bit that flips on the wire costs a second request and nothing else; one that flipped at rest is an error that says
-//! where.
+//! Tests that a bit flipped in transit costs only a second request, and that one flipped at rest gives an error with
+//! its location.
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod support;
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use support::*;
 
-/// Answers the `wrong`th read with one bit flipped, and the second look at it too if the bit is flipped at rest.
+/// Flips one bit in the `wrong`th read, and in its retry too if the bit is flipped at rest.
 #[derive(Debug)]
 struct Flipping {
     inner: MemoryReader,

@@ -1,4 +1,5 @@
-//! Server spans that have the id of their client's: below it in new blocks, found in earlier ones, put right by a merge.
+//! Tests server spans that share their client's id: they are its children in new blocks, are detected in earlier
+//! blocks, and are reordered by a merge.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

@@ -159,7 +159,7 @@ impl CatalogView {
         part
     }
 
-    /// A catalog of one object and its blocks; `None` if there are no blocks or one refers to another object.
+    /// A catalog of one object and its blocks. Records of other objects are ignored; without a block the catalog is empty.
     pub fn of_object(object: ObjectRecord, records: Vec<BlockRecord>) -> Self {
         let mut part = Self::default();
         let id = object.id;

@@ -24,7 +24,8 @@ impl<'a> Batch<'a> {
     pub(super) fn tail(&mut self, schema: &Schema) -> Result<EncodedColumn> {
         let columns = self.tail_columns(schema);
         let raw = columns.len() as u32;
-        // (position, column, place in the column): fields of a span stand in key order whatever the sources' order was.
+        // (position, column, index in the column), so that a span's fields are in key order whatever the sources' order
+        // was.
         let mut entries: Vec<(u32, u32, u32)> = Vec::new();
         for (c, column) in columns.iter().enumerate() {
             let position = &self.layout.position[column.base as usize..];
@@ -134,7 +135,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Takes note of the keys and texts in raw fields: duplicates of a key, and keys beyond the table's bound.
+    /// Records the keys and texts in raw fields: duplicates of a key, and keys beyond the table's bound.
     fn tail_fields(&mut self, fields: &[u8], g: usize, keys: &mut Vec<u32>) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
         while let Some(entry) = walk.next_field().map_err(Error::Model)? {

@@ -220,7 +220,7 @@ fn put_chunk(meta: &ChunkMeta, out: &mut Vec<u8>) {
     out.push(encoding | u8::from(meta.dictionary.is_some()) << 2);
     write_varint(out, meta.pages.len() as u64);
     for page in meta.dictionary.iter().chain(&meta.pages) {
-        // Whether the page is compressed rides on the header length, which is about a dozen.
+        // The compression flag is the low bit of the header length, which is about a dozen.
         write_varint(out, u64::from(page.header) << 1 | u64::from(page.zstd));
         for n in [page.stored, page.levels, page.plain, page.values] {
             write_varint(out, u64::from(n));

@@ -1,7 +1,7 @@
 //! The attribute statistics of an open section, as the file has them.
 //!
-//! A careless service has thousands of attributes, and a node has thousands of blocks open. So the entries stay encoded, at some
-//! 50 bytes each instead of 300, and are found by their place and by their key.
+//! A service may have thousands of attributes, and a node has thousands of blocks open. So the entries stay encoded, at
+//! some 50 bytes each instead of 300, and are found by their place and by their key.
 //!
 //! Invariant: every entry was decoded once when the section was opened, so decoding it again does not fail.
 
@@ -13,7 +13,6 @@ use super::{AttributeSummary, read_list, read_value_type};
 use crate::format::CATALOGUE_KEYS_MAX;
 use crate::schema::AttributeKey;
 
-/// See the module's documentation.
 #[derive(Debug, Clone, Default)]
 pub(super) struct StoredStats {
     bytes: Box<[u8]>,

@@ -1,9 +1,9 @@
-//! Trees of blocks that were written before server spans stood below the client spans whose ids they share.
+//! Builds trees for blocks without the flag `SERVERS_STAND_BELOW_CLIENTS`, which released versions wrote.
 //!
-//! In such a block the server's span stands beside the client's, and the server's children below the earlier of the
-//! two. A row group in which that happened is found in two steps: the shape of its trees, which are read anyway, mostly
-//! says that there is no such pair; only where it does not, half a megabyte of span ids has to be read. A merge writes
-//! the trees anew.
+//! In such a block a server span is a sibling of the client span whose id it shares, and its children are below the
+//! earlier of the two. Affected row groups are found in two steps. The shape of the trees, which is read anyway,
+//! usually rules out such a pair; only otherwise is half a megabyte of span ids read. A merge rewrites the trees in the
+//! current order.
 
 use hashbrown::HashSet;
 
@@ -16,7 +16,7 @@ const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
 
 impl RowGroup {
-    /// Whether a client and a server span may share their id and stand as they stood before, given the results of
+    /// Whether a client and a server span may share their id in the earlier order, given the results of
     /// [`RowGroup::structure`] and the first of [`RowGroup::traces`]. Needs [`Field::Kind`] and
     /// [`Field::ParentSpanId`].
     pub fn may_share_ids(&self, traces: &[u32], descendants: &[u32], distances: &[u32]) -> Result<bool> {

@@ -32,7 +32,6 @@ const PAGES_READ: usize = 64;
 const GROUP_BITS: u32 = 16;
 const _: () = assert!(ROW_GROUPS_MAX <= 1 << GROUP_BITS && HASH_BITS + GROUP_BITS <= 64);
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct TraceIndexWriter {
     tenant: TenantId,
@@ -93,7 +92,7 @@ impl Source {
 }
 
 impl TraceIndex {
-    /// The entries of some pages, with blocks as `numbers` calls them.
+    /// The entries of some pages, with their blocks renumbered by `numbers`.
     async fn entries(&self, pages: std::ops::Range<usize>, numbers: &[Option<u32>]) -> Result<Vec<Entry>> {
         let pages = &self.pages[pages];
         let (Some((_, first, _)), Some((_, last, _))) = (pages.first(), pages.last()) else {
@@ -182,7 +181,7 @@ impl TraceIndexWriter {
         Ok(())
     }
 
-    /// Adds those blocks of a former index that `is_kept` names by their numbers. Nothing is read of them now.
+    /// Adds those blocks of an existing index that `is_kept` accepts by their numbers. Their entries are read later.
     ///
     /// Errors: as [`TraceIndexWriter::add`].
     pub fn add_index(&mut self, index: &TraceIndex, is_kept: impl Fn(u32) -> bool) -> Result<()> {

@@ -1,8 +1,8 @@
 //! The store's own path against the naive evaluator: random spans are sent, cut, spooled and flushed anywhere, random
 //! queries go through snapshot, plan, jobs, blooms and joins, and the answers are what a walk over all spans gives.
 //!
-//! The dice start at a fixed place, so that every run asks the same. `RANDOM_CASES=20000 RANDOM_SEED=7` looks longer and
-//! elsewhere.
+//! The random seed is fixed, so every run asks the same queries. `RANDOM_CASES=20000 RANDOM_SEED=7` runs more and other
+//! cases.
 
 use model::Value;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -28,11 +28,11 @@ use crate::{naive, series};
 /// Chosen so that all cases together take under a minute of a debug build on two busy cores.
 const CASES: u32 = 120;
 
-/// What happens after a batch.
+/// The step that follows a batch.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Nothing,
-    /// The block stays in the spool: the object store is away.
+    /// The block stays in the spool, as during an outage of the object store.
     Cut,
     Flush,
 }

@@ -85,7 +85,7 @@ impl ObjectStore for Counting {
     }
 }
 
-/// A ring that has no majority until somebody brings it back.
+/// A ring that has no majority until the test restores it.
 struct Voteless {
     catalog: Arc<LocalCatalog>,
     is_back: AtomicBool,

@@ -13,7 +13,7 @@ use crate::fixture::{Fixture, NOW, SECOND, span};
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Nothing,
-    /// The block stays in the spool: the object store is away.
+    /// The block stays in the spool, as during an outage of the object store.
     Cut,
     Flush,
 }

@@ -39,7 +39,7 @@ async fn a_lost_reply_is_looked_up_and_not_repeated() {
     assert_eq!(world.catalog.view().block_count(), 0);
 }
 
-/// A catalog that looks into the store before it takes anything.
+/// A catalog that checks the store before it accepts a command.
 struct Watchful {
     catalog: Arc<LocalCatalog>,
     store: Arc<InMemory>,
@@ -135,7 +135,7 @@ async fn a_block_that_waited_too_long_for_its_name_gets_another() {
     assert_eq!(world.find("{}").await.len(), 1);
 }
 
-/// A store over a network: it answers after a moment, or is away.
+/// A remote store that answers after a delay, or is unavailable.
 #[derive(Debug)]
 struct Distant {
     store: StoreReader,
@@ -175,7 +175,7 @@ async fn a_store_that_took_a_block_is_read_at_once() {
     });
     let clock = Arc::new(ManualClock::at(NOW));
     let reads = Arc::new(WatchedReader::new(Arc::clone(&distant) as _, Arc::clone(&clock) as _));
-    // A flush opens all blocks there are, which is more than may try at once whether the store is back.
+    // A flush opens all blocks, which are more than the circuit breaker's probes.
     let blocks = u8::try_from(TRIALS_MAX).unwrap();
     for n in 0..blocks {
         world.send(&[span(n, 0, 0, 0, 0)]);
@@ -382,7 +382,7 @@ fn a_disk_that_takes_no_block_fails_no_entry_and_stops_a_log_that_is_read_back_i
         wait_for_disk: {
             let (waits, spool) = (Arc::clone(&waits), spool.clone());
             Arc::new(move || {
-                // The third time somebody has made room.
+                // On the third wait, disk space is freed.
                 if waits.fetch_add(1, Ordering::Relaxed) == 2 {
                     std::fs::create_dir(&spool).unwrap();
                 }

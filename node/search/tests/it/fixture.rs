@@ -65,7 +65,7 @@ pub(crate) struct Fixture {
     pub(crate) blocks: Arc<Blocks>,
     caches: Arc<QueryCaches>,
     pub(crate) tenant: TenantId,
-    /// Who else looks at blocks.
+    /// Other nodes that scan blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
     pub(crate) day_sums: DaySums,
     /// Left out of every snapshot.
@@ -134,21 +134,21 @@ impl Fixture {
         }
     }
 
-    /// Forgets what was read of blocks, as a restart does.
+    /// Empties the caches, as a restart does.
     pub(crate) fn close_blocks(&mut self) {
         let reads = Arc::clone(&self.flusher.reads);
         self.blocks = open_blocks(&self.flusher.store, reads, &self.dir.path().join("spool"));
         self.caches = empty_caches();
     }
 
-    /// Forgets it too, and reads blocks another way from now on.
+    /// Empties the caches, and reads blocks through `reads` from now on.
     pub(crate) fn read_through(&mut self, reads: Arc<WatchedReader>) {
         self.flusher.reads = reads;
         self.close_blocks();
         self.flusher.blocks = Arc::clone(&self.blocks);
     }
 
-    /// Sends one request; returns what the shard made of it.
+    /// Applies one request to the shard.
     pub(crate) fn send(&mut self, spans: &[Span]) -> Appended {
         self.send_body(&request(spans))
     }
@@ -205,7 +205,7 @@ impl Fixture {
             answer.stats.jobs_done,
             answer.stats.jobs - answer.stats.missing.len() as u32
         );
-        // What is left is the finds themselves.
+        // Only the matches are still charged to the budget.
         let found: usize = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         assert_eq!(context.budget.held(), found as u64, "memory is given back");
         answer

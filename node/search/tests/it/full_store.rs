@@ -1,4 +1,4 @@
-//! Reads beside many blocks, counted: they follow the question and not the store.
+//! Counts reads in a store with many blocks: they depend on the query and not on the store's size.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

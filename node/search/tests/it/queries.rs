@@ -313,7 +313,7 @@ async fn names_that_were_read_once_are_remembered() {
     assert!(again.0 == found && again.1 == 0, "{} reads", again.1);
 }
 
-/// compare() looks at every attribute there is, at each once: of traces in several blocks too it holds only a few at a time.
+/// `compare()` reads every attribute once, and holds only a few at a time, also for split traces.
 #[tokio::test]
 async fn comparing_many_attributes_takes_the_memory_of_few() {
     let mut held = Vec::new();

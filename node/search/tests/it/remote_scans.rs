@@ -1,5 +1,4 @@
-//! The same queries with and without other nodes that look at blocks: wherever a row group is looked at, the answer is the
-//! same.
+//! Tests that a query has the same answer whichever node scans a row group.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,15 +16,15 @@ use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 
-/// Another node with the same catalog and bucket, which looks at every other block.
+/// Another node with the same catalog and bucket, which is the home of every second block.
 #[derive(Debug)]
 struct Twin {
     catalog: Arc<LocalCatalog>,
     context: QueryContext,
     scans: AtomicUsize,
-    /// Every so many remote scans one goes wrong; 0: none.
+    /// Every nth remote scan fails; 0 for none.
     fails_every: usize,
-    /// Then it is never heard of again.
+    /// Whether a failing scan hangs instead of returning an error.
     hangs: bool,
 }
 
@@ -142,7 +141,7 @@ async fn answers_are_the_same_wherever_blocks_are_looked_at() {
     }
 }
 
-/// a remote scan for a search and one for a metrics query, to all blocks.
+/// A remote scan of all blocks for a search, and one for a metrics query.
 pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
     let window = TimeRange::ALWAYS;
     let request = query::SearchRequest {
@@ -177,8 +176,7 @@ pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
     })
 }
 
-/// A block that has left the other node's catalog, or was never in it, is looked at here; one of another tenant is not looked
-/// at there.
+/// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_another_node_does_not_know_is_left() {
     let world = busy().await;

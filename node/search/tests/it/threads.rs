@@ -13,7 +13,7 @@ use search::snapshot::Snapshot;
 
 use crate::store_fixture::{Fixture, SECOND, START, Span, tenant};
 
-/// Threads that meet: each waits until as many are here as are wanted.
+/// A barrier for scanning threads.
 #[derive(Default)]
 struct Meeting {
     here: std::sync::Mutex<usize>,
@@ -21,7 +21,7 @@ struct Meeting {
 }
 
 impl Meeting {
-    /// Whether all came. Ends without them after half a minute.
+    /// Whether `wanted` threads arrived within half a minute.
     fn wait_for(&self, wanted: usize) -> bool {
         let mut here = self.here.lock().unwrap();
         *here += 1;

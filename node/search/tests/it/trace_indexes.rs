@@ -154,8 +154,8 @@ async fn index_all(indexer: &Indexer) -> usize {
     made
 }
 
-/// A store that answers all reads that wait for it together, whenever nobody has anything else to do. So the number of
-/// answers is the longest chain of reads of which each waited for the one before.
+/// A store that answers all pending reads together, whenever every task is blocked. The number of rounds is then the
+/// longest chain of dependent reads.
 #[derive(Debug)]
 struct InStep {
     inner: StoreReader,
