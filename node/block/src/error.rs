@@ -68,17 +68,10 @@ pub enum Error {
     Sink(#[source] Arc<std::io::Error>),
     /// The spans do not fit into the format's bounds.
     #[error("{what} is {found}, above the limit of {limit}")]
-    TooLarge {
-        what: &'static str,
-        found: u64,
-        limit: u64,
-    },
+    TooLarge { what: &'static str, found: u64, limit: u64 },
     /// A column, row group or section was asked for that the block does not have.
     #[error("{what} {number} does not exist in this block")]
-    NoSuch {
-        what: &'static str,
-        number: u64,
-    },
+    NoSuch { what: &'static str, number: u64 },
     /// The span table rejected data decoded by this crate.
     #[error("rebuilding a span table")]
     Model(#[source] model::proto::Malformed),

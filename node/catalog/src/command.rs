@@ -61,9 +61,7 @@ pub enum Command {
     },
     /// Withdraws announcements of objects that are too old to be added and are not in the bucket. Other objects are
     /// ignored.
-    Withdraw {
-        objects: Vec<ObjectId>,
-    },
+    Withdraw { objects: Vec<ObjectId> },
     /// Records that the object was deleted from the bucket.
     ForgetObject {
         /// Must be pending deletion.

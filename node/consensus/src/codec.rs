@@ -53,9 +53,7 @@ pub enum CodecError {
     Trailing(usize),
     /// Written by a newer program.
     #[error("format {found} is newer than {FORMAT}")]
-    Format {
-        found: u8,
-    },
+    Format { found: u8 },
     /// A tag that no version wrote.
     #[error("unknown {what} {found}")]
     Tag {

@@ -12,7 +12,6 @@
 //! - Ring time goes backwards only by [`Body::ResetClock`]. After a jump of more than [`JUMP_NANOS`] it is untrusted
 //!   until it has advanced steadily for as long; meanwhile nothing may be deleted for its age.
 //! - Every lease holder has a fencing token that was never issued before.
-//! - A command that carries a [`Guard`] does nothing once that lease has passed on.
 //! - Equal states encode to equal bytes; a snapshot taken and installed changes nothing.
 //!
 //! Out of scope: choosing the commands (`server`), the catalog's rules ([`catalog`]).
@@ -34,7 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::clock::{JUMP_NANOS, RingClock};
-pub use self::command::{Body, Guard, RingChange, RingCommand, RingCommandError};
+pub use self::command::{Body, RingChange, RingCommand, RingCommandError};
 pub use self::lease::{LEASES_MAX, Lease, LeaseName, Leases};
 pub use self::map::{HashRange, MEMBERS_MAX, SHARDS_MAX, Sealed, ShardMap, ShardRecord};
 pub use self::node::{NODES_MAX, NodeRecord, NodeState};

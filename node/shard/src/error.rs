@@ -39,10 +39,7 @@ pub enum Error {
     Block(#[from] block::Error),
     /// The local disk refuses a spooled block.
     #[error("spool file {path}")]
-    Spool {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Spool { path: PathBuf, source: io::Error },
     /// An object store request failed.
     #[error("object store: {operation} {path}")]
     Store {
@@ -62,10 +59,7 @@ pub enum Error {
     },
     /// The catalog as it is kept in the object store cannot be used.
     #[error("catalog object {path}: {why}")]
-    Checkpoint {
-        path: String,
-        why: String,
-    },
+    Checkpoint { path: String, why: String },
     /// The catalog refused a command.
     #[error("catalog")]
     Refused(#[from] CatalogError),

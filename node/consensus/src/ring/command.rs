@@ -6,24 +6,12 @@ use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
 use super::{Lease, LeaseName, NodeRecord, ShardRecord};
 
-/// A proposed command with its timestamp and optional lease guard.
+/// A proposed command with its timestamp.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RingCommand {
     /// The proposer's wall clock, until the ring's leader replaces it with its own.
     pub stamp_unix_nanos: u64,
-    /// The lease without which it must do nothing; `None` for commands that need none.
-    pub guard: Option<Guard>,
     pub body: Body,
-}
-
-/// A lease that must still be held when the command is applied.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guard {
-    pub lease: LeaseName,
-    /// The proposing node.
-    pub holder: NodeId,
-    /// The fence it was given.
-    pub fence: u64,
 }
 
 /// The operation of a command.
@@ -62,10 +50,7 @@ pub enum Body {
     /// An operator gives up a sealed generation's unflushed spans: its disks are gone.
     Abandon(GroupKey),
     /// Stores a tenant's settings as opaque bytes. No node proposes it; it is part of format version 1.
-    PutTenant {
-        tenant: TenantId,
-        settings: Bytes,
-    },
+    PutTenant { tenant: TenantId, settings: Bytes },
     /// Removes a tenant's settings. No node proposes it; it is part of format version 1.
     RemoveTenant(TenantId),
     /// Takes or renews a lease.
@@ -119,9 +104,6 @@ pub enum RingCommandError {
     /// The ring belongs to another cluster.
     #[error("the cluster is {cluster:032x}")]
     OtherCluster { cluster: u128 },
-    /// The guard's lease has passed on.
-    #[error("lease {lease} has passed on")]
-    Fenced { lease: LeaseName },
     /// Another node holds the lease, or there are too many leases.
     #[error("lease {lease} is held by {holder:?}")]
     LeaseHeld { lease: LeaseName, holder: Option<NodeId> },

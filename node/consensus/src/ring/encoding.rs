@@ -13,7 +13,7 @@ use model::proto::{Entry, write_bytes, write_fixed64, write_varint_field};
 use model::versioned::{DecodeError, each_field, fields_of, find_field, get_text, get_u32, get_u128, write_message};
 use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
-use super::command::{Body, Guard, RingCommand};
+use super::command::{Body, RingCommand};
 use super::{
     HashRange, Lease, Leases, NodeRecord, NodeState, RingClock, RingState, Sealed, ShardMap, ShardRecord, TenantRecord,
 };
@@ -22,7 +22,7 @@ const FORMAT: u8 = 1;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-// Numbers of commands. Never reused.
+// Field numbers of commands. Never reused; 2 is reserved.
 const TICK: u32 = 10;
 const BOOTSTRAP: u32 = 11;
 const PUT_NODE: u32 = 12;
@@ -41,36 +41,22 @@ const CATALOG: u32 = 24;
 const RESTORE: u32 = 25;
 
 impl RingCommand {
-    /// A command without guard.
     pub fn new(stamp_unix_nanos: u64, body: Body) -> Self {
-        Self {
-            stamp_unix_nanos,
-            guard: None,
-            body,
-        }
+        Self { stamp_unix_nanos, body }
     }
 
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         write_fixed64(&mut out, 1, self.stamp_unix_nanos);
-        if let Some(guard) = &self.guard {
-            write_message(&mut out, 2, |out| {
-                put_held(out, &guard.lease, guard.holder, guard.fence)
-            });
-        }
         put_body(&mut out, &self.body);
         out
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let (mut stamp, mut guard, mut body) = (None, None, None);
+        let (mut stamp, mut body) = (None, None);
         each_field(fields_of(FORMAT, bytes)?, |entry| {
             match entry.number {
                 1 => stamp = Some(entry.fixed64()?),
-                2 => {
-                    let (lease, holder, fence) = get_held(entry.bytes()?)?;
-                    guard = Some(Guard { lease, holder, fence });
-                }
                 TICK..=RESTORE => body = Some(get_body(entry)?),
                 _ => {}
             }
@@ -78,7 +64,6 @@ impl RingCommand {
         })?;
         Ok(Self {
             stamp_unix_nanos: stamp.ok_or(DecodeError::Missing("stamp"))?,
-            guard,
             body: body.ok_or(DecodeError::Missing("command"))?,
         })
     }
@@ -456,7 +441,7 @@ fn get_nodes(bytes: &[u8], number: u32) -> Result<BTreeSet<NodeId>> {
     Ok(ids.iter().map(|id| NodeId(u64::from_le_bytes(*id))).collect())
 }
 
-/// Encodes the fields common to guards and leases: a name, a node and a number.
+/// Encodes the fields common to leases and their commands: a name, a node and a number.
 fn put_held(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
     write_bytes(out, 1, lease.as_bytes());
     write_fixed64(out, 2, holder.0);

@@ -1,7 +1,7 @@
 //! Leases with fencing tokens: at most one node does a job at a time, and an old holder can be told from the new one.
 //!
-//! Expiry goes by ring time, so it may be early or late; that is why every lease has a fence number. Work that must not be
-//! done by an old holder carries its fence in a [`super::Guard`].
+//! Expiry goes by ring time, so it may be early or late. A release therefore carries the fencing token, and an old holder
+//! cannot release the lease of a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +71,9 @@ impl Leases {
 
     /// Releases a lease; returns whether it was held with this fencing token.
     pub(crate) fn release(&mut self, name: &str, holder: NodeId, fence: u64) -> bool {
-        let is_held = self.is_held(name, holder, fence);
+        let is_held = self
+            .get(name)
+            .is_some_and(|lease| lease.holder == holder && lease.fence == fence);
         if is_held {
             self.by_name.remove(name);
         }
@@ -81,13 +83,5 @@ impl Leases {
     /// Ends every lease, because ring time was reset.
     pub(crate) fn end_all(&mut self) {
         self.by_name.clear();
-    }
-
-    /// Whether this holder's lease has not passed on. It may have expired: no other node has taken it, so no harm is
-    /// done.
-    pub(crate) fn is_held(&self, name: &str, holder: NodeId, fence: u64) -> bool {
-        self.by_name
-            .get(name)
-            .is_some_and(|lease| lease.holder == holder && lease.fence == fence)
     }
 }

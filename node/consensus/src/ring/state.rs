@@ -54,11 +54,6 @@ impl RingState {
     /// Applies a command or refuses it. Depends only on the state and the command.
     pub fn apply(&mut self, command: RingCommand) -> Result<RingChange, RingCommandError> {
         self.clock.advance(command.stamp_unix_nanos);
-        if let Some(guard) = command.guard
-            && !self.leases.is_held(&guard.lease, guard.holder, guard.fence)
-        {
-            return Err(RingCommandError::Fenced { lease: guard.lease });
-        }
         if !self.is_founded() && !matches!(command.body, Body::Bootstrap { .. } | Body::Restore(_) | Body::Tick) {
             return Err(RingCommandError::NotFounded);
         }

@@ -382,39 +382,19 @@ fn a_lease_has_one_holder_and_fences_the_last_one() {
         panic!("no lease")
     };
     assert_eq!(renewed.fence, first.fence);
-    let guarded = |holder, fence| RingCommand {
-        guard: Some(Guard {
-            lease: Arc::from("compaction/a"),
-            holder: NodeId(holder),
-            fence,
-        }),
-        ..RingCommand::new(START, Body::Tick)
-    };
-    assert_eq!(state.apply(guarded(1, first.fence)), Ok(RingChange::Done));
-    // Expired, but nobody took it: no harm done.
-    let later = START + 31 * SECOND;
-    assert_eq!(
-        state.apply(RingCommand {
-            stamp_unix_nanos: later,
-            ..guarded(1, first.fence)
-        }),
-        Ok(RingChange::Done)
-    );
+    // The lease expires.
+    state.apply(RingCommand::new(START + 31 * SECOND, Body::Tick)).unwrap();
     let RingChange::Leased(second) = apply(&mut state, acquire(2)).unwrap() else {
         panic!("no lease")
     };
     assert!(second.fence > first.fence);
-    let fenced = Err(RingCommandError::Fenced {
-        lease: Arc::from("compaction/a"),
-    });
-    assert_eq!(state.apply(guarded(1, first.fence)), fenced);
-    assert_eq!(state.apply(guarded(2, first.fence)), fenced);
     let release = |holder, fence| Body::ReleaseLease {
         lease: Arc::from("compaction/a"),
         holder: NodeId(holder),
         fence,
     };
     assert_eq!(apply(&mut state, release(1, first.fence)), Ok(RingChange::AlreadyDone));
+    assert_eq!(apply(&mut state, release(2, first.fence)), Ok(RingChange::AlreadyDone));
     assert_eq!(apply(&mut state, release(2, second.fence)), Ok(RingChange::Done));
     let RingChange::Leased(third) = apply(&mut state, acquire(2)).unwrap() else {
         panic!("no lease")
@@ -666,16 +646,7 @@ fn body() -> impl Strategy<Value = Body> {
 }
 
 fn command() -> impl Strategy<Value = RingCommand> {
-    let guard = (0..3u8, 1..6u64, 0..9u64).prop_map(|(lease, holder, fence)| Guard {
-        lease: Arc::from(format!("job/{lease}")),
-        holder: NodeId(holder),
-        fence,
-    });
-    (0..10_000u64, proptest::option::weighted(0.1, guard), body()).prop_map(|(seconds, guard, body)| RingCommand {
-        stamp_unix_nanos: START + seconds * SECOND,
-        guard,
-        body,
-    })
+    (0..10_000u64, body()).prop_map(|(seconds, body)| RingCommand::new(START + seconds * SECOND, body))
 }
 
 fn check_invariants(state: &RingState, fences: &BTreeMap<LeaseName, u64>) {

@@ -40,14 +40,10 @@ pub enum Safeguard {
         "the object store holds {unknown} objects of this cluster that its catalog has never heard of, so the data directory \
          seems to be older than they are"
     )]
-    OlderCopy {
-        unknown: u64,
-    },
+    OlderCopy { unknown: u64 },
     /// The catalog names objects that are not in the store. Clears when they are back or no longer named.
     #[error("the catalog names {lost} objects that are not in the object store")]
-    Lost {
-        lost: u64,
-    },
+    Lost { lost: u64 },
 }
 
 /// Checks the clocks and the last survey of the store before anything is deleted. One per node, made at its start and
