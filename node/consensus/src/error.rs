@@ -23,7 +23,7 @@ pub enum Kind {
     Throttled,
     /// Ask the named leader; nothing was accepted.
     NotLeader,
-    /// Try again later; [`ConsensusError::may_have_taken_effect`] says whether the request may be done already.
+    /// Try again later; a proposal may have been committed anyway.
     Unavailable,
     /// Repair from a peer: bytes that were durable cannot be trusted any more.
     Corrupt,
@@ -116,18 +116,6 @@ pub enum ConsensusError {
 }
 
 impl ConsensusError {
-    /// Whether the proposal may be committed despite this error, so that a retry must be deduplicated.
-    pub fn may_have_taken_effect(&self) -> bool {
-        matches!(
-            self,
-            Self::OutcomeUnknown { .. }
-                | Self::TimedOut { .. }
-                | Self::Closed { .. }
-                | Self::Stopped { .. }
-                | Self::Log { .. }
-        )
-    }
-
     /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {

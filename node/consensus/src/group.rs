@@ -2,8 +2,8 @@
 //!
 //! Owned by the caller that opened it through [`crate::Groups`]; clones share it. Invariants:
 //! - [`Group::propose`] answers after the entry is synced on a majority and applied here.
-//! - An error says whether the entry may be committed anyway ([`ConsensusError::may_have_taken_effect`]); a retry must
-//!   then be deduplicated by the caller.
+//! - After a timeout, a change of leader or a stop, the entry may be committed anyway, so the caller must deduplicate
+//!   its retries.
 //! - No bytes are accepted without a share of the budgets of the group and the node.
 //! - Entries leave the log only in [`Group::snapshot_and_purge`], and only below a snapshot that is on disk.
 //!

@@ -69,8 +69,7 @@
 //! - Every member applies the same entries in the same order; a machine that is new after a restart sees each committed
 //!   entry once, on top of its last snapshot.
 //! - Nothing is accepted without a share of a byte budget: 32 MiB in flight per group, 256 MiB per node.
-//! - [`ConsensusError::kind`] gives the caller's next step, [`ConsensusError::may_have_taken_effect`] whether a retry
-//!   may apply the request twice.
+//! - [`ConsensusError::kind`] gives the caller's next step. A retry may apply a request twice.
 //!
 //! Out of scope: TCP and TLS (`server` implements [`PeerNetwork`]), spans, clocks and randomness (openraft takes both
 //! from its runtime).
