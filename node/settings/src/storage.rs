@@ -122,6 +122,7 @@ section! {
 }
 
 /// Smallest part of a multipart upload that all stores take.
+#[deprecated(note = "not used by any release; the node uploads parts of 16 MiB")]
 pub const UPLOAD_PART: ByteSize = ByteSize::mib(8);
 
 impl StorageSettings {
