@@ -273,7 +273,7 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
         layout.desc.truncate(base as usize);
         layout.pdelta.truncate(base as usize);
         let placed = place_trees(base, scratch, layout);
-        debug_assert_eq!(placed, n, "every circle was opened");
+        debug_assert_eq!(placed, n, "every cycle was broken");
     }
     let Scratch {
         nodes,

@@ -58,7 +58,7 @@ fn batches_do_not_leave_ragged_row_groups() {
 }
 
 #[test]
-fn what_is_put_back_for_the_next_batch_is_not_lost() {
+fn rows_deferred_to_the_next_batch_are_not_lost() {
     let tenant = tenant("t");
     let rows = block::format::ROW_GROUP_ROWS;
     let spans = sample_spans(2 * rows as usize + 20_000);

@@ -117,7 +117,7 @@ pub enum CatalogError {
     #[error("object {} was named {age_nanos} ns ago", object.0)]
     NameTooOld { object: ObjectId, age_nanos: u64 },
     /// A block to be replaced was removed by another compaction or by retention.
-    #[error("block {id} is not there")]
+    #[error("block {id} is not in the catalog")]
     NoSuchBlock { id: BlockId },
     /// The catalog has changed since an imported block was checked against it.
     #[error("the catalog has changed since revision {revision}")]
@@ -143,7 +143,7 @@ pub enum CatalogError {
     #[error("the record of block {id} contradicts itself")]
     Implausible { id: BlockId },
     /// A trace-id index to be replaced was removed by a concurrent change.
-    #[error("trace index {} is not there", object.0)]
+    #[error("trace index {} is not in the catalog", object.0)]
     NoSuchIndex { object: ObjectId },
     /// A trace-id index of a tenant that has no blocks.
     #[error("tenant {tenant} has no blocks to index")]

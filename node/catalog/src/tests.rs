@@ -359,7 +359,7 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
 }
 
 #[test]
-fn what_is_announced_is_remembered_until_it_is_named() {
+fn an_announcement_is_kept_until_its_object_is_added() {
     let mut catalog = opened();
     let announce = |n: u64| Command::Announce { object: object_id(n) };
     for n in [1, 2, 3, 1] {

@@ -56,7 +56,7 @@ pub enum ConsensusError {
     #[error("group {group} is led by {leader:?}")]
     NotLeader { group: GroupId, leader: Option<NodeId> },
     /// The leader changed while the entry was in flight; it may or may not be committed.
-    #[error("group {group} lost its leader while the entry was under way")]
+    #[error("group {group} changed its leader while the entry was in flight")]
     OutcomeUnknown { group: GroupId, leader: Option<NodeId> },
     /// No majority could be reached.
     #[error("group {group} has no majority")]
@@ -82,7 +82,7 @@ pub enum ConsensusError {
     #[error("change of members of group {group} was refused")]
     Members { group: GroupId, source: Source },
     /// The change would remove the leader from the voters.
-    #[error("the leader of group {group} hands over before it loses its vote")]
+    #[error("the leader of group {group} must transfer leadership before it is removed from the voters")]
     OwnVote { group: GroupId },
     /// The requested entries were purged.
     #[error("group {group} has purged entries up to {purged}")]
@@ -105,7 +105,7 @@ pub enum ConsensusError {
     Codec { group: GroupId, source: CodecError },
     /// The group's log is damaged, so a vote or an acknowledged entry may be lost. This member must not take part in
     /// Raft.
-    #[error("group {group} lost its promise: its part of the log is damaged")]
+    #[error("group {group} lost durable records: its part of the log is damaged")]
     LostPromise { group: GroupId },
     /// The log failed, and the group stopped.
     #[error("log of group {group} failed")]

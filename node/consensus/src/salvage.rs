@@ -72,7 +72,7 @@ mod tests {
     use crate::harness::{WAL_DIR, propose, single};
 
     #[tokio::test]
-    async fn what_is_intact_is_read_although_the_group_is_lost() {
+    async fn intact_entries_of_a_damaged_group_are_salvaged() {
         let (node, group, _) = single().await;
         for number in 0..6 {
             propose(&group, &format!("entry {number}")).await.unwrap();

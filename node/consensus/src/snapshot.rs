@@ -193,7 +193,7 @@ impl SnapshotFile {
         if length > SNAPSHOT_BYTES_MAX {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "snapshot is larger than any we write",
+                "snapshot exceeds the maximum size",
             ));
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(usize::MAX)];

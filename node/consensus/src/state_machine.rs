@@ -82,7 +82,7 @@ pub enum SnapshotPoint {
 
 /// A committed entry or a snapshot that the machine does not understand.
 #[derive(Debug, thiserror::Error)]
-#[error("machine cannot go on")]
+#[error("the state machine failed")]
 pub struct MachineError(#[source] pub Box<dyn Error + Send + Sync + 'static>);
 
 /// A response whose type only the group's handle knows. `None` for entries without payload.
@@ -250,7 +250,7 @@ impl StateMachine {
     }
 
     fn stop(&self, index: LogIndex, error: MachineError) -> io::Error {
-        tracing::error!(group = %self.group, %index, error = ?error, "the group stops: its machine cannot go on");
+        tracing::error!(group = %self.group, %index, error = ?error, "the group stops because its state machine failed");
         io::Error::other(error)
     }
 
@@ -410,7 +410,9 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
                 match file.store(&meta, &snapshot) {
                     Ok(stored) if stored == meta => return Ok(Snapshot { meta, snapshot }),
                     Ok(_) => {}
-                    Err(error) => tracing::error!(%error, file = ?file, "cannot write a snapshot; the old one stays"),
+                    Err(error) => {
+                        tracing::error!(%error, file = ?file, "cannot write a snapshot; keeping the previous one")
+                    }
                 }
             }
             // Without a snapshot, returns an empty one. openraft asks for a snapshot when it opens a purged log, and

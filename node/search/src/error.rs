@@ -61,7 +61,7 @@ fn filesystem_reason(cause: &(dyn std::error::Error + 'static)) -> Option<String
         }
         source = cause.source();
     }
-    Some("its file ends before that or cannot be read".to_owned())
+    Some("the file is truncated or unreadable".to_owned())
 }
 
 #[cfg(test)]

@@ -246,9 +246,8 @@ pub(crate) async fn run<W: ScanOperator>(
     let join_steps_max = context.budget.limits().join_steps_max;
     let left_out = context.budget.take_left_out().into_iter();
     stats.missing.extend(
-        left_out.map(|trace| {
-            format!("trace {trace}: it takes more than query_join_steps_max: {join_steps_max} join steps")
-        }),
+        left_out
+            .map(|trace| format!("trace {trace} needs more than query_join_steps_max: {join_steps_max} join steps")),
     );
     stats.missing.sort();
     stats.missing.dedup();

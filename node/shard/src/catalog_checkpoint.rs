@@ -380,7 +380,7 @@ impl CatalogCheckpointer {
             let folded = fold(cluster, &to_fold, now);
             (folded.root.encode(), folded)
         });
-        let (root, folded) = folded.await.expect("folding does not panic");
+        let (root, folded) = folded.await.expect("encoding a checkpoint does not panic");
         let there = known.map(|(_, manifests)| manifests).unwrap_or_default();
         let mut written = 0;
         for (manifest, bytes) in folded.root.manifests.iter().zip(folded.manifests) {

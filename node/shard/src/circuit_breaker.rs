@@ -140,7 +140,7 @@ impl WatchedReader {
         state.answers += 1;
         state.failures = 0;
         if state.away.take().is_some() {
-            tracing::info!("the object store answers again");
+            tracing::info!("the object store answers again; closing the circuit breaker");
         }
     }
 
@@ -188,7 +188,7 @@ impl WatchedReader {
                 away.until = now + away.rest;
             }
             None if is_enough => {
-                tracing::warn!("the object store does not answer; reads fail at once until it does");
+                tracing::warn!("the object store does not answer; opening the circuit breaker, so reads fail at once");
                 state.away = Some(Away {
                     until: now + REST_MIN,
                     rest: REST_MIN,
@@ -214,7 +214,7 @@ impl WatchedReader {
                 end: ranges.last().map_or(0, |range| range.end),
                 source: Arc::new(object_store::Error::Generic {
                     store: "object store",
-                    source: "it did not answer the reads before this one".into(),
+                    source: "the circuit breaker is open because earlier reads got no answer".into(),
                 }),
             });
         };

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_of_no_named_object_goes() {
+    fn ranges_of_deleted_objects_are_evicted() {
         let source = Arc::new(Source::default());
         let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
         ["a", "b", "a"]

@@ -178,7 +178,7 @@ impl Flusher {
             return Ok(());
         }
         // Committed but not visible, although the catalog client guarantees that its view includes its own changes.
-        outcome.and_then(|_| Err(Error::Ring("an agreed change is not visible".to_owned())))
+        outcome.and_then(|_| Err(Error::Ring("a committed catalog change is not visible".to_owned())))
     }
 }
 

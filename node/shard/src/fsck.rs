@@ -69,7 +69,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
         }) => {
             findings
                 .problems
-                .push((path, "is named by the newest root and not there".to_owned()));
+                .push((path, "is listed in the newest root but missing".to_owned()));
             return Ok(findings);
         }
         Err(error) => return Err(error),
@@ -101,7 +101,9 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
         findings.bytes += object.bytes;
         let key = object.path.to_string();
         match lengths.get(&key) {
-            None => findings.problems.push((key, "is named and not there".to_owned())),
+            None => findings
+                .problems
+                .push((key, "is listed in the catalog but missing".to_owned())),
             Some(found) if *found != object.bytes => {
                 let why = format!("has {found} bytes, expected {}", object.bytes);
                 findings.problems.push((key, why));
@@ -141,7 +143,7 @@ async fn read_whole(
         hash.write(&part);
     }
     if hash.finish() != object.checksum {
-        problems.push("its checksum is not the one it was written with".to_owned());
+        problems.push("its checksum differs from the one in the catalog".to_owned());
     }
     for record in blocks {
         if let Err(error) = read_block(reader, &path, record).await {
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_gone_short_or_changed_is_found() {
+    async fn missing_truncated_and_changed_objects_are_found() {
         let fixture = Fixture::new();
         let [gone, short, changed] = [
             flush(&fixture, 1).await,

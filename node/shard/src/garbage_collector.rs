@@ -141,7 +141,7 @@ impl Collector {
                 return Ok(run);
             }
             self.store.delete(&key).await?;
-            tracing::info!(%key, "deleted an object that no block is in");
+            tracing::info!(%key, "deleted an orphaned object");
             run.orphans_deleted += 1;
             count(&self.metrics.orphans_deleted, 1);
             let objects = vec![object];
@@ -174,7 +174,7 @@ impl Collector {
             let age = now.unix_nanos.saturating_sub(upload.begun_unix_nanos);
             if object_of(&key).is_some() && age > self.age_min() {
                 self.store.give_up(&upload).await?;
-                tracing::info!(%key, "gave up an upload that nobody had finished");
+                tracing::info!(%key, "aborted an incomplete multipart upload");
                 given_up += 1;
             }
         }

@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_while_the_next_entry_comes_in_leaves_that_entry() {
+    fn dropping_chunks_keeps_a_concurrently_appended_entry() {
         let head = Head::starting_after(LogIndex(0));
         append(&head, 1, "a", &[1]);
         head.cut(LogIndex(1));
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_spans_counted_waits_for_others_who_count() {
+    fn counting_spans_waits_for_concurrent_passes() {
         let counter = Arc::new(SlowCounter {
             begun: Barrier::new(2),
             is_done: AtomicBool::new(false),

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_just_written_is_read_without_waiting() {
+    fn a_fresh_file_is_read_from_the_page_cache() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(folder.path().join("inside/a")).unwrap();
         std::fs::write(folder.path().join("inside/a/b"), b"0123456789").unwrap();

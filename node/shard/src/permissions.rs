@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_made_is_for_its_owner_and_what_exists_stays_as_it_is() {
+    fn new_paths_are_private_and_existing_ones_keep_their_mode() {
         let dir = tempfile::tempdir().unwrap();
         let (outer, inner) = (dir.path().join("a"), dir.path().join("a/b"));
         folder(&inner).unwrap();

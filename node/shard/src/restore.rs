@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_source_has_lost_is_not_promised() {
+    async fn objects_missing_from_the_source_are_not_restored() {
         let fixture = Fixture::new();
         let a = tenant("a");
         fixture.flush(&[(&a, &[(1, 1, START)])]).await;

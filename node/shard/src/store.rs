@@ -178,7 +178,7 @@ impl Store {
         let Some(uploads) = &self.uploads else { return Ok(()) };
         let given_up = uploads.give_up(upload).await;
         given_up.map_err(|source| Error::Store {
-            operation: "give up the upload of",
+            operation: "abort the upload of",
             path: upload.path.to_string(),
             source,
         })

@@ -47,7 +47,7 @@ pub enum WalError {
         segment: u64,
         offset: u32,
     },
-    #[error("group {group} lost its promise: the log is damaged in segment {segment} at offset {offset}")]
+    #[error("group {group} lost durable records: the log is damaged in segment {segment} at offset {offset}")]
     LostPromise { group: GroupKey, segment: u64, offset: u32 },
 
     #[error("log is poisoned: could not {doing} segment {segment}")]

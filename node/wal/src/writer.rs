@@ -309,7 +309,7 @@ impl Log {
                     }
                 }
                 None => {
-                    tracing::error!(group = %remnant.group, index = remnant.index, sequence, "bad bytes in the log");
+                    tracing::error!(group = %remnant.group, index = remnant.index, sequence, "corrupt record in the log");
                     self.metrics.corrupt_reads.fetch_add(1, Relaxed);
                     self.place_lost(&mut state, remnant.group, remnant.place.at);
                 }
@@ -414,7 +414,7 @@ impl Log {
             let source = Arc::new(io::Error::other("the writer thread panicked"));
             self.poison(
                 WalError::Fatal {
-                    doing: "go on with",
+                    doing: "write",
                     segment: 0,
                     source,
                 },

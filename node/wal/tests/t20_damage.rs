@@ -265,7 +265,7 @@ fn a_missing_segment_costs_every_group_that_cannot_prove_otherwise() {
 
 /// A damaged entry in the middle costs itself alone: later entries may exist nowhere else.
 #[test]
-fn what_is_intact_can_be_saved_on_both_sides_of_damage() {
+fn intact_entries_are_salvaged_on_both_sides_of_damage() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 1..=6 {

@@ -76,7 +76,7 @@ fn how_long_a_disk_has_stood_still_is_known() {
 /// After a failed sync the kernel shows bytes that are not on the disk and calls them clean. Whatever a restarted
 /// process finds, and perhaps votes by, must be there after the power goes too.
 #[test]
-fn what_is_recovered_after_a_failed_sync_is_durable() {
+fn records_recovered_after_a_failed_sync_are_durable() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     append(&wal, 1, 1, 100);

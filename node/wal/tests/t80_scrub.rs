@@ -113,7 +113,7 @@ fn the_segment_that_is_written_is_left_alone() {
 
 /// Segments go back to the spares, and into their next life, behind the back of a pass that has begun.
 #[test]
-fn what_is_freed_and_written_again_meanwhile_is_no_damage() {
+fn a_segment_recycled_during_a_scrub_is_not_damage() {
     let (_, wal) = sample();
     let (mut scrub, mut next) = (Scrub::default(), 12);
     // In the middle of the oldest segment.

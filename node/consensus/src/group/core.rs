@@ -45,7 +45,7 @@ impl Core {
     pub(crate) async fn shutdown(&self) {
         self.closing.store(true, Ordering::Release);
         if self.raft.shutdown().await.is_err() {
-            tracing::warn!(group = %self.id, "the group's task ended badly");
+            tracing::warn!(group = %self.id, "the group's Raft task failed");
         }
         if !seeded_bugs::is(SeededBug::EndWhileApplying) {
             self.machine.close();

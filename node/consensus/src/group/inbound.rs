@@ -110,7 +110,7 @@ impl Core {
         let received = tokio::task::spawn_blocking(move || file.receive(&meta, &state)).await;
         let received = received.map_err(|error| PeerError::Refused(error.into()))?;
         received.map_err(|error| {
-            tracing::warn!(group = %self.id, %error, "cannot take the leader's snapshot; it will come again");
+            tracing::warn!(group = %self.id, %error, "cannot store the leader's snapshot; the leader will send it again");
             PeerError::Refused(error.into())
         })?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;

@@ -35,7 +35,7 @@ async fn t90_a_single_node_applies_its_log_again_after_a_crash() {
 
 /// Power fails while proposals are in flight: acknowledged ones survive, the others are applied at most once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_was_answered_before_the_power_went_is_there() {
+async fn acknowledged_proposals_survive_a_power_failure() {
     for seed in 0..8 {
         let (node, group, _) = single().await;
         let mut waiting = Vec::new();

@@ -176,7 +176,7 @@ async fn truncation_and_purge_survive_a_restart_and_leave_no_hole() {
 
 /// Found by the simulation: a member far behind was sent the unpurged entries as if they followed its own.
 #[tokio::test]
-async fn who_replicates_from_an_entry_that_is_purged_gets_none_behind_it() {
+async fn replication_from_a_purged_entry_gets_no_later_entries() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);
     let mut store = open_store(&wal);
     store.blocking_append(entries(1, 0..10)).await.unwrap();

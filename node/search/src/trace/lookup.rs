@@ -264,6 +264,6 @@ fn found_in(record: &BlockRecord, read: Result<BlockSpans>) -> Found {
 fn warn_of_index(error: &shard::Error) {
     tracing::warn!(
         error = error as &dyn std::error::Error,
-        "a trace index cannot be read; its blocks are asked one by one"
+        "a trace index cannot be read; the lookup reads its blocks one by one"
     );
 }

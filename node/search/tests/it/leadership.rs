@@ -199,7 +199,7 @@ async fn the_end_of_a_sealed_log_is_covered_although_it_holds_no_spans() {
 
 /// A flush takes seconds, and leaders change meanwhile: the spans have left this head and are in no block.
 #[tokio::test]
-async fn who_does_not_lead_any_more_covers_nothing() {
+async fn a_deposed_leader_does_not_advance_the_watermark() {
     let mut world = Fixture::new();
     world.send(&[span(1, 0, 0, 0, 0)]);
     let seal = ShardCommand::Seal { epoch: 7 }.encode();

@@ -78,7 +78,7 @@ fn ids(traces: &[TraceMatch]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_shown_stays_in_the_answer_where_it_was() {
+async fn streamed_results_keep_their_place() {
     let world = busy().await;
     for limit in [3, 20] {
         let seen = Arc::new(Seen::default());
@@ -220,7 +220,7 @@ async fn a_trace_that_costs_too_much_is_named_and_the_others_are_answered() {
             ..Limits::default()
         };
         let missing = [format!(
-            "trace {}: it takes more than query_join_steps_max: 8 join steps",
+            "trace {} needs more than query_join_steps_max: 8 join steps",
             trace_id(20)
         )];
         let plan = query::parse("{ } >> { }").unwrap();

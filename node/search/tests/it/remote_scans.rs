@@ -178,7 +178,7 @@ pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
 
 /// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_another_node_does_not_know_is_left() {
+async fn blocks_unknown_to_another_node_are_returned() {
     let world = busy().await;
     let view = world.catalog.view();
     let known = view.blocks_of(&world.tenant).next().unwrap().id;

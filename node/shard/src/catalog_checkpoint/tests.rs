@@ -29,7 +29,7 @@ fn manifests(fixture: &Fixture) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_was_folded_is_read_back() {
+async fn a_checkpoint_round_trips() {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a*"), tenant("b"));
     for day in 0..5 {

@@ -139,7 +139,7 @@ fn a_few_try_and_the_others_do_not_wait() {
 }
 
 #[test]
-fn what_takes_two_reads_at_once_finds_a_store_that_is_back() {
+fn two_concurrent_reads_can_probe_a_recovered_store() {
     let bench = away();
     *bench.inner.answer.lock() = Answer::Bytes;
     let (object, range): (Arc<str>, _) = ("object".into(), [0..1, 1..2]);
@@ -149,7 +149,7 @@ fn what_takes_two_reads_at_once_finds_a_store_that_is_back() {
 }
 
 #[test]
-fn those_who_try_together_double_the_rest_once() {
+fn concurrent_probes_double_the_backoff_once() {
     let bench = away();
     *bench.inner.answer.lock() = Answer::Silence;
     let (object, range): (Arc<str>, _) = ("object".into(), [0..1, 1..2]);

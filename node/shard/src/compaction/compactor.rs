@@ -370,7 +370,7 @@ impl Compactor {
         });
         let merged = thread.await.expect("a merge does not panic")?;
         drop(here);
-        Ok(merged.expect("a merge ends early only when nobody waits for it"))
+        Ok(merged.expect("a merge ends early only when its caller is gone"))
     }
 
     async fn record(

@@ -190,7 +190,7 @@ async fn whoever_goes_on_after_a_crash_at_any_moment_collects_its_orphans() {
 }
 
 #[tokio::test]
-async fn what_merges_and_indexes_upload_was_announced() {
+async fn merges_and_indexes_announce_their_uploads() {
     let fixture = Arc::new(Fixture::new());
     let a = tenant("a");
     for n in 0..UNCOVERED_MAX as u8 {

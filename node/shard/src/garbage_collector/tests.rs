@@ -187,7 +187,7 @@ async fn settings_cannot_make_it_race_a_slow_upload() {
 }
 
 #[tokio::test]
-async fn what_the_catalog_knows_stays() {
+async fn objects_in_the_catalog_are_kept() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;

@@ -33,7 +33,7 @@ pub enum Safeguard {
         is_ahead: bool,
     },
     /// The store has not been compared with the catalog since this node took over its maintenance.
-    #[error("the object store was not looked through yet")]
+    #[error("the object store has not been compared with the catalog yet")]
     NotSurveyed,
     /// The store holds objects that the catalog should know and does not. Clears when they are gone.
     #[error(

@@ -221,7 +221,7 @@ fn a_wall_clock_that_is_not_the_rings_time_holds_until_it_is() {
 }
 
 #[test]
-fn what_time_alone_does_not_explain_is_a_large_drop() {
+fn a_sudden_expiry_is_a_large_drop() {
     // A block a day for ten days.
     let blocks: Vec<_> = (0..10).map(|day| ("a", START + day * DAY)).collect();
     let catalog = catalog_of(&blocks);
@@ -330,7 +330,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn what_is_deleted_leaves_the_catalog_then_the_store_and_stays_away() {
+async fn a_deleted_block_leaves_the_catalog_then_the_store_for_good() {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a"), tenant("b"));
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)]), (&b, &[(2, 1, START)])]).await;
