@@ -269,7 +269,7 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
     if place_trees(base, scratch, layout) < n {
         // Spans unreachable from any root or orphan hang from cycles. Each cycle is broken at its earliest span, which
         // then is an orphan like any other and takes its place among them.
-        open_circles(scratch);
+        break_cycles(scratch);
         layout.desc.truncate(base as usize);
         layout.pdelta.truncate(base as usize);
         let placed = place_trees(base, scratch, layout);
@@ -351,7 +351,7 @@ fn place_trees(base: u32, scratch: &mut Scratch, layout: &mut Layout) -> usize {
 }
 
 /// Cuts the parent link of the earliest span of every cycle. Expects [`place_trees`] to have placed the rest.
-fn open_circles(scratch: &mut Scratch) {
+fn break_cycles(scratch: &mut Scratch) {
     let Scratch {
         parent_of,
         first_child,

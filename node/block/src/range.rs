@@ -63,7 +63,7 @@ impl ReadAttempt {
     }
 
     /// Whether this outcome calls for a second read. Reports to the reader if the second read was corrupt too.
-    pub(crate) fn is_not_enough<T>(self, reader: &Arc<dyn RangeReader>, outcome: &Result<T>) -> bool {
+    pub(crate) fn should_retry<T>(self, reader: &Arc<dyn RangeReader>, outcome: &Result<T>) -> bool {
         match outcome {
             Err(error) if error.kind() == Kind::Corrupt => {
                 if self == Self::Again {
@@ -93,11 +93,11 @@ pub(crate) async fn read_checked<T>(
         }),
     };
     let first = ReadAttempt::First.read(reader, object, ranges).await.and_then(one);
-    if !ReadAttempt::First.is_not_enough(reader, &first) {
+    if !ReadAttempt::First.should_retry(reader, &first) {
         return first;
     }
     let again = ReadAttempt::Again.read(reader, object, ranges).await.and_then(one);
-    ReadAttempt::Again.is_not_enough(reader, &again);
+    ReadAttempt::Again.should_retry(reader, &again);
     again
 }
 
@@ -185,7 +185,7 @@ fn joined(ranges: &[Range<u64>]) -> Vec<Range<u64>> {
 }
 
 /// The parts of `read`, the bytes of `joined`, that were asked for.
-fn taken_apart(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) -> Vec<Bytes> {
+fn split_ranges(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) -> Vec<Bytes> {
     let part = |range: &Range<u64>| {
         let at = joined
             .partition_point(|whole| whole.start <= range.start)
@@ -206,7 +206,7 @@ impl RangeReader for JoiningReader {
         Box::pin(async move {
             let joined = joined(ranges);
             let read = self.inner.read(object, &joined).await?;
-            Ok(taken_apart(ranges, &joined, &read))
+            Ok(split_ranges(ranges, &joined, &read))
         })
     }
 
@@ -214,7 +214,7 @@ impl RangeReader for JoiningReader {
         Box::pin(async move {
             let joined = joined(ranges);
             let read = self.inner.read_again(object, &joined).await?;
-            Ok(taken_apart(ranges, &joined, &read))
+            Ok(split_ranges(ranges, &joined, &read))
         })
     }
 

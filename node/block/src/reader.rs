@@ -131,12 +131,12 @@ impl Block {
     ) -> Result<T> {
         let first = self.fetch(group, columns, ReadAttempt::First).await;
         let first = first.and_then(|rows| read(&rows));
-        if !ReadAttempt::First.is_not_enough(&self.reader, &first) {
+        if !ReadAttempt::First.should_retry(&self.reader, &first) {
             return first;
         }
         let again = self.fetch(group, columns, ReadAttempt::Again).await;
         let again = again.and_then(|rows| read(&rows));
-        ReadAttempt::Again.is_not_enough(&self.reader, &again);
+        ReadAttempt::Again.should_retry(&self.reader, &again);
         again
     }
 
@@ -152,13 +152,13 @@ impl Block {
     }
 
     /// Reports that the second read was corrupt too; for callers that decode the result of [`Block::row_group_again`].
-    pub fn report<T>(&self, second_look: &Result<T>) {
-        ReadAttempt::Again.is_not_enough(&self.reader, second_look);
+    pub fn report<T>(&self, retried: &Result<T>) {
+        ReadAttempt::Again.should_retry(&self.reader, retried);
     }
 
-    async fn fetch(&self, group: usize, columns: Columns<'_>, look: ReadAttempt) -> Result<RowGroup> {
+    async fn fetch(&self, group: usize, columns: Columns<'_>, attempt: ReadAttempt) -> Result<RowGroup> {
         let ranges = self.ranges(group, columns)?;
-        let parts = look.read(&self.reader, &self.object, &ranges).await?;
+        let parts = attempt.read(&self.reader, &self.object, &ranges).await?;
         let base = self.index.fences()[group].offset;
         let parts = ranges.iter().map(|r| r.start - base).zip(parts).collect();
         Ok(RowGroup {

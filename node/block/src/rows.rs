@@ -239,7 +239,7 @@ impl<'a> RowsView<'a> {
             }
             let mut walk = model::proto::Fields::new(self.tail.get(row));
             while let Ok(Some(entry)) = walk.next_field() {
-                fields.push(respell(&entry));
+                fields.push(reencode(&entry));
             }
             fields.sort_unstable();
             fields.iter().for_each(|f| out.extend_from_slice(f));
@@ -251,7 +251,7 @@ impl<'a> RowsView<'a> {
 }
 
 /// Re-encodes an attribute field as [`model::table::write_attribute`] does, where that is lossless.
-fn respell(entry: &model::proto::Entry<'_>) -> Vec<u8> {
+fn reencode(entry: &model::proto::Entry<'_>) -> Vec<u8> {
     let plain = || {
         let pair = otlp::read_key_value(entry.bytes().ok()?).ok().filter(|p| p.is_plain)?;
         let mut field = Vec::new();

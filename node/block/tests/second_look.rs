@@ -95,7 +95,7 @@ fn a_bit_that_flips_on_the_wire_costs_one_request() {
     let good = Flipping::new(&bytes, usize::MAX, false);
     let truth = wait(ask_all(Arc::clone(&good) as _, &block)).unwrap();
     assert_eq!(good.reads.load(Ordering::Relaxed), REQUESTS);
-    let mut looked_again = 0;
+    let mut rereads = 0;
     for wrong in 0..REQUESTS {
         let reader = Flipping::new(&bytes, wrong, false);
         assert_eq!(
@@ -104,10 +104,10 @@ fn a_bit_that_flips_on_the_wire_costs_one_request() {
             "request {wrong}"
         );
         assert_eq!(reader.damaged.load(Ordering::Relaxed), 0);
-        looked_again += reader.again.load(Ordering::Relaxed);
+        rereads += reader.again.load(Ordering::Relaxed);
     }
     // A reader that decodes only part of the fetched bytes misses some flipped bits.
-    assert!((REQUESTS - 1..=REQUESTS).contains(&looked_again), "{looked_again}");
+    assert!((REQUESTS - 1..=REQUESTS).contains(&rereads), "{rereads}");
 }
 
 #[test]

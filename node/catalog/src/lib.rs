@@ -425,7 +425,7 @@ impl Catalog {
     }
 
     /// Called after ring time was reset to `now`: no pending deletion waits longer than if it had begun now.
-    pub fn wait_anew(&mut self, now: RingTime) {
+    pub fn restart_grace_periods(&mut self, now: RingTime) {
         let latest = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
         if self
             .view
@@ -513,7 +513,7 @@ fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
         if blocks.get().blocks.is_empty() {
             for index in blocks.remove().indexes.values() {
                 view.index_tenants.remove(&index.object.id);
-                put_aside(&mut view.pending, Arc::new(index.object.clone()), now);
+                schedule_deletion(&mut view.pending, Arc::new(index.object.clone()), now);
             }
         }
         removed += 1;
@@ -522,14 +522,14 @@ fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
         };
         live.get_mut().blocks -= 1;
         if live.get().blocks == 0 {
-            put_aside(&mut view.pending, live.remove().record, now);
+            schedule_deletion(&mut view.pending, live.remove().record, now);
         }
     }
     removed
 }
 
 /// Makes an unneeded object a pending deletion.
-fn put_aside(pending: &mut BTreeMap<ObjectId, PendingObject>, object: Arc<ObjectRecord>, now: RingTime) {
+fn schedule_deletion(pending: &mut BTreeMap<ObjectId, PendingObject>, object: Arc<ObjectRecord>, now: RingTime) {
     let not_before_unix_nanos = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
     pending.insert(
         object.id,
@@ -544,7 +544,7 @@ fn remove_index(view: &mut CatalogView, tenant: &TenantId, object: ObjectId, now
     view.index_tenants.remove(&object);
     let blocks = view.tenants.get_mut(tenant);
     if let Some(index) = blocks.and_then(|blocks| Arc::make_mut(blocks).indexes.remove(&object)) {
-        put_aside(&mut view.pending, Arc::new(index.object.clone()), now);
+        schedule_deletion(&mut view.pending, Arc::new(index.object.clone()), now);
     }
 }
 

@@ -183,12 +183,12 @@ impl BlockRecord {
 
     /// The times near which other blocks may hold parts of its traces. Without an extent only the last day counts,
     /// because one span with a wrong clock would make the block a neighbour of all others.
-    fn with_joined_times<T>(&self, look: impl FnOnce(&[(u64, u64)]) -> T) -> T {
+    fn with_joined_times<T>(&self, visit: impl FnOnce(&[(u64, u64)]) -> T) -> T {
         if !self.extent.times.is_empty() {
-            return look(self.extent.times.intervals());
+            return visit(self.extent.times.intervals());
         }
         let last_day = self.max_unix_nanos.saturating_sub(SPAN_REACH_NANOS);
-        look(&[(self.min_unix_nanos.max(last_day), self.max_unix_nanos)])
+        visit(&[(self.min_unix_nanos.max(last_day), self.max_unix_nanos)])
     }
 
     /// Whether any of its spans may be close enough to these times for a query to join their traces.

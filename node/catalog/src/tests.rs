@@ -344,10 +344,10 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
     );
     // The ring's time was a day ahead when it was dropped, and is put back.
     let mut ahead = catalog.clone();
-    ahead.wait_anew(at(START_NANOS));
+    ahead.restart_grace_periods(at(START_NANOS));
     assert_eq!(ahead, catalog, "it waits for no longer than that already");
     let day = 24 * DELETE_GRACE_NANOS;
-    ahead.wait_anew(at(START_NANOS - day));
+    ahead.restart_grace_periods(at(START_NANOS - day));
     let waits = ahead.view().pending().map(|pending| pending.not_before_unix_nanos);
     assert_eq!(waits.collect::<Vec<_>>(), [not_before_unix_nanos - day]);
     catalog.apply(forget.clone(), at(not_before_unix_nanos)).unwrap();

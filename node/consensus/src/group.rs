@@ -46,7 +46,7 @@ pub const NODE_IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 /// An entry's overhead beyond its data: headers in memory, log and messages. Keeps a flood of empty entries bounded.
 const ENTRY_OVERHEAD_BYTES: usize = 512;
 /// How long to wait for openraft to take a snapshot before asking again; it ignores a request while one is being built.
-const SNAPSHOT_ASK_AGAIN: Duration = Duration::from_millis(200);
+const SNAPSHOT_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 

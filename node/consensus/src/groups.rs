@@ -185,7 +185,7 @@ impl Groups {
         let waits = inner.options.applying_waits.clone().filter(|_| id != GroupId::Ring);
         let machine = StateMachine::new(id, machine, file.clone(), cache)
             .run_by(&ends, waits)
-            .knowing(log.own_entries(inner.options.node));
+            .with_own_entries(log.own_entries(inner.options.node));
         let limits = StreamLimits {
             stall_max: inner.options.timing.election_max,
             snapshot_max: SNAPSHOT_TRANSFER_MAX,
@@ -212,7 +212,7 @@ impl Groups {
             closing: AtomicBool::new(false),
             has_resigned: AtomicBool::new(false),
         });
-        if core.knows_it_is_sole_voter().await? {
+        if core.is_sole_voter().await? {
             core.elect().await?;
         }
         Ok(core)

@@ -312,10 +312,10 @@ fn encode_shared(entry: Entry) -> (Entry, EntryRecord) {
     };
     let entry = match entry.payload {
         EntryPayload::Normal(data) => {
-            let rehomed = data.rehomed(payload.slice(ENTRY_HEADER_BYTES..));
+            let with_buffer = data.with_buffer(payload.slice(ENTRY_HEADER_BYTES..));
             Entry {
                 log_id: entry.log_id,
-                payload: EntryPayload::Normal(rehomed),
+                payload: EntryPayload::Normal(with_buffer),
             }
         }
         _ => entry,

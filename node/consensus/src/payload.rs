@@ -90,8 +90,8 @@ impl Payload {
     }
 
     /// The same hint with equal bytes in another buffer, so that log and cache share one copy.
-    pub(crate) fn rehomed(&self, data: Bytes) -> Self {
-        debug_assert_eq!(self.data, data, "rehoming must not change the bytes");
+    pub(crate) fn with_buffer(&self, data: Bytes) -> Self {
+        debug_assert_eq!(self.data, data, "the new buffer must hold the same bytes");
         Self {
             data,
             hint: self.hint.clone(),

@@ -216,7 +216,7 @@ impl StateMachine {
     }
 
     /// Tells the machine which entries this node proposed.
-    pub(crate) fn knowing(mut self, own: OwnEntries) -> Self {
+    pub(crate) fn with_own_entries(mut self, own: OwnEntries) -> Self {
         self.own = Some(own);
         self
     }

@@ -74,7 +74,7 @@ struct Found {
     top: TopTraces,
     deferred: DeferredFinds,
     /// Whether a deferred match proved unreadable. It may have displaced readable matches.
-    has_lost: bool,
+    has_unreadable: bool,
     /// Split traces that may have to be joined.
     split: BTreeMap<TraceId, Candidate>,
 }
@@ -141,7 +141,7 @@ async fn search_once(
     {
         let found = search.found.lock();
         context.budget.release(found.split.len() * search.candidate_bytes());
-        if found.has_lost {
+        if found.has_unreadable {
             context.budget.release(found.top.held_bytes());
             return Ok(None);
         }
@@ -210,7 +210,7 @@ impl Search {
             found: Mutex::new(Found {
                 top: TopTraces::in_order(plan.request().limit, plan.order()),
                 deferred: DeferredFinds::default(),
-                has_lost: false,
+                has_unreadable: false,
                 split: BTreeMap::new(),
             }),
             observer,
@@ -303,7 +303,7 @@ impl Search {
             let traces = later.done(chunk, traces)?;
             later.budget().release(held);
             if traces.is_none() {
-                self.found.lock().has_lost = true;
+                self.found.lock().has_unreadable = true;
             }
             let traces = traces.unwrap_or_default();
             let finds = ChunkFinds {

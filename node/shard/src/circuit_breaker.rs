@@ -28,11 +28,11 @@ use parking_lot::Mutex;
 /// in a row happen once in a thousand.
 pub const FAILURES_MAX: u32 = 3;
 /// The first backoff before a probe. It doubles with each failed probe.
-pub const REST_MIN: Duration = Duration::from_secs(1);
+pub const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Most concurrent probes.
-pub const TRIALS_MAX: u32 = 8;
+pub const PROBES_MAX: u32 = 8;
 /// The longest backoff.
-pub const REST_MAX: Duration = Duration::from_secs(10);
+pub const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 pub struct WatchedReader {
     inner: Arc<dyn RangeReader>,
@@ -40,7 +40,7 @@ pub struct WatchedReader {
     state: Mutex<State>,
     ranges: AtomicU64,
     bytes: AtomicU64,
-    looked_again: AtomicU64,
+    rereads: AtomicU64,
     damaged: AtomicU64,
     refused: AtomicU64,
 }
@@ -51,16 +51,16 @@ struct State {
     failures: u32,
     /// How often the store has answered.
     answers: u64,
-    away: Option<Away>,
+    outage: Option<Outage>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Away {
+struct Outage {
     /// Monotonic time before which no probe is sent.
     until: Duration,
-    rest: Duration,
+    backoff: Duration,
     /// Probes in flight.
-    trials: u32,
+    probes: u32,
 }
 
 impl std::fmt::Debug for WatchedReader {
@@ -73,19 +73,19 @@ impl std::fmt::Debug for WatchedReader {
 }
 
 /// Admits one read. Dropping it without an outcome leaves the breaker's state unchanged.
-struct Turn<'a> {
+struct Permit<'a> {
     of: &'a WatchedReader,
-    is_trial: bool,
+    is_probe: bool,
     /// The count of answers when the read began.
     answers: u64,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        if self.is_trial
-            && let Some(away) = &mut self.of.state.lock().away
+        if self.is_probe
+            && let Some(outage) = &mut self.of.state.lock().outage
         {
-            away.trials = away.trials.saturating_sub(1);
+            outage.probes = outage.probes.saturating_sub(1);
         }
     }
 }
@@ -98,7 +98,7 @@ impl WatchedReader {
             state: Mutex::default(),
             ranges: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
-            looked_again: AtomicU64::new(0),
+            rereads: AtomicU64::new(0),
             damaged: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         }
@@ -115,8 +115,8 @@ impl WatchedReader {
     }
 
     /// Reads repeated because of a checksum mismatch.
-    pub fn looked_again(&self) -> u64 {
-        self.looked_again.load(Ordering::Relaxed)
+    pub fn rereads(&self) -> u64 {
+        self.rereads.load(Ordering::Relaxed)
     }
 
     /// Repeated reads that were corrupt again.
@@ -131,7 +131,7 @@ impl WatchedReader {
 
     /// Whether the breaker is open.
     pub fn is_away(&self) -> bool {
-        self.state.lock().away.is_some()
+        self.state.lock().outage.is_some()
     }
 
     /// Closes the breaker, because the store has just answered another caller.
@@ -139,34 +139,34 @@ impl WatchedReader {
         let mut state = self.state.lock();
         state.answers += 1;
         state.failures = 0;
-        if state.away.take().is_some() {
+        if state.outage.take().is_some() {
             tracing::info!("the object store answers again; closing the circuit breaker");
         }
     }
 
-    fn enter(&self) -> Option<Turn<'_>> {
+    fn enter(&self) -> Option<Permit<'_>> {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
-        let is_trial = match &mut state.away {
+        let is_probe = match &mut state.outage {
             None => false,
-            Some(away) if away.trials >= TRIALS_MAX || now < away.until => {
+            Some(outage) if outage.probes >= PROBES_MAX || now < outage.until => {
                 self.refused.fetch_add(1, Ordering::Relaxed);
                 return None;
             }
-            Some(away) => {
-                away.trials += 1;
+            Some(outage) => {
+                outage.probes += 1;
                 true
             }
         };
         let answers = state.answers;
-        Some(Turn {
+        Some(Permit {
             of: self,
-            is_trial,
+            is_probe,
             answers,
         })
     }
 
-    fn leave<T>(&self, turn: Turn<'_>, outcome: &Result<T, Error>) {
+    fn leave<T>(&self, permit: Permit<'_>, outcome: &Result<T, Error>) {
         let is_silence = matches!(outcome, Err(error) if error.kind() == Kind::Unavailable);
         if !is_silence {
             self.answered();
@@ -174,31 +174,31 @@ impl WatchedReader {
         }
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
-        if state.answers != turn.answers {
+        if state.answers != permit.answers {
             // The store was down when this read began, and has answered another since.
             drop(state);
             return;
         }
         state.failures = state.failures.saturating_add(1);
         let is_enough = state.failures >= FAILURES_MAX;
-        match &mut state.away {
+        match &mut state.outage {
             // Concurrent probes that fail count as one failure.
-            Some(away) if turn.is_trial && away.until <= now => {
-                away.rest = (away.rest * 2).min(REST_MAX);
-                away.until = now + away.rest;
+            Some(outage) if permit.is_probe && outage.until <= now => {
+                outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
+                outage.until = now + outage.backoff;
             }
             None if is_enough => {
                 tracing::warn!("the object store does not answer; opening the circuit breaker, so reads fail at once");
-                state.away = Some(Away {
-                    until: now + REST_MIN,
-                    rest: REST_MIN,
-                    trials: 0,
+                state.outage = Some(Outage {
+                    until: now + BACKOFF_MIN,
+                    backoff: BACKOFF_MIN,
+                    probes: 0,
                 });
             }
             _ => {}
         }
         drop(state);
-        drop(turn);
+        drop(permit);
     }
 
     async fn watched<'a>(
@@ -207,7 +207,7 @@ impl WatchedReader {
         ranges: &'a [Range<u64>],
         read: BoxFuture<'a, Result<Vec<Bytes>, Error>>,
     ) -> Result<Vec<Bytes>, Error> {
-        let Some(turn) = self.enter() else {
+        let Some(permit) = self.enter() else {
             return Err(Error::Store {
                 object: Arc::clone(object),
                 start: ranges.first().map_or(0, |range| range.start),
@@ -222,7 +222,7 @@ impl WatchedReader {
         let outcome = read.await;
         let bytes = outcome.iter().flatten().map(|part| part.len() as u64).sum();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.leave(turn, &outcome);
+        self.leave(permit, &outcome);
         outcome
     }
 }
@@ -237,7 +237,7 @@ impl RangeReader for WatchedReader {
         object: &'a Arc<str>,
         ranges: &'a [Range<u64>],
     ) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
-        self.looked_again.fetch_add(1, Ordering::Relaxed);
+        self.rereads.fetch_add(1, Ordering::Relaxed);
         Box::pin(self.watched(object, ranges, self.inner.read_again(object, ranges)))
     }
 

@@ -58,15 +58,15 @@ impl Weighter<u128, Length> for ByPages {
 
 /// Deletes the file of an evicted entry.
 #[derive(Debug, Clone)]
-struct Deletes {
+struct DeleteOnEvict {
     dir: Arc<Path>,
 }
 
 /// Evicted files, deleted once the cache has released its locks.
 #[derive(Debug, Default)]
-struct Gone(Vec<PathBuf>);
+struct EvictedFiles(Vec<PathBuf>);
 
-impl Drop for Gone {
+impl Drop for EvictedFiles {
     fn drop(&mut self) {
         for file in &self.0 {
             let _ = fs::remove_file(file);
@@ -74,15 +74,15 @@ impl Drop for Gone {
     }
 }
 
-impl Lifecycle<u128, Length> for Deletes {
-    type RequestState = Gone;
+impl Lifecycle<u128, Length> for DeleteOnEvict {
+    type RequestState = EvictedFiles;
 
-    fn on_evict(&self, state: &mut Gone, key: u128, _: Length) {
+    fn on_evict(&self, state: &mut EvictedFiles, key: u128, _: Length) {
         state.0.push(file_of(&self.dir, key));
     }
 }
 
-type CachedFiles = Cache<u128, Length, ByPages, DefaultHashBuilder, Deletes>;
+type CachedFiles = Cache<u128, Length, ByPages, DefaultHashBuilder, DeleteOnEvict>;
 
 /// A disk cache in front of another reader.
 pub type DiskCache = CachingReader<RangesOnDisk>;
@@ -136,7 +136,7 @@ impl DiskCache {
         permissions::folder(dir)?;
         let dir: Arc<Path> = dir.into();
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
-        let deletes = Deletes { dir: Arc::clone(&dir) };
+        let deletes = DeleteOnEvict { dir: Arc::clone(&dir) };
         let kept = Cache::with(entries, capacity, ByPages, DefaultHashBuilder::default(), deletes);
         for entry in fs::read_dir(&dir)?.flatten() {
             let name = entry.file_name();

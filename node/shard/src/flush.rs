@@ -71,7 +71,7 @@ impl Flusher {
 
     /// The catalog's watermark, if it is ahead of the log's flushed mark. The caller proposes it, so that the log can
     /// be purged.
-    pub fn unforgotten(&self) -> Option<LogIndex> {
+    pub fn purgeable_to(&self) -> Option<LogIndex> {
         let covered = match self.shard.head().oldest_spooled() {
             Some(block) if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) => block.range().to,
             _ => self.catalog.view().watermark(self.shard.group())?,

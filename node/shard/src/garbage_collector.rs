@@ -110,7 +110,7 @@ impl Collector {
         let now = self.catalog.now();
         let before = self.catalog.view();
         let listed = self.list(now, &before).await?;
-        if !listed.is_as_named() {
+        if !listed.matches_catalog() {
             // A no-op used as a read barrier: once it is committed, the view includes every earlier change.
             let nothing = Command::Delete {
                 ids: Vec::new(),
@@ -250,7 +250,7 @@ struct Listed {
 
 impl Listed {
     /// Whether the listing matches the catalog, so that no newer view is needed.
-    fn is_as_named(&self) -> bool {
+    fn matches_catalog(&self) -> bool {
         self.old.is_empty() && self.unknown.is_empty() && self.lost.is_empty() && self.not_there.is_empty()
     }
 

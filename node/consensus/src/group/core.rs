@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use wal::Wal;
 
 use super::proposal::Budget;
-use super::{GroupStatus, LeadershipWatch, Raft, SNAPSHOT_ASK_AGAIN};
+use super::{GroupStatus, LeadershipWatch, Raft, SNAPSHOT_RETRY};
 use crate::error::ConsensusError;
 use crate::log_store::LogStore;
 use crate::payload::GroupId;
@@ -61,7 +61,7 @@ impl Core {
 
     /// Whether this node is the sole voter, read from Raft's state: right after opening, the metrics are not filled
     /// yet.
-    pub(crate) async fn knows_it_is_sole_voter(&self) -> Result<bool, ConsensusError> {
+    pub(crate) async fn is_sole_voter(&self) -> Result<bool, ConsensusError> {
         let node = self.node.0;
         let only_me = move |state: &openraft::RaftState<Types>| {
             state.membership_state.effective().membership().voter_ids().eq([node])
@@ -73,7 +73,7 @@ impl Core {
     }
 
     /// Whether this member may campaign.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         !self.has_resigned.load(Ordering::Acquire)
     }
 
@@ -133,7 +133,7 @@ impl Core {
                     }
                     Ok(())
                 };
-                if let Ok(is_there) = tokio::time::timeout(SNAPSHOT_ASK_AGAIN, is_there).await {
+                if let Ok(is_there) = tokio::time::timeout(SNAPSHOT_RETRY, is_there).await {
                     is_there?;
                 }
             }

@@ -13,9 +13,9 @@ use crate::error::ConsensusError;
 use crate::state_machine::Machine;
 
 /// The interval of a founder's pre-votes to members that may not have opened the group yet.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const PRE_VOTE_INTERVAL: Duration = Duration::from_millis(100);
 /// Most such pre-votes; openraft's own elections continue afterwards.
-const ASKS_MAX: usize = 20;
+const PRE_VOTES_MAX: usize = 20;
 
 /// A learner this close to the leader's last entry has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 8;
@@ -41,7 +41,7 @@ impl<M: Machine> Group<M> {
             Err(RaftError::Fatal(fatal)) => return Err(core.fatal(fatal)),
         }
         if voters.len() > 1 {
-            return self.stand_until_heard().await;
+            return self.campaign_until_heard().await;
         }
         core.elect().await?;
         let within = Duration::from_secs(10);
@@ -58,13 +58,13 @@ impl<M: Machine> Group<M> {
     /// openraft campaigns once when a group is founded, and again after its election timeout. Members open a group at
     /// different times and cannot vote before that. So the founder repeats a pre-vote, which is not disruptive, until a
     /// majority grants it, and then waits for the election.
-    async fn stand_until_heard(&self) -> Result<(), ConsensusError> {
+    async fn campaign_until_heard(&self) -> Result<(), ConsensusError> {
         let (core, mut leadership) = (&self.core, self.leadership());
         let mut term = u64::MAX;
-        for _ in 0..ASKS_MAX {
+        for _ in 0..PRE_VOTES_MAX {
             // In term 0 the founder is reported as leader although it was not elected.
             let is_over = |now: Leadership| now.term > term || now.term > 0 && now.leader.is_some();
-            if let Ok(over) = tokio::time::timeout(ASK_AGAIN, leadership.wait_for(is_over)).await {
+            if let Ok(over) = tokio::time::timeout(PRE_VOTE_INTERVAL, leadership.wait_for(is_over)).await {
                 return over.map(|_| ()).ok_or_else(|| core.stopped());
             }
             // openraft has campaigned in term 1.

@@ -22,7 +22,7 @@ use crate::raft::{Timing, Types};
 
 type Instant = InstantOf<Types>;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay between successive candidates: a vote is two messages and a sync, whose p99 is 10 to 60 ms.
 const TURN: Duration = Duration::from_millis(200);
 
@@ -33,14 +33,14 @@ impl Groups {
     pub async fn replace_silent_leaders(&self) {
         let mut looks = BTreeMap::<GroupId, Instant>::new();
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             let now = Instant::now();
             let looking = self.cores().into_iter().map(|core| {
                 let next = looks.get(&core.id).copied().filter(|next| *next > now);
                 async move {
                     let next = match next {
                         Some(next) => next,
-                        None => core.stand_if_silent(self.inner.options.timing).await,
+                        None => core.campaign_if_silent(self.inner.options.timing).await,
                     };
                     (core.id, next)
                 }
@@ -52,7 +52,7 @@ impl Groups {
 
 impl Core {
     /// Campaigns if the leader is silent and it is this member's turn. Returns when to check again.
-    async fn stand_if_silent(&self, timing: Timing) -> Instant {
+    async fn campaign_if_silent(&self, timing: Timing) -> Instant {
         let (me, salt, lease) = (
             self.node.0,
             group_key(self.id).map_or(0, |key| key.0),
@@ -61,14 +61,14 @@ impl Core {
         let turn = self.raft.with_raft_state(move |state| {
             let vote = state.vote_ref();
             let voters = state.membership_state.effective().membership().voter_ids();
-            let place = place_among_heirs(voters, vote.leader_id.node_id, me, salt)?;
+            let place = succession_rank(voters, vote.leader_id.node_id, me, salt)?;
             let follows = vote.committed && state.server_state == ServerState::Follower;
             follows.then_some(state.vote_last_modified()? + lease + TURN * place)
         });
         let now = Instant::now();
         match turn.await {
             Ok(Some(turn)) if turn > now => turn,
-            Ok(Some(_)) if self.may_stand() => {
+            Ok(Some(_)) if self.may_campaign() => {
                 // Fails only if the group has ended. Without a majority this repeats at the heartbeat interval.
                 let _ = self.raft.trigger().elect(true).await;
                 now + timing.heartbeat
@@ -80,7 +80,7 @@ impl Core {
 
 /// How many voters campaign before `me`; `None` for a non-voter. The order differs between groups, so that one node's
 /// leaderships are spread over the others.
-fn place_among_heirs(voters: impl Iterator<Item = u64>, leader: u64, me: u64, salt: u64) -> Option<u32> {
+fn succession_rank(voters: impl Iterator<Item = u64>, leader: u64, me: u64, salt: u64) -> Option<u32> {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15; // Knuth's multiplicative hash
     let rank = |node: u64| ((node ^ salt).wrapping_mul(ODD), node);
     let heirs: Vec<u64> = voters.filter(|node| *node != leader).collect();
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn heirs_take_turns_and_no_node_is_always_the_first() {
-        let place = |me, salt| place_among_heirs([1, 2, 3].into_iter(), 2, me, salt);
+        let place = |me, salt| succession_rank([1, 2, 3].into_iter(), 2, me, salt);
         let mut first = [0, 0];
         for salt in 0..100 {
             let places = [place(1, salt), place(3, salt)];

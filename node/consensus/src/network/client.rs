@@ -154,7 +154,7 @@ impl NetStreamAppend<Types> for PeerClient {
         let pipeline = Pipeline::Waiting {
             network: self.network.clone(),
             to: self.to,
-            input: Box::pin(while_there_is_use(input)),
+            input: Box::pin(end_when_stuck(input)),
         };
         let stall_max = self.limits.stall_max;
         let appended = stream::unfold(pipeline, move |pipeline| pipeline.next(stall_max));
@@ -169,7 +169,7 @@ impl NetStreamAppend<Types> for PeerClient {
 /// after the snapshot, so the member gets nothing until the next election. These requests are empty although later
 /// entries are committed; a single such request is normal, and announces a commit. When a stream ends, openraft checks
 /// for new commands.
-fn while_there_is_use(
+fn end_when_stuck(
     input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
     let mut was_vain = false;
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn a_stream_that_asks_for_entries_that_are_gone_ends() {
         let sent = |requests: Vec<AppendEntriesRequest<Types>>| {
-            let all = while_there_is_use(stream::iter(requests)).count();
+            let all = end_when_stuck(stream::iter(requests)).count();
             all.now_or_never().unwrap()
         };
         let gone = || append(5, 0, 9);

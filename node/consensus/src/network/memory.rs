@@ -18,7 +18,7 @@ use super::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use crate::groups::{Groups, WeakGroups};
 
 /// Messages of one stream on a link at once.
-const ON_THE_WAY_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// The state of one direction between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,7 +160,7 @@ impl PeerNetwork for NodeNetwork {
                     let forth = forth.clone();
                     async move { forth.pass(from, to.node).await.ok().map(|()| request) }
                 })
-                .buffered(ON_THE_WAY_MAX)
+                .buffered(IN_FLIGHT_MAX)
                 .take_while(|request| future::ready(request.is_some()))
                 .filter_map(future::ready);
             let answers = groups.answer_stream(to.group, requests.boxed())?;
@@ -172,7 +172,7 @@ impl PeerNetwork for NodeNetwork {
                         answer
                     }
                 })
-                .buffered(ON_THE_WAY_MAX);
+                .buffered(IN_FLIGHT_MAX);
             Ok(answers.boxed())
         }
         .boxed()

@@ -99,7 +99,7 @@ impl RingState {
                 self.clock.reset(unix_nanos);
                 // Deadlines based on the wrong time would expire too late.
                 self.leases.end_all();
-                self.catalog.wait_anew(self.clock.now());
+                self.catalog.restart_grace_periods(self.clock.now());
                 Ok(RingChange::Done)
             }
             Body::Catalog(command) => Ok(RingChange::Catalog(self.catalog.apply(command, self.clock.now())?)),

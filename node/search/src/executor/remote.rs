@@ -219,15 +219,15 @@ impl<W: ScanOperator> Shared<W> {
         let mut sending = scanners.send(node, remote_scan.encode());
         // While local work remains, this scan does not delay the query.
         let mut timeout = futures::future::pending().boxed();
-        let mut is_waited_for = false;
+        let mut is_straggling = false;
         loop {
             let job_events = self.job_events.notified();
             let has_failed = self.state.lock().failure.is_some();
             if has_failed || taken.iter().all(|at| self.can_skip(*at)) {
                 return RemoteOutcome::Abandoned;
             }
-            if !is_waited_for && !self.has_pending_jobs() {
-                is_waited_for = true;
+            if !is_straggling && !self.has_pending_jobs() {
+                is_straggling = true;
                 timeout = scanners.straggler_timeout(node);
             }
             tokio::select! {

@@ -13,7 +13,7 @@ use model::{LogIndex, ManualClock, TenantId};
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
 use shard::catalog_client::{CatalogClient, LocalCatalog};
-use shard::circuit_breaker::{FAILURES_MAX, TRIALS_MAX, WatchedReader};
+use shard::circuit_breaker::{FAILURES_MAX, PROBES_MAX, WatchedReader};
 use shard::shard_state::{CutOutcome, Shard, ShardOptions};
 use tokio::sync::watch;
 
@@ -176,7 +176,7 @@ async fn a_store_that_took_a_block_is_read_at_once() {
     let clock = Arc::new(ManualClock::at(NOW));
     let reads = Arc::new(WatchedReader::new(Arc::clone(&distant) as _, Arc::clone(&clock) as _));
     // A flush opens all blocks, which are more than the circuit breaker's probes.
-    let blocks = u8::try_from(TRIALS_MAX).unwrap();
+    let blocks = u8::try_from(PROBES_MAX).unwrap();
     for n in 0..blocks {
         world.send(&[span(n, 0, 0, 0, 0)]);
         world.flush().await;
@@ -189,7 +189,7 @@ async fn a_store_that_took_a_block_is_read_at_once() {
     }
     assert!(reads.is_away());
     distant.is_away.store(false, Ordering::Relaxed);
-    clock.advance(shard::circuit_breaker::REST_MAX);
+    clock.advance(shard::circuit_breaker::BACKOFF_MAX);
     world.send(&[span(blocks, 0, 0, 0, 0)]);
     world.flush().await;
     assert_eq!(world.shard.head().spooled_blocks(), 0);
@@ -228,10 +228,10 @@ async fn entries_that_repeat_older_ones_move_the_watermark_without_a_block() {
     assert_eq!(world.catalog.view().watermark(group()), Some(LogIndex(2)));
     assert_eq!(world.catalog.view().block_count(), 1);
     // The log is told, once.
-    assert_eq!(world.flusher.unforgotten(), Some(LogIndex(2)));
+    assert_eq!(world.flusher.purgeable_to(), Some(LogIndex(2)));
     let told = shard::command::ShardCommand::Flushed { to: LogIndex(2) }.encode();
     world.shard.apply(LogIndex(3), &told, None).unwrap();
-    assert_eq!(world.flusher.unforgotten(), None);
+    assert_eq!(world.flusher.purgeable_to(), None);
     assert_eq!(world.find("{}").await[0].spansets[0].matched, 1);
 }
 

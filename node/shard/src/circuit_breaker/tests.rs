@@ -94,17 +94,17 @@ fn a_store_that_does_not_answer_is_left_alone_and_tried_now_and_then() {
     }
     assert!(bench.reader.is_away());
     // Each failed probe doubles the backoff, up to a bound.
-    let mut rest = REST_MIN;
+    let mut backoff = BACKOFF_MIN;
     for _ in 0..6 {
         assert_eq!(bench.read(Answer::Bytes), (SILENCE, false));
-        bench.clock.advance(rest - Duration::from_nanos(1));
+        bench.clock.advance(backoff - Duration::from_nanos(1));
         assert_eq!(bench.read(Answer::Bytes), (SILENCE, false));
         bench.clock.advance(Duration::from_nanos(1));
         assert_eq!(bench.read(Answer::Silence), (SILENCE, true));
-        rest = (rest * 2).min(REST_MAX);
+        backoff = (backoff * 2).min(BACKOFF_MAX);
     }
     assert_eq!(bench.reader.refused(), 12);
-    bench.clock.advance(REST_MAX);
+    bench.clock.advance(BACKOFF_MAX);
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
     // Reads refused by the breaker do not count as requests.
@@ -119,7 +119,7 @@ fn away() -> Bench {
     for _ in 0..FAILURES_MAX {
         assert_eq!(bench.read(Answer::Silence), (SILENCE, true));
     }
-    bench.clock.advance(REST_MIN);
+    bench.clock.advance(BACKOFF_MIN);
     bench
 }
 
@@ -128,13 +128,13 @@ fn a_few_try_and_the_others_do_not_wait() {
     let bench = away();
     *bench.inner.answer.lock() = Answer::Never;
     let (object, range): (Arc<str>, _) = ("object".into(), [0..1, 1..2]);
-    let mut trials: Vec<_> = (0..TRIALS_MAX).map(|_| bench.reader.read(&object, &range)).collect();
-    for trial in &mut trials {
+    let mut probes: Vec<_> = (0..PROBES_MAX).map(|_| bench.reader.read(&object, &range)).collect();
+    for trial in &mut probes {
         assert!(trial.now_or_never().is_none());
     }
     assert_eq!(bench.read(Answer::Bytes), (SILENCE, false));
     // One probe was dropped, so the next read becomes a probe.
-    trials.pop();
+    probes.pop();
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
 }
 
@@ -156,7 +156,7 @@ fn concurrent_probes_double_the_backoff_once() {
     let both = futures::future::join(bench.reader.read(&object, &range), bench.reader.read(&object, &range));
     let (a, b) = both.now_or_never().unwrap();
     assert!(a.is_err() && b.is_err());
-    bench.clock.advance(REST_MIN * 2);
+    bench.clock.advance(BACKOFF_MIN * 2);
     assert_eq!(bench.read(Answer::Bytes), (Ok(()), true));
 }
 
@@ -175,7 +175,7 @@ fn second_looks_and_damage_are_counted() {
         offset: 1,
         what: "page",
     });
-    assert_eq!((bench.reader.looked_again(), bench.reader.damaged_count()), (1, 1));
+    assert_eq!((bench.reader.rereads(), bench.reader.damaged_count()), (1, 1));
 }
 
 #[test]
@@ -195,11 +195,11 @@ fn silence_from_before_an_answer_says_nothing() {
     };
     let reader = &bench.reader;
     for (is_answered, is_away) in [(true, false), (false, true)] {
-        let turns: Vec<Turn<'_>> = (0..FAILURES_MAX).map(|_| reader.enter().unwrap()).collect();
+        let turns: Vec<Permit<'_>> = (0..FAILURES_MAX).map(|_| reader.enter().unwrap()).collect();
         if is_answered {
             reader.answered();
         }
-        turns.into_iter().for_each(|turn| reader.leave(turn, &silence()));
+        turns.into_iter().for_each(|permit| reader.leave(permit, &silence()));
         assert_eq!(reader.is_away(), is_away);
     }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use model::BlockId;
 
 /// The first backoff: about the delay that a busy object store asks for.
-const REST_MIN: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(30);
 /// The longest backoff. A damaged block is retried hourly, in case it was repaired.
-pub(super) const REST_MAX: Duration = Duration::from_secs(3_600);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 /// The longest backoff after a transient error. An outage fails all merges, and they should resume soon after it ends.
-pub(super) const REST_AWAY_MAX: Duration = Duration::from_secs(300);
+pub(super) const TRANSIENT_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Copy)]
 struct Delay {
@@ -32,12 +32,12 @@ impl Backoff {
     /// Records a failed merge; the block's backoff is at most `longest`.
     pub(super) fn add(&mut self, id: BlockId, longest: Duration, now: Duration) {
         let before = self.blocks.get(&id).map(|rest| rest.length * 2);
-        self.put(id, before.unwrap_or(REST_MIN).min(longest), now);
+        self.put(id, before.unwrap_or(BACKOFF_MIN).min(longest), now);
     }
 
     /// Records a merge that failed because this block is damaged.
     pub(super) fn add_damaged(&mut self, id: BlockId, now: Duration) {
-        self.put(id, REST_MAX, now);
+        self.put(id, BACKOFF_MAX, now);
     }
 
     fn put(&mut self, id: BlockId, length: Duration, now: Duration) {
@@ -62,12 +62,12 @@ mod tests {
         let mut now = Duration::ZERO;
         for seconds in [30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600] {
             assert!(!resting.contains(id, now));
-            resting.add(id, REST_MAX, now);
+            resting.add(id, BACKOFF_MAX, now);
             now += Duration::from_secs(seconds);
             assert!(resting.contains(id, now - Duration::from_nanos(1)));
         }
-        resting.add(id, REST_AWAY_MAX, now);
-        now += REST_AWAY_MAX;
+        resting.add(id, TRANSIENT_BACKOFF_MAX, now);
+        now += TRANSIENT_BACKOFF_MAX;
         assert!(!resting.contains(id, now));
         resting.add_damaged(BlockId(2), now);
         resting.retain(|there| there == BlockId(2));

@@ -268,7 +268,7 @@ impl Compactor {
             Ok(Outcome::Stopped) => {}
             Err(error) => {
                 count(&metrics.merges_failed, 1);
-                self.rest(&claim.job, error);
+                self.back_off(&claim.job, error);
             }
         }
         done
@@ -426,7 +426,7 @@ impl Compactor {
         outcome.map(|_| Outcome::Merged(id))
     }
 
-    fn rest(&self, job: &Job, error: &Error) {
+    fn back_off(&self, job: &Job, error: &Error) {
         let now = self.options.clock.monotonic();
         let view = self.options.catalog.view();
         let culprit = error.damaged_object();
@@ -443,8 +443,8 @@ impl Compactor {
             return;
         }
         let longest = match error.kind() {
-            Kind::Unavailable => backoff::REST_AWAY_MAX,
-            _ => backoff::REST_MAX,
+            Kind::Unavailable => backoff::TRANSIENT_BACKOFF_MAX,
+            _ => backoff::BACKOFF_MAX,
         };
         for input in &job.inputs {
             state.resting.add(input.id, longest, now);

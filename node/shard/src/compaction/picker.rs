@@ -239,14 +239,14 @@ fn windows<'a>(
 }
 
 /// The inputs collected for one merge, within its limits.
-struct Gathered<'a, 'r> {
+struct Inputs<'a, 'r> {
     rules: &'r Rules,
     blocks: Vec<Sized<'a>>,
     size: u64,
     memory: u64,
 }
 
-impl<'a, 'r> Gathered<'a, 'r> {
+impl<'a, 'r> Inputs<'a, 'r> {
     fn of(first: Sized<'a>, rules: &'r Rules) -> Self {
         Self {
             rules,
@@ -283,7 +283,7 @@ fn jobs_of_closed<'a>(mut blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Size
     let mut jobs = Vec::new();
     let mut rest = blocks.into_iter().peekable();
     while let Some(first) = rest.next() {
-        let mut gathered = Gathered::of(first, rules);
+        let mut gathered = Inputs::of(first, rules);
         while let Some(next) = rest.peek() {
             let is_worth_it = next.size < SMALL_SPANS || next.size / STRAGGLER_DIVISOR <= gathered.size;
             if !is_worth_it || !gathered.take(*next) {
@@ -310,7 +310,7 @@ fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>
         class.sort_unstable_by_key(|sized| (sized.record.max_unix_nanos, sized.record.id));
         let mut rest = class.into_iter().peekable();
         while let Some(first) = rest.next() {
-            let mut gathered = Gathered::of(first, rules);
+            let mut gathered = Inputs::of(first, rules);
             while rest.next_if(|next| gathered.take(*next)).is_some() {}
             // If a limit stopped the collection, waiting for more blocks would not help.
             let is_bounded = rest.peek().is_some();

@@ -360,7 +360,7 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
     assert!(fixture.view().block(damaged).is_some());
     assert_eq!(listed(&fixture, merged), [trace(1)]);
     assert!(compactor.next().is_none());
-    fixture.clock.advance(backoff::REST_MAX);
+    fixture.clock.advance(backoff::BACKOFF_MAX);
     assert!(compactor.next().is_some(), "somebody may have repaired it");
 }
 

@@ -269,7 +269,7 @@ async fn a_store_that_refuses_is_an_error_and_nothing_goes() {
     orphan(&fixture, "a").await;
     fixture.advance(2 * DAY);
     let collector = fixture.collector();
-    for refuse in [Refuse::Lists, Refuse::Deletes] {
+    for refuse in [Refuse::Lists, Refuse::DeleteOnEvict] {
         *fixture.inner.refuse.lock() = refuse;
         assert_eq!(collector.run().await.unwrap_err().kind(), Kind::Unavailable);
         assert_eq!(fixture.objects().len(), 1);

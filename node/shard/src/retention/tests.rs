@@ -398,7 +398,7 @@ async fn a_store_that_refuses_deletions_keeps_the_object_and_its_record() {
     let retention = fixture.retention();
     retention.run(&days(14)).await.unwrap();
     fixture.advance(2 * HOUR);
-    *fixture.inner.refuse.lock() = Refuse::Deletes;
+    *fixture.inner.refuse.lock() = Refuse::DeleteOnEvict;
     assert_eq!(
         retention.run(&days(14)).await.unwrap_err().kind(),
         crate::Kind::Unavailable

@@ -288,7 +288,7 @@ impl Collector for Gauges {
             (
                 "block_reads_again",
                 "Reads of blocks made again because bytes did not match their checksums",
-                self.reads.looked_again(),
+                self.reads.rereads(),
             ),
             (
                 "block_reads_damaged",

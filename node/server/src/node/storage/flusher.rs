@@ -180,7 +180,7 @@ impl FlushContext {
     }
 
     async fn let_go(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
-        if let Some(to) = self.flusher.unforgotten() {
+        if let Some(to) = self.flusher.purgeable_to() {
             let command = ShardCommand::Flushed { to };
             self.group.propose(Payload::control(command.encode())).await?;
         }
