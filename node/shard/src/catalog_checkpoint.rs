@@ -1,7 +1,7 @@
 //! Catalog checkpoints in the object store, which make the bucket self-describing.
 //!
 //! ```text
-//! catalog/roots/<revision>                 the newest is the catalog: watermarks, what waits for deletion, blocks of the
+//! catalog/roots/<revision>                 the newest is the catalog: watermarks, pending deletions, blocks of the
 //!                                          last days, and which manifests name the older ones
 //! catalog/manifests/<tenant>/<day>-<hash>  blocks of one tenant that were named on one day; named by its content
 //! ```

@@ -1,11 +1,11 @@
 //! Flush: uploads a spooled block to the object store and commits it to the catalog.
 //!
 //! ```text
-//! 1 cut, build        shard_state::Shard::build_cut      a crash leaves nothing
+//! 1 cut, build        Shard::build_cut             a crash leaves nothing
 //! 2 Announce          the ring                     a crash leaves an announcement: withdrawn later
-//! 3 upload, verify    Flusher::flush_oldest        a crash leaves an object nobody names: collected later
-//! 4 AddBlock          the ring                     agreed or not; a lost reply is looked up in the catalog
-//! 5 forget            the tail, then the log       only space
+//! 3 upload, verify    Flusher::flush_oldest        a crash leaves an orphan: collected later
+//! 4 AddBlock          the ring                     committed or not; a lost reply is looked up in the catalog
+//! 5 drop, purge       the tail, then the log       a crash only delays freeing space
 //! ```
 //! One flush of a shard at a time, oldest first: the catalog takes ranges only in order.
 

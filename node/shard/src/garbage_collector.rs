@@ -1,8 +1,7 @@
 //! Garbage collection of orphans: objects that were uploaded but never entered the catalog.
 //!
 //! ```text
-//! list all of l0/, blocks/, traces/ ─► names of ours ─► the ring agrees once more ─► newest view ─► delete what is announced,
-//!                                                                                                old, and not named
+//! list l0/, blocks/, traces/ ─► our keys ─► read barrier in the ring ─► newest view ─► delete old, announced orphans
 //! ```
 //! Invariants:
 //! - Only an object that the newest catalog does not name is deleted. The catalog is taken after the listing, behind a

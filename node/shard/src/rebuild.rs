@@ -1,8 +1,8 @@
 //! Disaster recovery: rebuilds the catalog from the object store alone when every disk is lost.
 //!
 //! ```text
-//! newest root + manifests ─► what was known then ─┐
-//! list of l0/, blocks/, traces/                   ├─► catalog, and what nobody names
+//! newest root + manifests ─► catalog at that time ┐
+//! list of l0/, blocks/, traces/                   ├─► catalog, and the orphans
 //! footers and indexes of flushed objects since ───┘
 //! ```
 //! This is complete because no object is deleted before the newest root lists it as unneeded

@@ -4,7 +4,7 @@
 //! ```text
 //! 0 ........ 70 % ............ 85 % ................ quota - reserve ........ quota
 //!   Normal  |  FlushAdvised   |  RejectWrites       |  ReservedOnly           |
-//!             flush who pins     admit() refuses      ordinary appends refused, votes and truncations go on
+//!           flush pinning groups admit() refuses      ordinary appends refused, votes and truncations go on
 //! ```
 //!
 //! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that an entry that was admitted on this

@@ -1,8 +1,7 @@
 //! Finds the split traces of a new block: those that it shares with existing blocks, which its catalog record lists.
 //!
 //! ```text
-//! flush, merge   traces ─► blocks within an hour, by their records ─► their trace filters ─► the new record's list
-//! query          lists of the blocks it needs ─► filters of pairs whose records say that they share ─► trace ids
+//! traces ─► blocks within an hour, by their records ─► their trace filters ─► the new record's list
 //! ```
 //! Invariants:
 //! - Of two blocks that share a trace within an hour, the one made later lists it.
