@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Pauses after a failure, doubling; at most as long as reads leave a store alone that does not answer. Whatever waits for a
 /// flush, a shard that moves for instance, waits for this too once the store is back.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = shard::circuit_breaker::REST_MAX;
+const BACKOFF_MAX: Duration = shard::circuit_breaker::BACKOFF_MAX;
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
 /// Blocks that wait for the last one of the shard's former generation: of two that share traces the later one says so,
