@@ -6,7 +6,7 @@ check:
     cargo clippy --workspace --all-targets -- -D warnings
     cargo test --workspace
 
-# formats and applies what clippy can apply
+# applies clippy's fixes, then formats
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty
     cargo fmt --all
@@ -41,7 +41,7 @@ bench:
     cargo bench -p vivace-block
     cargo bench -p vivace-search
 
-# whole nodes in one process, one seed one story: just sim --seed 7, just sim --seeds 0..100
+# deterministic simulation of whole nodes, one scenario per seed: just sim --seed 7, just sim --seeds 0..100
 sim *ARGS:
     cargo run --release -p vivace-sim -- {{ARGS}}
 
@@ -49,12 +49,12 @@ sim *ARGS:
 plants SEEDS="200":
     cargo run --release -p vivace-sim --features plants -- --plants {{SEEDS}}
 
-# three nodes under load and one fault after the other, for so long: just soak 120
+# three nodes under load and a series of faults, for this many minutes: just soak 120
 soak MINUTES="60":
     cargo build --release -p vivace-server
     VIVACE_BIN=target/release/vivace VIVACE_CHAOS_MINUTES={{MINUTES}} cargo test -p vivace-e2e --test e2e cluster::chaos -- --nocapture
 
-# what lands has to pass this
+# the full check that every change must pass
 ci:
     bash .ci/run
 

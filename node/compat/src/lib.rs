@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Invariants:
-//! - A converter is deterministic: resources stand in order of first appearance, attributes in the order sent. A repeated
+//! - A converter is deterministic: resources are in order of first appearance, attributes in the order sent. A repeated
 //!   request is recognised by the hash of the converted bytes.
 //! - A converter holds one decoded span at a time, of at most [`ITEMS_MAX`] list items, and stops when its output exceeds the
 //!   size it was given. Nothing is allocated because of a length that the input claims.

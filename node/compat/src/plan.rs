@@ -1,6 +1,6 @@
 //! A request to Zipkin's or Jaeger's query API, and the [`Plan`] that answers it.
 //!
-//! A plan names the TraceQL queries to run and carries the function that encodes their results, so each route stands in one
+//! A plan names the TraceQL queries to run and carries the function that encodes their results, so each route is defined in one
 //! place and the server has one executor for all of them. Tenants, limits and deadlines are the executor's.
 
 use std::collections::BTreeMap;

@@ -107,7 +107,7 @@ impl Export {
             let counts = match self.write_hour(hour, &mut progress, &mut file).await {
                 Ok(counts) => counts,
                 Err(error) => {
-                    // The first error is the one to report; an upload that stays behind is not visible.
+                    // The first error is the one to report; an abandoned upload is not visible.
                     let _ = file.abort().await;
                     return Err(error);
                 }

@@ -43,7 +43,7 @@ pub(crate) struct TenantImport<'a> {
     pub(crate) totals: Receipt,
     pub(crate) traces: u64,
     spans: u64,
-    /// Whether the current part has left something behind that a later run could bring.
+    /// Whether the current part has skipped data that a later run could import.
     is_part_incomplete: bool,
     /// The first trace of the current part, and of finished parts.
     part_sample: Option<Sample>,
@@ -102,7 +102,7 @@ impl<'a> TenantImport<'a> {
         Ok(())
     }
 
-    /// Names data that is left behind; the command goes on and fails at its end.
+    /// Reports skipped data; the command continues and fails at the end.
     pub(crate) fn report(&mut self, problem: &str) -> Result<()> {
         self.problems += 1;
         self.is_part_incomplete = true;

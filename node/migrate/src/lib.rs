@@ -5,7 +5,7 @@
 //! Tempo's bucket ─► tempo ─────┴► OTLP ─► import ─► POST /v1/import ─► one block per request
 //! query API ─► export ─► OTLP files, one per hour
 //! ```
-//! Invariants: sources are only read. Every command may be interrupted and repeated. Whatever was left behind is named.
+//! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported.
 //!
 //! Out of scope: command lines, credentials and clocks (`server::migration`); building blocks and recognising duplicates (the node).
 

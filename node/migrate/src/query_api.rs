@@ -109,7 +109,7 @@ impl Source {
             let is_full = traces.len() >= self.limit as usize;
             match window.halves() {
                 Some(halves) if is_full || (self.is_thorough && has_new) => windows.extend(halves),
-                // Going on could cost one search for every millisecond of the hour.
+                // Continuing could cost one search for every millisecond of the hour.
                 None if is_full => {
                     let rest = Window {
                         end: window.end,

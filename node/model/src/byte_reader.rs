@@ -1,8 +1,8 @@
-//! Reads little-endian numbers, varints and bytes with a length in front. The writing side is [`crate::proto::write_varint`]
-//! and `to_le_bytes`.
+//! Reads little-endian numbers, varints and length-prefixed bytes. The writing side is [`crate::proto::write_varint`] and
+//! `to_le_bytes`.
 //!
-//! Every read is bounds-checked and returns `None` where the bytes end too early or a number does not fit, so a decoder is a
-//! straight line of `?`. Which error that is, the format says.
+//! Every read is bounds-checked and returns `None` if the input is truncated or a number overflows, so a decoder is a
+//! straight line of `?`. The caller maps `None` to its format's error.
 
 use crate::proto::take_varint;
 
@@ -95,14 +95,14 @@ impl<'a> ByteReader<'a> {
         self.varint()?.try_into().ok()
     }
 
-    /// A varint that counts things of at least one byte each, of which there may be at most `limit`.
+    /// A varint count of items of at least one byte each; `None` above `limit` or the bytes that are left.
     #[inline]
     pub fn count(&mut self, limit: usize) -> Option<usize> {
         let count = usize::try_from(self.varint()?).ok()?;
         (count <= limit && count <= self.rest.len()).then_some(count)
     }
 
-    /// Bytes with their length as a varint in front.
+    /// Bytes with a varint length prefix.
     #[inline]
     pub fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.varint()?).ok()?;

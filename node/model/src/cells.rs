@@ -107,7 +107,7 @@ impl CellTable {
 #[derive(Debug)]
 pub struct Histogram {
     counts: Vec<u64>,
-    /// Lowest and highest bucket in use; the wrong way round while there is none.
+    /// Lowest and highest bucket in use; inverted while the histogram is empty.
     used: (usize, usize),
     /// Shortest and longest duration.
     nanos: (u64, u64),

@@ -55,7 +55,7 @@ pub enum Values<'a> {
     Int(&'a [i64]),
     /// Doubles.
     Double(&'a [f64]),
-    /// Truth values.
+    /// Booleans.
     Bool(&'a [bool]),
     /// Span ids.
     Fixed8(&'a [[u8; 8]]),
@@ -157,7 +157,7 @@ pub enum OwnedValues {
     Int(Vec<i64>),
     /// Doubles.
     Double(Vec<f64>),
-    /// Truth values.
+    /// Booleans.
     Bool(Vec<bool>),
     /// Span ids.
     Fixed8(Vec<[u8; 8]>),
@@ -184,12 +184,12 @@ pub enum Verdict {
     Unsure = 2,
 }
 
-/// Rows as a filter sorted them by their values. Row `r` is bit `r % 64` of word `r / 64`.
+/// A filter's result as row bitmaps. Row `r` is bit `r % 64` of word `r / 64`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sorted {
     /// Rows with a value that is kept.
     pub kept: Vec<u64>,
-    /// Rows of which it is not known; empty if there are none.
+    /// Rows whose result is undecided; empty if there are none.
     pub unsure: Vec<u64>,
 }
 
@@ -213,7 +213,7 @@ pub struct Column {
 }
 
 impl Dict {
-    /// Bytes it holds on the heap, about.
+    /// Approximate heap size in bytes.
     pub fn heap_bytes(&self) -> usize {
         match self {
             Self::Bytes { offsets, bytes } => offsets.len() * 4 + bytes.len(),
@@ -231,7 +231,7 @@ impl Dict {
 }
 
 impl Column {
-    /// Bytes it holds on the heap, a dictionary's included: it is mostly this column's alone.
+    /// Heap size in bytes, including the dictionary, which is rarely shared.
     pub fn heap_bytes(&self) -> usize {
         let rows = self.rows.as_ref().map_or(0, |rows| rows.len() * 4);
         rows + match &self.values {
@@ -267,7 +267,7 @@ impl Column {
 /// A column that is either borrowed from the chunk or was gathered for this query.
 #[derive(Debug, Clone)]
 pub enum ColumnCow<'a> {
-    /// Stands in the chunk as it is.
+    /// Stored in the chunk in this form.
     Borrowed(ColumnView<'a>),
     /// Gathered.
     Owned(Arc<Column>),
@@ -300,11 +300,11 @@ pub enum ColumnRef {
     Duration,
     /// Span id: `Fixed8`, every row.
     SpanId,
-    /// Parent's span id: `Fixed8`; zero or no value means that the span names none. Where the chunk has a
-    /// preorder, rows may be left out whose parent id is the id of the row that it says they stand below.
+    /// Parent's span id: `Fixed8`; zero or no value means that the span has none. If the chunk is in preorder, a row may be
+    /// left out when [`ColumnRef::ParentDistance`] already points at the row with that id.
     ParentSpanId,
-    /// How many rows before it the span's parent stands, 0 for roots and orphans: integers, or a dictionary of integers.
-    /// Only asked of chunks with `in_preorder`.
+    /// Distance in rows back to the span's parent, 0 for roots and orphans: integers, or a dictionary of integers. Only
+    /// requested from chunks with `in_preorder`.
     ParentDistance,
     /// `name` of each event: dictionary or bytes, sparse, a row repeats per event.
     EventName,
@@ -337,5 +337,5 @@ impl fmt::Display for ColumnRef {
     }
 }
 
-/// Something that was worked out from a chunk.
+/// A cached value derived from a chunk.
 pub type Note = Arc<dyn std::any::Any + Send + Sync>;

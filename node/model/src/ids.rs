@@ -225,7 +225,7 @@ number_id! {
     LogIndex, u64
 }
 number_id! {
-    /// One incarnation of one disk. A pod that comes back empty has a new one.
+    /// One incarnation of one disk. A pod that restarts with an empty disk gets a new one.
     NodeId, u64
 }
 
@@ -239,7 +239,7 @@ impl ShardId {
     }
 }
 
-/// Names a block for ever: a version 7 UUID, so that ids sort by the time they were made.
+/// A block's permanent id: a version 7 UUID, so that ids sort by the time they were made.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BlockId(pub u128);
 

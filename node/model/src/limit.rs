@@ -1,4 +1,4 @@
-//! How a limit is named to people: by its setting and its value, in the same words everywhere.
+//! The uniform wording of a limit in messages: its setting and its value.
 //!
 //! A refusal or truncation message names the excess and then the limit; [`Limit`] is the second half of that sentence.
 //! Out of scope: the limits themselves (`settings`).
@@ -15,7 +15,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// A limit that a setting makes.
+    /// A configurable limit.
     pub fn new(setting: &'static str, max: u64) -> Self {
         Self { setting, max }
     }

@@ -5,8 +5,8 @@
 //!   1 ResourceSpans ── 1 Resource, 2 ScopeSpans …, 3 schema_url
 //!                         └─ 1 InstrumentationScope, 2 Span …, 3 schema_url
 //! ```
-//! The walker finds structure only. Whether strings are UTF-8, ids well-formed and limits kept is decided once, at the
-//! door, by `wire::ingest`.
+//! The walker finds structure only. Whether strings are UTF-8, ids well-formed and limits kept is decided once, by
+//! `wire::ingest`.
 
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 
@@ -127,8 +127,8 @@ pub enum Repeated<'a> {
     Event(Entry<'a>),
     /// A `Link` message.
     Link(Entry<'a>),
-    /// A singular string or message field that occurs again, with its previous value. For a text the last one counts, a
-    /// message is all of them together.
+    /// A singular string or message field that occurs again, with its previous value. For a string the last value wins;
+    /// messages are merged.
     Again {
         /// The field.
         number: u32,
@@ -139,7 +139,7 @@ pub enum Repeated<'a> {
     Unknown(Entry<'a>),
 }
 
-/// How a `KeyValue` of a span begins.
+/// The tag of a span's `attributes` field.
 const ATTRIBUTE_TAG: u8 = (span_field::ATTRIBUTES as u8) << 3 | 2;
 
 /// Reads one span in one pass: single-valued fields into the view, everything else through `each` in the order met.
@@ -151,7 +151,7 @@ pub fn read_span<'a, E: From<Malformed>>(
     let mut view = SpanView::default();
     let mut fields = Fields::new(span);
     loop {
-        // Attributes come in rows and most are short.
+        // Attributes are consecutive and most are short.
         while let Some(entry) = fields.next_short(ATTRIBUTE_TAG) {
             each(Repeated::Attribute(entry))?;
         }
@@ -234,7 +234,7 @@ pub struct KeyValueView<'a> {
     pub key: &'a [u8],
     /// The `AnyValue` message; empty when absent.
     pub value: &'a [u8],
-    /// Whether key and value, each once, are all there is; only then do they stand for the whole message.
+    /// Whether the message is exactly one key and one value; only then can it be rebuilt from them.
     pub is_plain: bool,
 }
 
@@ -251,8 +251,8 @@ pub fn read_key_value(message: &[u8]) -> Result<KeyValueView<'_>, Malformed> {
     read_any_key_value(message)
 }
 
-/// A `KeyValue` as nearly all senders write nearly all of theirs: the key, then the value, each shorter than 128 bytes. Half
-/// of the work on a span is finding its keys and values, and this finds them in a third of the time.
+/// Fast path for the common `KeyValue`: the key, then the value, each shorter than 128 bytes. Finding keys and values is half
+/// of the work on a span, and this path takes a third of the time.
 #[inline]
 fn short_key_value(message: &[u8]) -> Option<(&[u8], &[u8])> {
     let [0x0a, key_length @ 0..0x80, rest @ ..] = message else {

@@ -49,7 +49,7 @@ pub struct Entry<'a> {
     pub number: u32,
     /// The value.
     pub value: Field<'a>,
-    /// Tag and value as they stand in the message.
+    /// Tag and value as encoded in the message.
     pub raw: &'a [u8],
 }
 

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;
-//! - nothing of a span is lost: a field without a column stands raw in `tail` (attributes) or `extra` (other fields);
+//! - nothing of a span is lost: a field without a column is kept raw in `tail` (attributes) or `extra` (other fields);
 //! - a failed append leaves the table as it was.
 //!
 //! Out of scope: locks (`shard::head`), sort order and pages (`block`).
@@ -82,7 +82,7 @@ pub struct SpanTable {
     traces: Vec<TraceId>,
     /// Per trace: OTLP bytes and spans so far, for the limit on one trace.
     trace_sizes: Vec<TraceSize>,
-    /// No trace has more bytes, and none more spans.
+    /// Upper bounds of the bytes and of the spans of any one trace.
     largest_trace: TraceSize,
     trace_index: HashTable<u32>,
     hasher: DefaultHashBuilder,
@@ -123,9 +123,9 @@ pub struct SpanTable {
     max_end: u64,
     /// The part of each span that lies within [`crate::times::JOINED_WITHIN_NANOS`] of its end.
     joined_times: TimeCoverage,
-    /// At which other times longer spans count.
+    /// The remaining times at which longer spans count.
     long_times: TimeCoverage,
-    /// Traces of such spans, as they came.
+    /// Traces of such spans, in arrival order.
     long_traces: Vec<u32>,
 }
 
@@ -270,7 +270,7 @@ impl SpanTable {
         one == other
     }
 
-    /// Removes the last row, whose trace, name and attribute values stand in earlier rows too.
+    /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
     fn take_back(&mut self, row: u32, otlp_bytes: usize) {
         self.forget(row);
         if let Some(size) = self
@@ -526,8 +526,8 @@ impl SpanTable {
         self.trace_sizes.get(trace as usize).copied().unwrap_or_default()
     }
 
-    /// Bounds of [`SpanTable::trace_size`]: no trace has more bytes, and none more spans. They may be of two traces, and one
-    /// span too high where a repeated span was taken back.
+    /// Upper bounds of [`SpanTable::trace_size`]. Bytes and spans may come from different traces, and be one span too high
+    /// after a duplicate was removed.
     pub fn largest_trace(&self) -> TraceSize {
         self.largest_trace
     }
@@ -684,7 +684,7 @@ impl SpanTable {
         &self.joined_times
     }
 
-    /// Traces with a span that is longer than parts of a trace may lie apart; some may be named twice.
+    /// Traces with a span longer than [`crate::times::JOINED_WITHIN_NANOS`]; may hold duplicates.
     pub fn long_traces(&self) -> impl Iterator<Item = TraceId> + '_ {
         let traces = self.long_traces.iter();
         traces.filter_map(|trace| self.traces.get(*trace as usize).copied())

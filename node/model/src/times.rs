@@ -1,17 +1,16 @@
-//! When spans count: which windows of time a span belongs to, and the times of many spans as a few intervals.
+//! Time ranges of spans: which query windows a span belongs to, and the times of many spans as a few intervals.
 //!
-//! One span with a wrong clock, or one that lasts for weeks, must not make everything that is stored beside it look as if it
-//! covered all that time. So stored spans are described by several intervals instead of one, and a span counts with a bounded
-//! part of its duration.
+//! One span with a wrong clock, or one that lasts for weeks, must not make its whole block appear to cover that time. So
+//! stored spans are described by several intervals instead of one, and a span counts with a bounded part of its duration.
 
-/// Parts of a trace that lie no further apart are brought together by queries.
+/// Queries join the parts of a trace that lie at most this far apart.
 pub const JOINED_WITHIN_NANOS: u64 = 3_600 * 1_000_000_000;
 /// A span counts with its start and with this much of its duration before its end.
 pub const SPAN_REACH_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
-/// Intervals of one [`TimeCoverage`], at most: the spans of a flush, and a few kinds of strays.
+/// Most intervals of one [`TimeCoverage`]: one for the bulk of a flush, and a few for outliers.
 const INTERVALS_MAX: usize = 8;
-/// A shorter gap between two intervals is none.
+/// Intervals with a shorter gap between them are merged.
 const GAP_NANOS: u64 = 60 * 1_000_000_000;
 
 /// The times at which one span counts for a window: all of its duration, or its start and its last day.
@@ -35,7 +34,7 @@ impl SpanTimes {
         }
     }
 
-    /// Whether it counts for the window, whose ends belong to it.
+    /// Whether the span overlaps the inclusive window.
     pub fn overlaps(&self, start_unix_nanos: u64, end_unix_nanos: u64) -> bool {
         let starts_inside = start_unix_nanos <= self.start && self.start <= end_unix_nanos;
         starts_inside || (self.recent <= end_unix_nanos && start_unix_nanos <= self.end)
@@ -121,13 +120,13 @@ impl TimeCoverage {
         }
     }
 
-    /// Whether it covers a part of the window, whose ends belong to it.
+    /// Whether any interval overlaps the inclusive window.
     pub fn overlaps(&self, start_unix_nanos: u64, end_unix_nanos: u64) -> bool {
         let mut intervals = self.intervals.iter();
         intervals.any(|(from, to)| *from <= end_unix_nanos && start_unix_nanos <= *to)
     }
 
-    /// Whether something of both lies no more than `within` nanoseconds apart.
+    /// Whether an interval of `self` is within `within` nanoseconds of one of `other`.
     pub fn is_near(&self, other: &Self, within: u64) -> bool {
         are_near(&self.intervals, &other.intervals, within)
     }

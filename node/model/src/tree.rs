@@ -24,14 +24,14 @@ use twox_hash::XxHash3_64;
 
 use crate::TraceId;
 
-/// Stands for "no span".
+/// The index that means "no span".
 pub const NONE: u32 = u32::MAX;
 /// `SPAN_KIND_SERVER`
 const SERVER: u8 = 2;
 /// `SPAN_KIND_CLIENT`
 const CLIENT: u8 = 3;
 
-/// Where a span says that it stands. Ids are big-endian numbers.
+/// A span's ids and start, as sent. Ids are big-endian numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Node {
     /// Start in nanoseconds since the epoch.
@@ -44,7 +44,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Ascending in the order in which spans of a trace, and children of a span, stand.
+    /// The sort key of the spans of a trace, and of the children of a span.
     pub fn order(&self) -> (u64, u64, u32) {
         (self.start, self.id, self.row)
     }
@@ -60,7 +60,7 @@ struct Call {
     servers: (u32, u32),
 }
 
-/// Finds the parents in one trace after the other. Keeps its memory.
+/// Resolves parents one trace at a time, reusing its buffers.
 #[derive(Debug, Default)]
 pub struct Linker {
     by_id: Vec<(u64, u32)>,
@@ -71,7 +71,7 @@ pub struct Linker {
 }
 
 impl Linker {
-    /// Writes for each of `spans`, which stand in [`Node::order`], the place of its parent among them, or [`NONE`].
+    /// Writes for each of `spans`, which are sorted by [`Node::order`], the index of its parent among them, or [`NONE`].
     ///
     /// `kind` gives OTLP's `SpanKind`. It is only asked where an id occurs twice.
     pub fn link(&mut self, spans: &[Node], kind: impl Fn(&Node) -> u8, parents: &mut Vec<u32>) {
@@ -104,7 +104,7 @@ impl Linker {
             return;
         }
         let of_one_id = self.by_id.chunk_by(|a, b| a.0 == b.0);
-        // An id of zeros is none.
+        // An all-zero id means "no span".
         for same in of_one_id.filter(|same| same.len() > 1 && same[0].0 != 0) {
             let of_kind = |wanted: u8| {
                 let places = same.iter().map(|(_, at)| *at);
@@ -204,7 +204,7 @@ pub fn distinct_ids(trace: TraceId, mut spans: Vec<Node>, kind: impl Fn(&Node) -
             shown.push(ShownAs {
                 row: span.row,
                 id: own.unwrap_or(span.id),
-                // Below a server span it is that one's new id; a server span itself stands below the id it came with.
+                // A child gets its server span's new id as parent; the server span gets its own original id as parent.
                 parent: above.unwrap_or(span.id),
             });
         }
@@ -213,7 +213,7 @@ pub fn distinct_ids(trace: TraceId, mut spans: Vec<Node>, kind: impl Fn(&Node) -
     shown
 }
 
-/// An id that is not taken yet, and takes it.
+/// Finds an unused id and reserves it.
 fn free_id(trace: TraceId, id: u64, start: u64, taken: &mut HashSet<u64>) -> u64 {
     let mut bytes = [0; 32];
     bytes[..16].copy_from_slice(&trace.0);

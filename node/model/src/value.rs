@@ -9,7 +9,7 @@ pub enum Value {
     Empty,
     /// UTF-8 text.
     String(String),
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A signed integer.
     Int(i64),
@@ -28,7 +28,7 @@ pub enum Value {
 pub enum ValueRef<'a> {
     /// UTF-8 text. Checked where the message was scanned, not here.
     String(&'a [u8]),
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A signed integer.
     Int(i64),
@@ -102,7 +102,7 @@ impl<'a> ValueRef<'a> {
 }
 
 impl Value {
-    /// How deep [`Value::from_any_value`] follows nested lists and maps. The door refuses deeper ones.
+    /// How deep [`Value::from_any_value`] follows nested lists and maps. Ingest refuses deeper ones.
     pub const DEPTH_MAX: usize = 33;
 
     /// Decodes an `AnyValue` message whole. Text that is not UTF-8 is refused at ingest, so it is replaced here.

@@ -4,7 +4,7 @@
 //! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). A weight is a whole number of parts,
 //! so that sums do not depend on their order.
 
-/// Parts of a span that stands for itself.
+/// The fixed-point weight of an unsampled span.
 pub const ONE: u64 = 1 << 14;
 /// A span stands for at most 2^18 spans, more than any sampler drops: any sender may write any threshold, and no sum of
 /// weights may overflow.
@@ -30,13 +30,13 @@ pub fn of_trace_state(trace_state: &[u8]) -> Option<u64> {
     Some(u64::try_from(parts).unwrap_or(HEAVIEST).min(HEAVIEST))
 }
 
-/// The weight of a span that was kept with this probability; `None` unless it is one.
+/// The weight of a span that was kept with this probability; `None` unless it is a valid probability.
 pub fn of_probability(probability: f64) -> Option<u64> {
     if !(probability > 0.0 && probability <= 1.0) {
         return None;
     }
     let parts = (ONE as f64 / probability).round();
-    // Far above the heaviest the conversion saturates.
+    // Far above `HEAVIEST` the conversion saturates.
     Some((parts as u64).min(HEAVIEST))
 }
 

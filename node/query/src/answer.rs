@@ -136,7 +136,7 @@ impl TraceMatch {
         128 + self.spansets.iter().map(set_bytes).sum::<usize>() + self.services.len() * 48
     }
 
-    /// Takes in another find of the same trace, made from other spans of it: earliest start, longest duration, known root
+    /// Merges another match of the same trace, made from other spans of it: earliest start, longest duration, known root
     /// wins, larger counts per service, and per group the spanset that matched more.
     ///
     /// Only for sources that cannot be joined (a remote store, an unreachable shard); traces known to be split are loaded
@@ -163,9 +163,9 @@ impl TraceMatch {
 }
 
 impl TraceMatch {
-    /// Takes in the find of another tenant, whose spans of the trace are others: everything adds up, and of spansets that
-    /// mean the same the first `spans_max` spans are kept (0: all). Values of aggregates cannot be added up, so spansets that
-    /// have any stand side by side.
+    /// Merges another tenant's match of the trace, whose spans are disjoint: counts add up, and of spansets of the same group
+    /// the first `spans_max` spans are kept (0: all). Aggregates cannot be added up, so spansets with aggregates stay
+    /// separate.
     pub fn unite(&mut self, other: TraceMatch, spans_max: usize) {
         let end = |found: &TraceMatch| found.start_unix_nanos.saturating_add(found.duration_nanos);
         let end_unix_nanos = end(self).max(end(&other));
@@ -237,12 +237,12 @@ impl TopTraces {
         }
     }
 
-    /// Takes in one find. Returns whether it is kept.
+    /// Adds a match. Returns whether it is kept.
     pub fn push(&mut self, found: TraceMatch) -> bool {
         self.insert(found, TraceMatch::absorb)
     }
 
-    /// The same for a find of another tenant than those before: see [`TraceMatch::unite`].
+    /// Adds a match from a different tenant than the earlier ones: see [`TraceMatch::unite`].
     pub fn push_of_other_tenant(&mut self, found: TraceMatch, spans_max: usize) -> bool {
         self.insert(found, |known, found| known.unite(found, spans_max))
     }
@@ -268,7 +268,7 @@ impl TopTraces {
         self.places.contains_key(&trace_id)
     }
 
-    /// The last place that still counts, once there are enough: a trace whose place is behind it need not be looked at.
+    /// The last kept place once the limit is reached: a trace that sorts after it can be skipped.
     pub fn floor(&self) -> Option<Place> {
         if self.by_place.len() < self.limit {
             return None;

@@ -19,9 +19,9 @@ pub struct Query {
 /// A query without its hints.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body {
-    /// Which traces.
+    /// A search for traces.
     Search(Pipeline),
-    /// How many, how long, how often.
+    /// A metrics query.
     Metrics(MetricsExpr),
 }
 
@@ -61,7 +61,7 @@ pub enum SpansetExpr {
     Filter(Option<Expr>),
     /// Two spansets combined.
     Op {
-        /// How.
+        /// The operator.
         op: SpansetOp,
         /// Left side.
         lhs: Box<SpansetExpr>,
@@ -75,7 +75,7 @@ pub enum SpansetExpr {
 /// How two spansets of one trace combine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SpansetOp {
-    /// Both must be there; gives the spans of both.
+    /// Both sides must be non-empty; gives the spans of both.
     And,
     /// Gives the spans of both.
     Or,
@@ -83,7 +83,7 @@ pub enum SpansetOp {
     Structural(Relation, Flavour),
 }
 
-/// How a right span stands to a left span.
+/// The relation of a right span to a left span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Relation {
     /// `>`: is a child of it.
@@ -101,11 +101,11 @@ pub enum Relation {
 /// The variant of a structural operator, which selects the spans that it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flavour {
-    /// `>`: right spans that stand so to some left span.
+    /// `>`: right spans in this relation to some left span.
     Plain,
-    /// `!>`: right spans that stand so to no left span.
+    /// `!>`: right spans in this relation to no left span.
     Negated,
-    /// `&>`: both spans of each pair that stands so.
+    /// `&>`: both spans of each pair in this relation.
     Union,
 }
 
@@ -129,7 +129,7 @@ pub enum ScalarExpr {
     Aggregate(Aggregate, Option<Expr>),
     /// Arithmetic.
     Arith {
-        /// How.
+        /// The operator.
         op: ArithOp,
         /// Left side.
         lhs: Box<ScalarExpr>,
@@ -186,7 +186,7 @@ impl Aggregate {
 pub enum Expr {
     /// A literal.
     Static(Static),
-    /// Something of the span.
+    /// An attribute or intrinsic.
     Field(Field),
     /// `!`
     Not(Box<Expr>),
@@ -196,7 +196,7 @@ pub enum Expr {
     Logic(LogicOp, Vec<Expr>),
     /// Comparison.
     Compare {
-        /// How.
+        /// The operator.
         op: CompareOp,
         /// Left side.
         lhs: Box<Expr>,
@@ -205,7 +205,7 @@ pub enum Expr {
     },
     /// Arithmetic.
     Arith {
-        /// How.
+        /// The operator.
         op: ArithOp,
         /// Left side.
         lhs: Box<Expr>,
@@ -245,7 +245,7 @@ pub enum ArithOp {
 pub enum MetricsExpr {
     /// Spans counted or measured over time.
     Pipeline {
-        /// Which spans.
+        /// The spans to measure.
         spans: Pipeline,
         /// The function that turns spans into series.
         first: FirstStage,
@@ -254,7 +254,7 @@ pub enum MetricsExpr {
     },
     /// Series combined label by label. Only `+ - * /`.
     Math {
-        /// How.
+        /// The operator.
         op: ArithOp,
         /// Left side.
         lhs: Box<MetricsExpr>,
@@ -312,7 +312,7 @@ pub enum SecondStage {
     TopK(u32),
     /// The smallest at each point in time.
     BottomK(u32),
-    /// Samples that compare so with a number (a duration counts as seconds).
+    /// Keeps samples by a comparison with a number (a duration counts as seconds).
     Filter(CompareOp, Static),
 }
 

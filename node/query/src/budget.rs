@@ -2,7 +2,7 @@
 //!
 //! One budget is shared by all threads that work on one query on this node. Loops over rows call
 //! [`Budget::spend_spans`] once per batch, so that cancelling takes effect within [`BATCH`] rows. The caller enforces
-//! timeouts by cancelling. The same check lets a thread make room for others ([`Budget::pausing`]).
+//! timeouts by cancelling. The same check lets a thread yield to other tenants ([`Budget::pausing`]).
 //!
 //! A single trace that costs too much does not end the query: it is left out, and the budget remembers which
 //! ([`Budget::take_left_out`]).
@@ -68,7 +68,7 @@ impl Drop for Spent {
     }
 }
 
-/// Called at every look at the budget.
+/// Called at every budget check.
 #[derive(Clone)]
 struct Pause(Arc<dyn Fn() + Send + Sync>);
 
@@ -81,7 +81,7 @@ impl fmt::Debug for Pause {
 /// The limits of a [`Budget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Spans looked at, counted once per chunk and filter stage. Fits 32 bits, so that no sum of their weights
+    /// Spans scanned, counted once per chunk and filter stage. Fits 32 bits, so that no sum of their weights
     /// overflows.
     pub spans_max: u64,
     /// Bytes read by storage.
@@ -99,10 +99,10 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        // 2 GiB per sub-query and 10 M join steps per trace: the reliability table. Spans: two billion is a minute of
-        // scanning at the measured 30 ns per span of the dearest filters. Samples: 160 MB of doubles. Series: 50 times
-        // as many as a browser can draw. Memory: a row group of 64 k spans with all its columns decoded takes some 60
-        // MiB, and a query looks at several at once.
+        // Defaults. Bytes: 2 GiB per sub-query. Join steps: 10 M per trace. Spans: two billion is a minute of scanning at the
+        // measured 30 ns per span of the most expensive filters. Samples: 160 MB of doubles. Series: 50 times as many as a
+        // browser can draw. Memory: a row group of 64 k spans with all its columns decoded takes some 60 MiB, and a query
+        // scans several at once.
         Limits {
             spans_max: 2_000_000_000,
             bytes_max: 2 << 30,
@@ -189,7 +189,7 @@ impl Budget {
         &self.limits
     }
 
-    /// Makes every further look at the budget fail with [`Error::Cancelled`].
+    /// Makes every further budget check fail with [`Error::Cancelled`].
     pub fn cancel(&self) {
         self.spent.cancelled.store(true, Ordering::Relaxed);
     }
@@ -205,7 +205,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Counts spans looked at.
+    /// Counts spans scanned.
     pub fn spend_spans(&self, count: usize) -> Result<()> {
         self.check()?;
         spend(
@@ -291,13 +291,13 @@ impl Budget {
         }
     }
 
-    /// Spans looked at so far.
+    /// Spans scanned so far.
     pub fn spans_spent(&self) -> u64 {
         self.spent.spans.load(Ordering::Relaxed)
     }
 
-    /// Fails if a query that has to go through all of its data would read more than twice its limit, judged by the part
-    /// that it has gone through. Both are in the same unit.
+    /// Fails if a query that must scan all of its data would read more than twice its limit, extrapolating from the part
+    /// scanned so far. Both arguments are in the same unit.
     pub fn foresee_bytes(&self, done: u64, all: u64) -> Result<()> {
         let expected = u128::from(self.bytes_spent()) * u128::from(all) / u128::from(done.max(1));
         let (expected, limit) = (u64::try_from(expected).unwrap_or(u64::MAX), self.limits.bytes_max);
@@ -317,7 +317,7 @@ impl Budget {
         self.spent.bytes.load(Ordering::Relaxed)
     }
 
-    /// The most memory that was held at once so far.
+    /// Peak memory so far.
     pub fn held_most(&self) -> u64 {
         self.spent.held_most.load(Ordering::Relaxed)
     }

@@ -1,6 +1,6 @@
 //! Type checking and semantic validation of a parsed query: types, operators, arguments.
 //!
-//! Attributes have no type until the data is seen, so they go with everything here; a type mismatch at run time is
+//! Attributes have no type until the data is seen, so they are compatible with every type here; a type mismatch at run time is
 //! "no", not an error. The classes of refusal are Tempo's, with two exceptions: `parent.` and arithmetic or comparison
 //! between aggregates are answered here; spanset operators over several spansets per trace are refused here, before
 //! anything is read, rather than at run time.
@@ -67,7 +67,7 @@ fn last_line(error: &impl std::fmt::Display) -> String {
     line.trim_start_matches("error: ").to_owned()
 }
 
-/// The reason, and where in the pattern; the crate's own text draws a picture of several lines.
+/// The reason, and where in the pattern; the `regex` crate's own message takes several lines.
 fn regex_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
     let (reason, span) = match error {
         regex_syntax::Error::Parse(error) => (error.kind().to_string(), error.span()),
@@ -77,10 +77,10 @@ fn regex_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
     format!("{reason} at character {}", pattern.sign_at(span.start.offset))
 }
 
-/// Longer parts are not looked for: they may repeat themselves.
+/// Longer quotes are not located: the search could be slow on repetitive text.
 const QUOTED_TOKENS_MAX: usize = 64;
 
-/// Says where the part stands that a refusal quotes at its end, if it stands in the query as it is printed.
+/// Appends the position of the part that an error quotes at its end, if the query contains that part as printed.
 pub(crate) fn located(text: &str, error: Error) -> Error {
     let Error::Invalid { message } = error else {
         return error;
@@ -133,7 +133,7 @@ fn check_pipeline(pipeline: &Pipeline) -> Result<MayBeSeveral> {
             Stage::By(expr) => {
                 check_expr(expr)?;
                 if !references_span(expr) {
-                    return refuse(format!("spans are grouped by what they have: by({expr})"));
+                    return refuse(format!("by() needs an expression that refers to the span: by({expr})"));
                 }
                 several = true;
             }
@@ -152,7 +152,7 @@ fn check_spanset(expr: &SpansetExpr) -> Result<MayBeSeveral> {
         SpansetExpr::Op { lhs, rhs, .. } => {
             if check_spanset(lhs)? | check_spanset(rhs)? {
                 return refuse(format!(
-                    "a trace has several spansets here; bring them together with coalesce() first: {expr}"
+                    "a trace has several spansets here; merge them with coalesce() first: {expr}"
                 ));
             }
             Ok(false)
@@ -179,7 +179,9 @@ fn check_scalar(scalar: &ScalarExpr) -> Result<Type> {
                 return refuse(format!("only numbers can be aggregated: {scalar}"));
             }
             if !references_span(expr) {
-                return refuse(format!("only what spans have can be aggregated: {scalar}"));
+                return refuse(format!(
+                    "an aggregate needs an expression that refers to the span: {scalar}"
+                ));
             }
             Ok(match (aggregate, ty) {
                 (Aggregate::Avg, Type::Int) => Type::Float,
@@ -198,7 +200,7 @@ fn check_scalar(scalar: &ScalarExpr) -> Result<Type> {
         ScalarExpr::Pipeline(pipeline, value) => {
             if check_pipeline(pipeline)? {
                 return refuse(format!(
-                    "aggregates in brackets need one spanset per trace; bring them together with coalesce() first: {scalar}"
+                    "aggregates in brackets need one spanset per trace; merge them with coalesce() first: {scalar}"
                 ));
             }
             check_scalar(value)
@@ -217,7 +219,7 @@ fn arith_type(op: ArithOp, lhs: Type, rhs: Type) -> Type {
     }
 }
 
-/// Whether values of these types can be compared; unknown goes with everything.
+/// Whether values of these types can be compared; unknown is compatible with every type.
 fn comparable(lhs: Type, rhs: Type) -> bool {
     lhs == rhs || lhs == Type::Unknown || rhs == Type::Unknown || (lhs.is_numeric() && rhs.is_numeric())
 }
@@ -287,7 +289,7 @@ fn check_compare(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<T
     Ok(Type::Bool)
 }
 
-/// `x = nil` asks whether x is missing, so x must be able to be.
+/// `x = nil` asks whether x is missing, so x must be optional.
 fn check_nil(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<Type> {
     if !matches!(op, CompareOp::Eq | CompareOp::Ne) {
         return refuse(format!("nil can only be compared with = and !=: {expr}"));

@@ -1,12 +1,11 @@
-//! Plans and parts of answers as bytes, for their way between nodes.
+//! Serialization of plans and partial results between nodes.
 //!
-//! Numbers are varints, signed ones zigzag; texts and collections have their length in front. Whoever sends says which version
-//! of this it speaks; here there is one.
+//! Numbers are varints, signed ones zigzag; strings and collections are length-prefixed. The encoding has no version of its
+//! own: the enclosing message carries it.
 //!
-//! Invariants: what is read back is equal to what was written; bytes that are none of ours are refused, and nothing is
-//! allocated that they do not pay for.
+//! Invariants: values round-trip; malformed bytes are refused, and allocation is proportional to the input's size.
 //!
-//! Out of scope: counts of `compare()`, which stay on the node that was asked ([`MetricsPlan::may_travel`]).
+//! Out of scope: counts of `compare()`, which stay on the node that received the query ([`MetricsPlan::may_travel`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,22 +23,22 @@ use crate::source::TimeRange;
 use crate::value::{SpanKind, Static, Status};
 use crate::{Inspected, Marks, SearchPlan, SearchRequest, SplitCandidate};
 
-/// Bytes that are no such thing, or of a newer program.
+/// The bytes are invalid, or were written by a newer version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a part of an answer is malformed")]
 pub struct Malformed;
 
 type Read<T> = Result<T, Malformed>;
 
-/// Something that goes from node to node.
+/// A value that is sent between nodes.
 pub trait Codec: Sized {
-    /// Appends it.
+    /// Appends the encoding.
     fn write(&self, out: &mut Vec<u8>);
-    /// Takes it from the front.
+    /// Decodes a value from the front of the input, and advances the input.
     fn read(from: &mut &[u8]) -> Read<Self>;
 }
 
-/// Reads from the front with a [`ByteReader`]; what it has read is taken.
+/// Reads from the front with a [`ByteReader`], and advances the input.
 #[inline]
 fn read_with<'a, T>(from: &mut &'a [u8], read: impl FnOnce(&mut ByteReader<'a>) -> Option<T>) -> Read<T> {
     let mut reader = ByteReader::new(from);
@@ -205,7 +204,7 @@ impl<T: Codec> Codec for Vec<T> {
         self.len().write(out);
         self.iter().for_each(|item| item.write(out));
     }
-    /// It grows with what is read: a length alone makes no room.
+    /// Grows with the items read, so a declared length alone allocates nothing.
     fn read(from: &mut &[u8]) -> Read<Self> {
         let mut items = Self::new();
         for _ in 0..usize::read(from)? {
@@ -242,12 +241,12 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
     }
 }
 
-/// Field by field, in the order given, which is that of the bytes.
+/// Implements [`Codec`] for a struct, encoding the fields in the order given.
 macro_rules! travels {
     ($($type:ident { $($field:ident),+ })+) => {
         $(impl Codec for $type {
             fn write(&self, out: &mut Vec<u8>) {
-                // Without `..`, so that a new field does not stay behind.
+                // Without `..`, so that a new field cannot be forgotten.
                 let Self { $($field),+ } = self;
                 $($field.write(out);)+
             }
@@ -400,7 +399,7 @@ impl Codec for Static {
             8 => {
                 let mut items = Vec::new();
                 for _ in 0..usize::read(from)? {
-                    // A list in a list is none of ours, and could go as deep as the bytes are long.
+                    // Nested lists are never written, and would allow recursion as deep as the input is long.
                     if from.first() == Some(&8) {
                         return Err(Malformed);
                     }
@@ -460,7 +459,7 @@ impl Codec for MetricsPlan {
 }
 
 impl MetricsPlan {
-    /// Whether another node may measure a part of it.
+    /// Whether another node may evaluate a part of the plan.
     pub fn may_travel(&self) -> bool {
         let compares = |leg: &super::metrics::Leg| matches!(leg.first.function, Function::Compare { .. });
         !self.legs.iter().any(compares)

@@ -36,7 +36,7 @@ pub enum Error {
         /// The problem and the expected input.
         message: String,
     },
-    /// The text is TraceQL, but it means nothing: types clash, a function got the wrong thing.
+    /// The query parses but is semantically invalid: a type mismatch, or a wrong argument.
     #[error("{message}")]
     Invalid {
         /// The problem, quoting the offending part.
@@ -83,7 +83,7 @@ pub enum Error {
     Source {
         /// The data that was being read.
         what: String,
-        /// Whether the bytes are there but wrong (`true`) or could not be had (`false`).
+        /// Whether the bytes are corrupt (`true`) or unavailable (`false`).
         corrupt: bool,
         /// The storage side's own error.
         #[source]
@@ -92,7 +92,7 @@ pub enum Error {
     /// A chunk's columns contradict each other (lengths, order).
     #[error("chunk is inconsistent: {what}")]
     Inconsistent {
-        /// Which promise of [`crate::source::Chunk`] does not hold.
+        /// Which invariant of [`crate::source::Chunk`] does not hold.
         what: &'static str,
     },
 }
@@ -116,7 +116,7 @@ impl Error {
     }
 }
 
-/// Advice on how to make a query smaller that reached the limit of this name.
+/// Advice for a query that reached the named limit.
 fn advice(name: &str) -> &'static str {
     match name {
         "query_bytes_max" | "query_spans_max" => ". A shorter time range or a filter on a rare value makes it smaller",

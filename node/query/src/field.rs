@@ -1,11 +1,10 @@
-//! Fields: everything of a span that a query can name.
+//! Fields: the attributes and intrinsics that a query can name.
 //!
-//! A [`Field`] is an attribute in a [`Scope`] (or in none: then the first scope that has it counts) or an [`Intrinsic`],
+//! A [`Field`] is an attribute in a [`Scope`] (or unscoped: then the first scope that has it counts) or an [`Intrinsic`],
 //! read from the span itself or, with `parent.`, from its parent span. Reading fields from chunks is in `engine`.
 //!
-//! Invariants: a query that was read names an intrinsic in one spelling ([`Field::intrinsic`]), that of Tempo's answers,
-//! whichever it was written in. Series, groups and attributes are labelled by it, also by other nodes, which get the query as
-//! text.
+//! Invariants: parsing normalises an intrinsic to one spelling ([`Field::intrinsic`]), that of Tempo's answers. Series,
+//! groups and attributes are labelled with it, also by other nodes, which get the query as text.
 
 use std::sync::Arc;
 
@@ -67,7 +66,7 @@ impl Type {
 
 macro_rules! intrinsics {
     ($($(#[$doc:meta])* $name:ident $bare:expr, $scoped:expr, $ty:ident;)*) => {
-        /// A value every span or trace has by nature.
+        /// A built-in field of every span or trace.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Intrinsic { $($(#[$doc])* $name,)* }
 
@@ -204,7 +203,7 @@ pub enum Spelling {
     Scoped,
 }
 
-/// Something of a span that a query names.
+/// An attribute or intrinsic that a query names.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Field {
     /// Read from the span's parent (`parent.`) rather than from the span.

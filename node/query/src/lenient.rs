@@ -107,7 +107,7 @@ fn collect_tokens(text: &str, tokens: &[Token<'_>], out: &mut Vec<Option<Expr>>)
     }
 }
 
-/// The parts between `&&` and `||` that parse and mean something, joined as they stood.
+/// The parts between `&&` and `||` that parse and pass the type check, joined by their original operators.
 fn usable_parts(text: &str, tokens: &[Token<'_>]) -> Option<Expr> {
     let mut kept: Option<Expr> = None;
     let mut op = LogicOp::And;
@@ -139,7 +139,7 @@ fn usable_parts(text: &str, tokens: &[Token<'_>]) -> Option<Expr> {
     kept
 }
 
-/// Joins two parts of which None stands for "no idea", which is "perhaps" and so keeps everything.
+/// Joins two parts; None means unknown, and so keeps all spans.
 fn join(op: LogicOp, lhs: Option<Expr>, rhs: Option<Expr>) -> Option<Expr> {
     match (op, lhs, rhs) {
         (op, Some(Expr::Logic(same, mut parts)), Some(rhs)) if same == op => {

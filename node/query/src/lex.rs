@@ -108,7 +108,7 @@ pub(crate) enum Tok<'a> {
     Word(&'a str),
     /// An attribute with its scope or a scoped intrinsic.
     Field(Field),
-    /// Characters that are no token; only [`lex_unfinished`] has it.
+    /// Characters that form no token; only [`lex_unfinished`] has it.
     Unreadable,
     End,
 }

@@ -33,7 +33,7 @@
 //!
 //! Invariants:
 //! - the answer does not depend on how spans are cut into chunks, nor on the order in which chunks are searched;
-//! - the [`budget::Budget`] is looked at once per column and trace, and every [`budget::BATCH`] rows where rows are looked
+//! - the [`budget::Budget`] is checked once per column and trace, and every [`budget::BATCH`] rows where rows are looked
 //!   at one by one;
 //! - recursion is bounded by [`limits::DEPTH_MAX`].
 
@@ -80,7 +80,7 @@ pub use selector::TraceSelector;
 
 use model::TraceId;
 
-/// Parses a query and checks that it means something.
+/// Parses a query and type-checks it.
 ///
 /// Errors: [`Error::Parse`] with line and column, or [`Error::Invalid`] quoting the part at fault.
 ///
@@ -96,7 +96,7 @@ pub fn parse(text: &str) -> Result<ast::Query> {
     Ok(query)
 }
 
-/// Parses a query without asking whether it means something. For tools that print and format.
+/// Parses a query without type checking. For tools that print and format.
 pub fn parse_unchecked(text: &str) -> Result<ast::Query> {
     parse::parse_query(text)
 }
@@ -128,8 +128,8 @@ pub fn search_chunk(
     engine::search::search_chunk(plan, chunk, is_split, floor, budget)
 }
 
-/// The first half of [`search_chunk`]: which traces of the chunk are in the answer, without reading what is shown of them.
-/// For whoever looks at many chunks, of whose finds most are overtaken by newer ones.
+/// The first half of [`search_chunk`]: finds the matching traces without reading their result columns. For callers that scan
+/// many chunks, where newer matches displace most of the earlier ones.
 ///
 /// Errors: as [`search_chunk`].
 pub fn find_traces(
@@ -143,8 +143,8 @@ pub fn find_traces(
     engine::search::find(plan, &ctx, is_split, floor)
 }
 
-/// The second half: finds of [`find_traces`] as they are shown, newest first. `chunk` holds the same rows as then. Their
-/// memory is held in the budget until whoever takes them gives it back.
+/// The second half: reads the result columns for the matches of [`find_traces`], newest first. `chunk` must hold the same
+/// rows as before. The results are charged to the budget until the caller releases them.
 ///
 /// Errors: as [`search_chunk`].
 pub fn show_finds(
@@ -157,7 +157,7 @@ pub fn show_finds(
     engine::search::show_finds(plan, &ctx, finds)
 }
 
-/// What [`show_finds`] will read of a chunk whose traces stand in preorder, to be fetched ahead.
+/// The parts of a preorder chunk that [`show_finds`] will read, for prefetching.
 pub fn expected_of_finds() -> source::Expected {
     engine::search::expected_of_finds(true)
 }

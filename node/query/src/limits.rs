@@ -12,9 +12,9 @@ pub const SPANSETS_MAX: usize = 64;
 pub const STAGES_MAX: usize = 128;
 /// Most regular expressions in one query.
 pub const REGEXES_MAX: usize = 16;
-/// Most characters of a refusal before its place: it might otherwise quote the whole query.
+/// Most characters of an error message before its position: it might otherwise quote the whole query.
 pub const REFUSAL_CHARS_MAX: usize = 300;
-/// Compiled program size of one regular expression: `a{1000}{1000}` is refused, honest alternations of 10 k words pass.
+/// Compiled program size of one regular expression: `a{1000}{1000}` is refused, ordinary alternations of 10 k words pass.
 pub const REGEX_BYTES_MAX: usize = 1 << 20;
 /// Lazy-DFA cache of one regular expression while it runs.
 pub const REGEX_DFA_BYTES_MAX: usize = 8 << 20;
@@ -36,8 +36,8 @@ pub const TAG_VALUES_BYTES_MAX: usize = 1_000_000;
 pub const INTERVALS_MAX: usize = 10_000;
 /// Most exemplars of a metrics query; Tempo's default for `max_exemplars`.
 pub const EXEMPLARS_MAX: usize = 100;
-/// Longest text value in answers of searches and metrics. Stack traces and prompts are kept whole and shown whole with their
-/// trace; an answer has thousands of values, and each of them would be such a one.
+/// Longest string value in search and metrics answers. Stack traces and prompts are stored whole and shown whole with their
+/// trace, but an answer has thousands of values, each of which could be that long.
 pub const SHOWN_BYTES_MAX: usize = 2048;
 /// Attributes with more distinct values than this are not compared by `compare()`; they are ids, not properties.
 pub const COMPARE_VALUES_MAX: usize = 1_000;

@@ -9,9 +9,9 @@ use crate::check::compile_regex;
 use crate::error::Result;
 use crate::value::{CompareOp, Static};
 
-/// The condition that a value must satisfy. A value of another type than the literal's never does, whatever the
-/// operator, except where the literal is a text: a variable of a dashboard is one whatever the attribute holds. Then
-/// numbers and booleans are compared with the parsed text, and patterns look at the text that lists of values show.
+/// The condition that a value must satisfy. A value of another type than the literal's never matches, regardless of the
+/// operator, unless the literal is a string, as dashboard variables always are. Then numbers and booleans are compared with
+/// the parsed string, and patterns match the text that tag value lists show.
 #[derive(Clone, Debug)]
 pub(crate) enum Matcher {
     /// Compare with a literal; never nil, never a list, never a regex operator.
@@ -24,7 +24,7 @@ pub(crate) enum Matcher {
     NotRegex(regex::Regex),
 }
 
-/// Ids of one kind are of one length and often begin alike: their last byte tells most of them apart without a call.
+/// Ids share their length and often a prefix, so comparing the last byte first avoids most calls of `memcmp`.
 #[inline]
 fn is_same(text: &[u8], literal: &[u8]) -> bool {
     text.len() == literal.len() && text.last() == literal.last() && text == literal
@@ -151,8 +151,8 @@ impl Matcher {
         }
     }
 
-    /// The values of which one must be there for the matcher to accept anything, if it is an equality. `any_type`: the values
-    /// may be no texts though the literals are.
+    /// For an equality, the values of which a chunk must contain one to match. `any_type`: string literals may also match
+    /// values of other types.
     pub(crate) fn wanted(&self, any_type: bool) -> Option<Vec<Static>> {
         let texts: Vec<&str> = match self {
             Matcher::Compare(CompareOp::Eq, Static::Str(text)) => vec![text],
@@ -169,7 +169,7 @@ impl Matcher {
     }
 }
 
-/// The number that a text is.
+/// Parses a string as a number.
 fn number(text: &str) -> Option<Static> {
     // `inf` and `nan` are words here.
     let (first, last) = (text.as_bytes().first()?, text.as_bytes().last()?);

@@ -6,7 +6,7 @@
 //! [`expr`], metrics functions in [`metrics`].
 //!
 //! Invariants: no recursion deeper than [`limits::DEPTH_MAX`] and no tree higher, whatever the text; a tree handed
-//! out satisfies the promises of [`crate::ast`].
+//! out satisfies the invariants of [`crate::ast`].
 
 mod expr;
 mod metrics;
@@ -44,7 +44,7 @@ pub(crate) fn parse_field(text: &str) -> Result<Field> {
     Ok(field)
 }
 
-/// Parses the tokens of an expression as it stands inside `{ }`. The last token must be [`Tok::End`].
+/// Parses the tokens of an expression as written inside `{ }`. The last token must be [`Tok::End`].
 pub(crate) fn parse_expr_tokens(text: &str, tokens: &[Token<'_>]) -> Result<Expr> {
     let mut parser = Parser::new(text, tokens);
     let expr = parser.expr()?;
@@ -299,7 +299,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         Ok(fields)
     }
 
-    /// Stages separated by `|`, up to something that is no stage.
+    /// Stages separated by `|`, up to the first token that starts no stage.
     fn pipe(&mut self) -> Result<(Vec<Stage>, Tail)> {
         let mut stages = Vec::new();
         loop {
@@ -468,7 +468,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         }
     }
 
-    /// None if it is nothing that metrics are combined with.
+    /// None if the node cannot be an operand of metrics arithmetic.
     fn metrics_operand(&self, at: usize, node: Node) -> Result<Option<MetricsExpr>> {
         Ok(match node {
             Node::Metrics(metrics) => Some(metrics),
@@ -688,7 +688,7 @@ fn spanset_op(sym: Sym) -> Option<SpansetOp> {
     Some(SpansetOp::Structural(relation, flavour))
 }
 
-/// Rank of `sym` as an operator outside `{ }`; None if it is none there.
+/// Rank of `sym` as an operator outside `{ }`; None if it is not an operator there.
 fn pipeline_rank(sym: Sym) -> Option<u8> {
     if let Some(op) = spanset_op(sym) {
         return Some(op.rank());

@@ -1,10 +1,10 @@
 //! Translates regular expressions from Tempo's (Go's RE2) syntax to that of the `regex` crate.
 //!
-//! Tempo's are Go's, with `.` for every character, line ends too: a stack trace has many lines. Most of both is the
-//! same and stays as it is. These constructs the crate would reject or interpret differently:
-//! - a brace that is no repetition is a brace, as in `/users/{id}`;
-//! - `\d`, `\w`, `\s` and `\b` are about ASCII; `\<` and `\>` are signs; `\Q` to `\E` is text;
-//! - inside of `[ ]` an opening bracket, `&&` and `~~` are signs, and `-` is one behind a class, as in `[\w-.]`.
+//! As in Tempo, `.` also matches newlines, because a stack trace has many lines. Most syntax is the same in both. The crate
+//! would reject these constructs or interpret them differently:
+//! - a brace that is not a repetition is a literal, as in `/users/{id}`;
+//! - `\d`, `\w`, `\s` and `\b` are ASCII-only; `\<` and `\>` are literals; `\Q` to `\E` is literal text;
+//! - inside `[ ]`, an opening bracket, `&&` and `~~` are literals, and so is `-` after a class, as in `[\w-.]`.
 
 use regex_syntax::escape;
 
@@ -84,7 +84,7 @@ fn escaped(signs: &[char], in_class: bool) -> (usize, String) {
             let text: String = quoted[..len.unwrap_or(quoted.len())].iter().collect();
             return (len.map_or(signs.len(), |len| len + 4), escape(&text));
         }
-        // The name or number in braces is theirs.
+        // The name or number in braces belongs to the escape.
         Some('p' | 'P' | 'x') if signs.get(2) == Some(&'{') => {
             let end = signs.iter().position(|sign| *sign == '}');
             return as_written(signs, end.map_or(signs.len(), |end| end + 1));

@@ -84,7 +84,7 @@ pub fn pick_spans(pick: &SpanPick, chunk: &dyn Chunk, budget: &Budget) -> Result
     Ok(kept.iter().collect())
 }
 
-/// Parents stand before children in the tree's order, so one pass carries down how far the nearest match is.
+/// Parents come before children in the tree's order, so one pass carries down how far the nearest match is.
 fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) {
     const FAR: u32 = u32::MAX;
     let mut distance = vec![FAR; matched.len()];

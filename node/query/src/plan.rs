@@ -1,4 +1,4 @@
-//! From a checked query to what the engine runs.
+//! The query planner: compiles a checked query for the engine.
 //!
 //! A plan numbers the span filters of a query ([`Plan::leaves`], evaluated column by column) and the expressions that
 //! need a look at each span ([`Plan::programs`]), and keeps the stages as a tree over those numbers. It is made once and
@@ -20,7 +20,7 @@ use crate::predicate::{self, Predicate, expr_fields};
 use crate::source::{Chunk, TimeRange};
 use crate::value::{CompareOp, Static};
 
-/// What a search asks beside its query.
+/// The parameters of a search besides its query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchRequest {
     /// Only traces with a span that overlaps it. Such a trace is then looked at whole.
@@ -90,7 +90,7 @@ pub(crate) enum Scalar {
     /// Index of the program (none for `count`) and the label of the value.
     Aggregate(Aggregate, Option<usize>, String),
     Arith(ArithOp, Box<Scalar>, Box<Scalar>),
-    /// What it runs over, the value of that, and the label of the value.
+    /// The input steps, the scalar computed from them, and its label.
     Pipeline(Vec<Step>, Box<Scalar>, String),
 }
 
@@ -124,7 +124,7 @@ impl Plan {
     fn steps(&mut self, pipeline: &Pipeline) -> Result<Vec<Step>> {
         let mut steps = Vec::new();
         if !matches!(pipeline.stages.first(), Some(Stage::Spanset(_))) {
-            // Said aloud, so that the traces it sees are candidates.
+            // The implicit `{ }` becomes a filter, so that its traces are candidates.
             steps.push(Step::Spanset(self.leaf(None)?));
         }
         for stage in &pipeline.stages {
@@ -133,7 +133,7 @@ impl Plan {
         Ok(steps)
     }
 
-    /// None for stages that only say what to show.
+    /// None for stages that only select result fields.
     fn step(&mut self, stage: &Stage) -> Result<Option<Step>> {
         Ok(Some(match stage {
             Stage::Spanset(expr) => Step::Spanset(self.spanset(expr)?),
@@ -196,7 +196,7 @@ impl Plan {
         }
     }
 
-    /// Whether the first step is about how spans stand to each other.
+    /// Whether the first step has a structural operator.
     pub(crate) fn asks_for_relations(&self) -> bool {
         fn of(step: &SpansetStep) -> bool {
             match step {
@@ -278,9 +278,9 @@ impl SearchPlan {
         }
         let pipeline = match &query.body {
             Body::Search(pipeline) => pipeline,
-            Body::Metrics(metrics) => metrics
-                .single_pipeline()
-                .ok_or_else(|| Error::invalid("metrics maths cannot be searched; ask for one of its operands"))?,
+            Body::Metrics(metrics) => metrics.single_pipeline().ok_or_else(|| {
+                Error::invalid("arithmetic between metrics cannot be searched; query one of its operands")
+            })?,
         };
         let plan = Plan::new(pipeline)?;
         let mut shown = Vec::new();
@@ -314,7 +314,7 @@ impl SearchPlan {
         &self.text
     }
 
-    /// What was asked beside the query.
+    /// The parameters of the search.
     pub fn request(&self) -> &SearchRequest {
         &self.request
     }
@@ -329,7 +329,7 @@ impl SearchPlan {
     /// row group is fetched. `has_split`: whether the chunk holds parts of traces that are also elsewhere.
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
         let range = chunk.time_range();
-        // A trace that stands whole in the chunk starts no earlier than its first span.
+        // A trace that is complete in the chunk starts no earlier than its first span.
         let is_behind =
             |after: Place| self.order == Order::Slowest || range.start_unix_nanos <= after.start_unix_nanos();
         (range.overlaps(&self.request.window) && self.request.after.is_none_or(is_behind) && self.plan.may_match(chunk))
@@ -344,7 +344,7 @@ impl SearchPlan {
         predicate::only_trace(leaf)
     }
 
-    /// What the plan will do, for people.
+    /// The plan as human-readable text.
     pub fn explain(&self) -> String {
         explain::explain(self)
     }

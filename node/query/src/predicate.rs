@@ -33,8 +33,8 @@ pub(crate) enum Predicate {
     Exists(Field),
     /// The span names no parent.
     NamesNoParent,
-    /// The span names no parent and has none in the tree. Taken as known of a span without its trace, which is wrong
-    /// only for a server span that names no parent, shares its client's id and lies elsewhere: see [`model::tree`].
+    /// The span names no parent and has none in the tree. Decided without the rest of the trace, which is wrong only for a
+    /// server span without a parent id whose client span, with the same id, is in another chunk: see [`model::tree`].
     IsRoot,
     /// Anything else, span by span.
     PerSpan(Program),

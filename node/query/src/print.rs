@@ -1,4 +1,4 @@
-//! Trees back to text. Parsing the text gives the same tree, so plans, labels and caches can use it as the tree's name.
+//! Prints an AST as TraceQL. Parsing the text gives the same tree, so plans, labels and caches can use it as the tree's name.
 //!
 //! Brackets are printed only where the tree needs them, with one exception: an `||` directly below an `&&` (or the reverse)
 //! gets them although the language gives both the same rank, because people read them otherwise.
@@ -47,7 +47,7 @@ impl ArithOp {
         }
     }
 
-    /// Ranks the left and the right operand must have to stand without brackets.
+    /// Ranks the left and the right operand must have to be printed without brackets.
     fn operand_ranks(self) -> (u8, u8) {
         match self {
             ArithOp::Pow => (rank::POW + 1, rank::POW),

@@ -43,7 +43,7 @@ impl RowSet {
         &self.words
     }
 
-    /// Rows for which `keep` says yes, 64 at a time.
+    /// Rows for which `keep` returns true, 64 at a time.
     pub(crate) fn from_fn(rows: usize, keep: impl Fn(usize) -> bool) -> RowSet {
         let mut set = RowSet::empty(rows);
         for (w, word) in set.words.iter_mut().enumerate() {
@@ -57,7 +57,7 @@ impl RowSet {
         set
     }
 
-    /// Rows of `within` for which `keep` says yes; asked of those alone.
+    /// Rows of `within` for which `keep` returns true; it is called only for those rows.
     pub(crate) fn from_fn_within(within: &RowSet, keep: impl Fn(usize) -> bool) -> RowSet {
         let mut set = RowSet::empty(within.rows);
         let rows = within.iter().filter(|row| keep(*row as usize));

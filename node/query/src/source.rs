@@ -53,28 +53,27 @@ pub struct TraceRows<'a> {
     pub ordinals: &'a [u32],
     /// Trace id by ordinal; each id once.
     pub ids: &'a [TraceId],
-    /// Whether the rows of a trace stand together and ordinals ascend with the rows. Mostly the chunk then has a
+    /// Whether the rows of a trace are contiguous and ordinals ascend with the rows. The chunk then usually has a
     /// [`Chunk::preorder`].
     pub in_preorder: bool,
 }
 
-/// Shape of the trees of a chunk that stands in depth-first order.
+/// The tree structure of a chunk whose rows are in depth-first order.
 ///
-/// [`model::tree`] assigns the parents. Spans whose parent is not in the trace, and the earliest span of every cycle,
-/// stand at distance 0. Siblings, roots and orphans stand by start, then span id. (The same rule as the block
-/// writer's.)
+/// [`model::tree`] assigns the parents. Spans whose parent is not in the trace, and the earliest span of every cycle, have
+/// distance 0. Siblings, roots and orphans are sorted by start, then span id, as by the block writer.
 #[derive(Clone, Copy, Debug)]
 pub struct Preorder<'a> {
-    /// Per row: how many rows behind it are below it.
+    /// Per row: the number of its descendants, which directly follow it.
     pub descendants: &'a [u32],
-    /// Per row: how many rows before it its parent stands; 0 for roots and orphans.
+    /// Per row: the distance in rows back to its parent; 0 for roots and orphans.
     pub parent_distance: &'a [u32],
 }
 
 /// A column's distinct values.
 #[derive(Clone, Copy, Debug)]
 pub enum Distinct<'a> {
-    /// Themselves.
+    /// The values.
     Values(DictView<'a>),
     /// Ranges that hold them, with first and last.
     Ranges(&'a [(i64, i64)]),
@@ -85,17 +84,17 @@ pub enum Distinct<'a> {
 pub struct Expected {
     /// Columns, perhaps some twice.
     pub columns: Vec<ColumnRef>,
-    /// Whether [`Chunk::traces`] or [`Chunk::trace_starts`] is.
+    /// Whether [`Chunk::traces`] or [`Chunk::trace_starts`] will be read.
     pub traces: bool,
-    /// Whether [`Chunk::preorder`] is.
+    /// Whether [`Chunk::preorder`] will be read.
     pub structure: bool,
-    /// Whether [`Chunk::start_seconds`] is.
+    /// Whether [`Chunk::start_seconds`] will be read.
     pub seconds: bool,
 }
 
 /// One head table or one row group.
 ///
-/// Errors of all methods: [`crate::Error::Source`] when bytes cannot be had or are wrong.
+/// Errors of all methods: [`crate::Error::Source`] when bytes are unavailable or corrupt.
 pub trait Chunk: Send + Sync {
     /// Number of spans.
     fn row_count(&self) -> usize;
@@ -113,8 +112,8 @@ pub trait Chunk: Send + Sync {
         false
     }
 
-    /// Says what will be asked for next, so that storage which is far away can fetch it in one go. A hint: it may be
-    /// ignored, more may be asked for, and less.
+    /// A prefetch hint: announces the next reads, so that remote storage can fetch them in one round. Storage may ignore it,
+    /// and the actual reads may differ.
     fn expect(&self, expected: &Expected) -> Result<()> {
         let _ = expected;
         Ok(())
@@ -123,14 +122,14 @@ pub trait Chunk: Send + Sync {
     /// Which trace each row belongs to.
     fn traces(&self) -> Result<TraceRows<'_>>;
 
-    /// The shape of the trees; None unless [`TraceRows::in_preorder`], and where the rows stand by another rule than today's:
-    /// then trees are built from ids.
+    /// The tree structure; None unless [`TraceRows::in_preorder`], and for rows ordered by an earlier rule. Trees are then
+    /// built from ids.
     fn preorder(&self) -> Result<Option<Preorder<'_>>> {
         Ok(None)
     }
 
     /// By trace ordinal the earliest start of the trace's spans here, or an even earlier one elsewhere if the trace has
-    /// spans elsewhere. None where storage does not know; then it is worked out from the starts.
+    /// spans elsewhere. None where storage does not know; then it is computed from the starts.
     fn trace_starts(&self) -> Result<Option<Cow<'_, [u64]>>> {
         Ok(None)
     }
@@ -143,7 +142,7 @@ pub trait Chunk: Send + Sync {
     /// Classifies all rows by the verdicts of `judge` on their values, one verdict for each. Rows without a value are
     /// not kept, nor are they unsure. Only rows of `wanted` matter, a bit each as in the answer.
     ///
-    /// None where storage has the column in memory or has to spell it out anyway, and where a row may have several values.
+    /// None where storage has the column in memory or has to decode it anyway, and where a row may have several values.
     fn sort_rows(
         &self,
         column: &ColumnRef,
@@ -168,8 +167,8 @@ pub trait Chunk: Send + Sync {
         self.columns(column)
     }
 
-    /// Like [`Chunk::columns`], but only the values at `rows` (ascending, no repeats) will be looked at: what is answered
-    /// for other rows does not matter. Storage that decodes page by page overrides this.
+    /// Like [`Chunk::columns`], but only the values at `rows` (ascending, no repeats) will be used; those of other rows may
+    /// be arbitrary. Storage that decodes page by page overrides this.
     fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
         let _ = rows;
         self.columns(column)

@@ -151,7 +151,7 @@ impl TagNames {
         }
     }
 
-    /// Whether adding this name would change nothing: it is there, or there is no room for it and that is known.
+    /// Whether adding this name would change nothing: it is present, or it does not fit and the list is already marked as cut.
     fn is_settled(&self, scope: Scope, name: &str) -> bool {
         self.scopes.get(&scope).is_some_and(|names| {
             let place = names.binary_search_by(|known| (**known).cmp(name));
@@ -208,7 +208,7 @@ fn missing(known: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
     let mut rest = known;
     let is_missing = |name: &&Arc<str>| loop {
         match rest.split_first() {
-            // The same text mostly lies in the same place.
+            // Equal names usually share one allocation.
             Some((first, _)) if Arc::ptr_eq(first, name) => return false,
             Some((first, others)) => match first.cmp(name) {
                 std::cmp::Ordering::Less => rest = others,
@@ -299,7 +299,7 @@ pub struct TagValues {
     ceiling: Option<(u8, Box<[u8]>)>,
 }
 
-/// The place of `string` in [`KINDS`].
+/// The index of `string` in [`KINDS`].
 const STRING: u8 = 5;
 /// Types as Tempo names them, ascending.
 const KINDS: [&str; 6] = ["bool", "duration", "float", "int", "keyword", "string"];
@@ -325,9 +325,9 @@ fn kind_of(value: &Static) -> Option<&'static str> {
     })
 }
 
-/// Values that wait to be sorted: no fewer than so many, unless somebody asks.
+/// Pending values are sorted in batches of at least this size, or when they are read.
 const SORTED_AT_ONCE: usize = 4096;
-/// Memory of the collections that wait to be brought in; nothing else may need them any more.
+/// Memory limit of the collections that wait to be merged; this one may hold their last reference.
 const OTHERS_BYTES_MAX: usize = 32 << 20;
 
 impl TagValues {
@@ -383,7 +383,7 @@ impl TagValues {
         }
     }
 
-    /// Whether a value found no room before that is not larger.
+    /// Whether the value is at or above the ceiling.
     fn is_beyond(&self, kind: u8, text: &[u8]) -> bool {
         let ceiling = self.ceiling.as_ref();
         ceiling.is_some_and(|(known, highest)| (kind, text) >= (*known, highest))
@@ -422,7 +422,7 @@ impl TagValues {
         self.merge_sorted(Arc::new(other));
     }
 
-    /// The same if nothing waits there.
+    /// Merges a collection that has no pending values.
     fn merge_sorted(&mut self, other: Arc<TagValues>) {
         if other.sorted.is_empty() && !other.is_cut {
             return;
@@ -479,7 +479,7 @@ impl TagValues {
         self.take_smallest(merge, count, bytes);
     }
 
-    /// Has the first of these values, which ascend, as far as there is room: of no more than `count` and `bytes` of text.
+    /// Keeps the smallest of these ascending values that fit. `count` and `bytes` are upper bounds of the input.
     fn take_smallest<'a>(&mut self, values: impl Iterator<Item = (Entry, &'a [u8])>, count: usize, bytes: usize) {
         let mut kept = Vec::with_capacity(count);
         let mut texts = Vec::with_capacity(bytes.min(limits::TAG_VALUES_BYTES_MAX));

@@ -64,7 +64,7 @@ pub enum SpanKind {
     Client = 3,
     /// Sends a message.
     Producer = 4,
-    /// Takes a message.
+    /// Receives a message.
     Consumer = 5,
 }
 
@@ -413,7 +413,7 @@ fn with_fraction(whole: u64, rest: u64, unit: u64) -> String {
     format!("{whole}.{}", fraction.trim_end_matches('0'))
 }
 
-/// The text, or as much of it as answers have that are about many spans.
+/// The text, truncated as in search and metrics answers.
 pub fn shown_text(text: &str) -> Cow<'_, str> {
     if text.len() <= limits::SHOWN_BYTES_MAX {
         return Cow::Borrowed(text);

@@ -1,7 +1,7 @@
 //! Access control settings: grants, each with the proof that it asks for.
 //!
 //! Owns [`AccessSettings`]; JWT issuers are in [`issuer`]. Settings hold digests of tokens, never tokens. Like limits,
-//! this section is read again while the node runs. Grants are enforced by the server (`server::access`).
+//! this section is reloaded while the node runs. Grants are enforced by the server (`server::access`).
 
 mod issuer;
 
@@ -20,7 +20,7 @@ pub use issuer::{IssuerSettings, JwtProof};
 
 /// A ConfigMap has room for no more.
 const GRANTS_MAX: usize = 5_000;
-/// Digests per grant: the token in use, the one before it, and some for clients that are changed one by one.
+/// Digests per grant: the token in use, the one before it, and spares for a gradual rotation.
 const DIGESTS_MAX: usize = 16;
 const TENANTS_MAX: usize = 1_000;
 /// Names are labels of metrics.
@@ -71,7 +71,7 @@ named! { Role { Write = "write", Read = "read", Metrics = "metrics", Admin = "ad
 pub struct TokenDigest(pub [u8; 32]);
 
 section! {
-    /// Access control for writes and queries. This section is read again while the node runs.
+    /// Access control for writes and queries. This section is reloaded while the node runs.
     pub struct AccessSettings {
         /// `required`, `observe` (all requests are served; those that would be refused are counted and logged) or
         /// `open`.
@@ -115,7 +115,7 @@ section! {
         /// For requests without a credential. There may be one such grant.
         #[serde(skip_serializing_if = "is_false")]
         anonymous: bool = false,
-        /// When the grant ends, as in `2026-12-31T00:00:00Z`. Absent: never.
+        /// When the grant expires, as in `2026-12-31T00:00:00Z`. Absent: never.
         #[serde(skip_serializing_if = "Option::is_none")]
         expires: Option<Timestamp> = None,
         /// The tenants it is for, `*` for all. None without multitenancy.
@@ -178,8 +178,8 @@ impl<'de> Deserialize<'de> for TokenDigest {
 }
 
 impl AccessSettings {
-    /// A hash by which the author of these settings knows whether a node has them in force. Of a file with keys only
-    /// the name counts: its folder is the node's own business.
+    /// A hash that lets the operator check whether a node has applied these settings. Only the name of a key file is hashed,
+    /// because its folder differs between nodes.
     pub fn hash(&self) -> String {
         let mut settings = self.clone();
         let issuers = settings.issuers.values_mut();
@@ -207,7 +207,7 @@ impl AccessSettings {
                 }
                 issuer.check(problems);
                 if let Some(other) = issuers.insert(&issuer.issuer, name) {
-                    problems.add("issuer", format!("is also that of {other:?}"));
+                    problems.add("issuer", format!("is also the issuer of {other:?}"));
                 }
             });
         }
@@ -233,17 +233,14 @@ impl AccessSettings {
                 }
                 for digest in &grant.token_sha256 {
                     if let Some(other) = digests.insert(digest, &grant.name) {
-                        let message = format!("the digest {}… also stands in grant {other:?}", digest.short());
+                        let message = format!("the digest {}… is also in grant {other:?}", digest.short());
                         problems.add("token_sha256", message);
                     }
                 }
                 if grant.anonymous
                     && let Some(other) = anonymous.replace(&grant.name)
                 {
-                    problems.add(
-                        "anonymous",
-                        format!("grant {other:?} is for requests without a credential already"),
-                    );
+                    problems.add("anonymous", format!("grant {other:?} is already the anonymous grant"));
                 }
             });
         }
@@ -271,7 +268,7 @@ impl Grant {
         if self.token_sha256.iter().any(of_nothing) {
             problems.add(
                 "token_sha256",
-                "is the digest of an empty text: was the variable with the token set?",
+                "is the digest of an empty string: was the variable with the token set?",
             );
         }
         if let Some(CertificateProof { dns, uri }) = &self.certificate {
@@ -476,8 +473,8 @@ mod tests {
             wrong(false, &grants),
             [
                 "access.grants.1.name: \"a\" is also the name of grant 0",
-                "access.grants.1.token_sha256: the digest 11111111… also stands in grant \"a\"",
-                "access.grants.3.anonymous: grant \"c\" is for requests without a credential already",
+                "access.grants.1.token_sha256: the digest 11111111… is also in grant \"a\"",
+                "access.grants.3.anonymous: grant \"c\" is already the anonymous grant",
             ]
         );
     }

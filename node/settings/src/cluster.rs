@@ -1,4 +1,4 @@
-//! The other nodes: how they are found, how they know each other, how many copies of a shard they keep.
+//! Cluster settings: peer discovery, peer authentication and the replication factor.
 //!
 //! Owns [`ClusterSettings`] and [`PeerTlsSettings`]. A node without `listen.peer` is alone and needs none of this.
 
@@ -17,36 +17,35 @@ const JOIN_MAX: usize = 64;
 section! {
     /// Clustering. The same file may serve all nodes: per-node values come by flag or environment.
     pub struct ClusterSettings {
-        /// Peer addresses (`host:port`) of nodes that are in the cluster, asked in turn by a node whose disk is empty. None:
-        /// an empty disk founds a cluster of its own. Its own address may be among them.
+        /// Peer addresses (`host:port`) of cluster members, which a node with an empty disk tries in turn. Empty: such a node
+        /// founds a new cluster. The node's own address may be among them.
         join: Vec<String> = Vec::new(),
-        /// Among nodes that share the same addresses to join, the name of the one that founds the cluster, once: where
-        /// the bucket belongs to a cluster already it joins like the others. Absent: no founder; a node with addresses
-        /// only joins.
+        /// The name of the one node that founds the cluster, among nodes that share the same `join` addresses. If the bucket
+        /// already belongs to a cluster, that node joins like the others. Absent: a node with addresses only joins.
         #[serde(skip_serializing_if = "Option::is_none")]
         founder: Option<String> = None,
-        /// All disks of the cluster that the bucket belongs to are lost: a founder with an empty one rebuilds it from
-        /// the bucket, unless a node of it answers at an address to join. Matters to an empty disk alone.
+        /// For when all disks of the bucket's cluster are lost: a founder with an empty disk rebuilds the cluster from the
+        /// bucket, unless a member answers at a `join` address. Ignored unless the disk is empty.
         rebuild: bool = false,
-        /// With `rebuild`: do without the copy of the catalog in the bucket, where it is damaged or gone. Spans of blocks that
-        /// were merged shortly before the end are counted twice.
+        /// With `rebuild`: ignore the catalog checkpoint in the bucket, if it is damaged or gone. Spans of blocks that were
+        /// merged shortly before the loss are counted twice.
         rebuild_without_root: bool = false,
-        /// Prefix in the same bucket whose blocks a cluster begins with that is founded now: they are copied, and the cluster
-        /// that they belong to goes on undisturbed. Matters to an empty disk alone.
+        /// A prefix in the same bucket whose blocks a newly founded cluster copies. The source cluster is not affected.
+        /// Ignored unless the disk is empty.
         #[serde(skip_serializing_if = "Option::is_none")]
         restore_from: Option<String> = None,
         /// The node's display name, such as its pod's name. Absent: its id.
         #[serde(skip_serializing_if = "Option::is_none")]
         name: Option<String> = None,
-        /// Where it is. Copies of a shard and voters of the ring are spread over zones.
+        /// The node's failure domain. Copies of a shard and voters of the ring are spread over zones.
         zone: String = String::new(),
         /// Where peers reach it, `host:port`. Absent: `listen.peer`, which must then name one address.
         #[serde(skip_serializing_if = "Option::is_none")]
         advertise: Option<String> = None,
-        /// Copies of every shard: 1, 3 or 5. With fewer nodes there are as many as make sense, and more once nodes join.
+        /// Copies of every shard: 1, 3 or 5. A smaller cluster keeps fewer until more nodes join.
         replicas: u32 = 3,
-        /// Members that agree on the ring: 1, 3, 5 or 7; with fewer nodes as many as make sense. The ring's leader goes by its
-        /// own. Absent: 3, from 9 nodes on 5.
+        /// Voters of the ring: 1, 3, 5 or 7; fewer in a smaller cluster. The value of the ring's leader applies. Absent: 3,
+        /// or 5 from 9 nodes on.
         #[serde(skip_serializing_if = "Option::is_none")]
         voters: Option<u32> = None,
         /// Timeout for a peer's connection and handshake.
@@ -61,13 +60,13 @@ section! {
 }
 
 section! {
-    /// Certificates between nodes: TLS 1.3, both sides show one. The files are read again when they change.
+    /// Mutual TLS 1.3 between nodes. The files are reloaded when they change.
     pub struct PeerTlsSettings {
         /// PEM: this node's certificate and any intermediate certificates.
         certificate_file: PathBuf = PathBuf::new(),
         /// PEM: its key.
         key_file: PathBuf = PathBuf::new(),
-        /// PEM: authorities that sign peers. Several while one replaces another.
+        /// PEM: the CAs of peers. Several during a rotation.
         ca_file: PathBuf = PathBuf::new(),
         /// The DNS name that the certificate of every peer must be for.
         peer_name: String = String::from("peers.vivace.internal"),
@@ -119,7 +118,7 @@ impl ClusterSettings {
         if let Some(source) = self.restore_from.as_ref().filter(|source| !is_prefix(source)) {
             problems.add(
                 "restore_from",
-                format!("{source:?} is no prefix: write it like storage.prefix"),
+                format!("{source:?} is not a valid prefix: write it like storage.prefix"),
             );
         }
         problems.between(
@@ -146,7 +145,7 @@ impl ClusterSettings {
             Some(peer) if self.plaintext && !peer.ip().is_loopback() => {
                 problems.add(
                     "plaintext",
-                    format!("is for loopback addresses alone, and {peer} is none"),
+                    format!("is only for loopback addresses, and {peer} is not one"),
                 );
             }
             Some(peer) if self.advertise.is_none() && peer.ip().is_unspecified() => {

@@ -1,6 +1,6 @@
 //! From a file to checked settings.
 //!
-//! Three steps, each of which reports what it can see: [`parse`] reads the text and runs [`NodeSettings::validate`],
+//! Three steps, each of which reports its own problems: [`parse`] reads the text and runs [`NodeSettings::validate`],
 //! [`check_secret_files`] looks at the files that hold secrets, [`load`] does both for a path, [`read`] only the first.
 //!
 //! A file is UTF-8, or begins with a byte order mark that says otherwise: Windows PowerShell's `>` writes UTF-16.
@@ -35,12 +35,12 @@ pub fn load(path: &Path) -> Result<NodeSettings, SettingsError> {
     Ok(settings)
 }
 
-/// Reads and validates, for callers that do not need every secret file: one that is missing is none of their problems.
+/// Reads and validates, for callers that do not need every secret file: a missing one is not an error.
 pub fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
     parse(&read_text(path)?)
 }
 
-/// The text of a file as people save it: UTF-8, or as its byte order mark says.
+/// Reads a text file as UTF-8, or in the encoding of its byte order mark.
 pub fn read_text(path: &Path) -> Result<String, SettingsError> {
     let failed = |source| SettingsError::Read {
         path: path.to_owned(),
@@ -67,21 +67,24 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     let text = bytes.get(mark..).unwrap_or_default();
     if let Some(decoded) = encoding.decode_without_bom_handling_and_without_replacement(text) {
-        // No YAML has a zero in it; every other byte of plain text in UTF-16 is one.
+        // YAML never contains a zero byte, but in UTF-16 every second byte of ASCII text is zero.
         return match decoded.contains('\0') {
             false => Ok(decoded.into_owned()),
-            true => Err("is no text, or UTF-16 without a byte order mark: save it as UTF-8".to_owned()),
+            true => Err("is not text, or is UTF-16 without a byte order mark: save it as UTF-8".to_owned()),
         };
     }
     if encoding != UTF_8 {
-        return Err(format!("begins as {} and is none: save it as UTF-8", encoding.name()));
+        return Err(format!(
+            "has the byte order mark of {} but is not valid in that encoding: save it as UTF-8",
+            encoding.name()
+        ));
     }
     let intact = std::str::from_utf8(text).map_or_else(|error| error.valid_up_to(), str::len);
     let line = text.iter().take(intact).filter(|byte| **byte == b'\n').count() + 1;
     Err(format!("line {line} is not UTF-8: save the file as UTF-8"))
 }
 
-/// Every secret file must exist, be a file with something in it, and not be readable by everyone.
+/// Every secret file must exist, be a non-empty regular file, and not be world-readable.
 pub fn check_secret_files(settings: &NodeSettings) -> Result<(), SettingsError> {
     let mut problems = Problems::default();
     for (field, path) in settings

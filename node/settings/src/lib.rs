@@ -56,7 +56,7 @@ use storage::StorageSettings;
 section! {
     /// All settings of one node.
     pub struct NodeSettings {
-        /// Who this node is and where its disk is.
+        /// The cluster's name and the data directory.
         node: IdentitySettings = IdentitySettings::default(),
         /// Addresses and connection limits.
         listen: ListenSettings = ListenSettings::default(),
@@ -65,14 +65,14 @@ section! {
         receivers: ReceiverSettings = ReceiverSettings::default(),
         /// The other nodes.
         cluster: ClusterSettings = ClusterSettings::default(),
-        /// Who owns a span.
+        /// Multitenancy.
         tenancy: TenancySettings = TenancySettings::default(),
-        /// Who may send and ask. Absent: everybody who reaches the ports.
+        /// Access control. Absent: any client that reaches the ports may write and read.
         #[serde(skip_serializing_if = "Option::is_none")]
         access: Option<AccessSettings> = None,
         /// The object store.
         storage: StorageSettings = StorageSettings::default(),
-        /// What a tenant may do.
+        /// Limits per tenant.
         limits: LimitSettings = LimitSettings::default(),
         /// Metrics from spans.
         #[serde(skip_serializing_if = "SpanMetricsSettings::is_default")]
@@ -91,7 +91,7 @@ section! {
         retention: RetentionSettings = RetentionSettings::default(),
         /// Queries.
         query: QuerySettings = QuerySettings::default(),
-        /// Budgets of memory. What is absent follows from the memory that there is: [`memory::Budgets`].
+        /// Memory budgets. An absent one is a share of the available memory: [`memory::Budgets`].
         memory: MemorySettings = MemorySettings::default(),
         /// Log lines.
         log: LogSettings = LogSettings::default(),
@@ -99,7 +99,7 @@ section! {
 }
 
 impl NodeSettings {
-    /// Checks every rule that needs no disk and no network, and reports all that is wrong at once.
+    /// Checks every rule that needs no disk and no network, and reports all problems at once.
     pub fn validate(&self) -> Result<(), SettingsError> {
         let mut problems = Problems::default();
         // Destructured without `..`: a new section does not compile until it is checked here.

@@ -1,4 +1,4 @@
-//! The life of a block: when a head is cut, how blocks are merged, when they go.
+//! Settings of flush, compaction and retention.
 //!
 //! Owns [`FlushSettings`], [`CompactionSettings`] and [`RetentionSettings`]. How long a tenant's spans are kept is a
 //! limit of the tenant ([`crate::limits::Limits`]); here are the safeguards that hold for all.
@@ -21,7 +21,7 @@ section! {
 section! {
     /// Merging small blocks into large ones.
     pub struct CompactionSettings {
-        /// Off leaves blocks as they were flushed; queries stay right and become slower.
+        /// If false, blocks stay as they were flushed; queries stay correct but become slower.
         enabled: bool = true,
         /// Merges that run at once on this node. Fewer do where memory is short and `job_memory` is absent.
         jobs_max: u32 = 2,
@@ -45,16 +45,16 @@ section! {
     pub struct RetentionSettings {
         /// Time between leaving the catalog and being deleted from the object store; longer than the longest query.
         delete_grace: Period = Period::hours(1),
-        /// How often blocks past their time are looked for.
+        /// How often expired blocks are looked for.
         interval: Period = Period::minutes(10),
-        /// A wall clock that moved more than this against the monotonic clock stops deletion until the node restarts; one that
-        /// differs from the cluster's time by more, until it does not.
+        /// Largest tolerated clock error. A larger jump of the wall clock against the monotonic clock stops deletion until
+        /// the node restarts; a larger offset from the cluster's time stops it until the offset is gone.
         clock_jump_max: Period = Period::minutes(10),
         /// Blocks that one run may drop; the rest waits for the next run.
         drops_per_run_max: u32 = 1_000,
-        /// Where more than a fifth of a tenant's blocks is past its time at once, because its retention was shortened or a
-        /// clock is wrong, they are kept for this long, and `/status` says so. 0: they go at once. Not for a retention of
-        /// an hour, the shortest there is, which is how a tenant is deleted.
+        /// Delay before deletion when more than a fifth of a tenant's blocks expires at once, because its retention was
+        /// shortened or a clock is wrong; `/status` reports it. 0: no delay. Does not apply to the minimum retention of an
+        /// hour, which is how a tenant is deleted.
         large_drop_wait: Period = Period::hours(24),
         /// An object that no catalog record names is deleted when it is older than this.
         orphan_age: Period = Period::hours(24),
@@ -77,7 +77,7 @@ impl FlushSettings {
 impl CompactionSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         if self.jobs_max == 0 {
-            problems.add("jobs_max", "must be at least 1; to stop merging say enabled: false");
+            problems.add("jobs_max", "must be at least 1; to stop merging set enabled: false");
         }
         if self.input_blocks_max < 2 {
             problems.add("input_blocks_max", "must be at least 2");

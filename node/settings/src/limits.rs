@@ -1,7 +1,7 @@
-//! What one tenant may do, with defaults for all and exceptions for some.
+//! Limits per tenant: defaults and overrides.
 //!
-//! Owns [`Limits`], [`LimitsPatch`] and [`LimitSettings`]. Sources: Tempo's defaults where users know them, else the
-//! resource table of the reliability notes. Not here: what protects the node whoever asks (listen, memory, wal).
+//! Owns [`Limits`], [`LimitsPatch`] and [`LimitSettings`]. Defaults follow Tempo's where users know them. Not here: limits
+//! that protect the node regardless of the tenant (listen, memory, wal).
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
 use crate::section::{limits, named, section};
 
-/// The shortest that spans are kept. A slip of the unit ("14s" for "14d") would delete everything; less than an hour is more than
-/// compaction can honour.
+/// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
+/// hour.
 pub const RETENTION_MIN: Period = Period::hours(1);
 /// Queries in `keep`, and in `erase`.
 pub const RULES_MAX: usize = 32;
 
-/// What happens to an attribute that is longer than allowed.
+/// The handling of an attribute that is longer than allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Oversize {
@@ -32,12 +32,12 @@ named! { Oversize { Truncate = "truncate", Reject = "reject", } }
 limits! {
     /// Limits of one tenant. Zero is refused where it would switch a protection off.
     pub struct Limits, LimitsPatch {
-        /// Decompressed OTLP bytes per second that the cluster accepts on average; above it 429 with a time to come back. Each
-        /// active node takes an equal part, so clients should spread what they send. Absent: 30 MB with multitenancy; without
-        /// it as much as the nodes can take, since there is nobody to protect.
+        /// Rate limit: decompressed OTLP bytes per second that the cluster accepts on average; above it 429 with
+        /// `Retry-After`. Each active node enforces an equal part, so clients should spread their load. Absent: 30 MB with
+        /// multitenancy; otherwise unlimited, since there is no other tenant to protect.
         ingest_rate: Option<ByteSize> = None,
-        /// Decompressed OTLP bytes that may arrive at once above the rate at each node, where there is one. A single request
-        /// larger than this is then refused for good, so the default is the largest request that is taken.
+        /// Decompressed OTLP bytes that may arrive at once above the rate, at each node, if a rate applies. A larger single
+        /// request is refused permanently, so the default equals the largest accepted request.
         ingest_burst: ByteSize = ByteSize::mib(64),
         /// Bytes one trace may hold before further spans of it are refused, and beyond which trace by id (v1) answers 422. From
         /// half of it on, attribute values are cut to 2 KiB.
@@ -51,7 +51,7 @@ limits! {
         attribute_value_bytes_max: ByteSize = ByteSize::kib(256),
         /// Bytes of one attribute key before `attribute_oversize` applies.
         attribute_key_bytes_max: ByteSize = ByteSize(256),
-        /// Cut or refuse what exceeds the two sizes above.
+        /// Whether to truncate or reject attributes that exceed the two sizes above.
         attribute_oversize: Oversize = Oversize::Truncate,
         /// Attributes of one span, event, link, scope or resource.
         attributes_max: u32 = 128,
@@ -73,16 +73,16 @@ limits! {
         queries_concurrent_max: u32 = 20,
         /// Queries of this tenant that wait on one node before 429.
         queries_queued_max: u32 = 2_000,
-        /// Time one query of this tenant may take, if the kind of query is not given less; then 504.
+        /// Time one query of this tenant may take, unless the timeout of its kind is shorter; then 504.
         query_time_max: Period = Period::minutes(1),
         /// Bytes of blocks one query may read; above it 422.
         query_bytes_max: ByteSize = ByteSize::gib(2),
-        /// Spans one query may look at, each once for every filter that it goes through; above it 422.
+        /// Spans one query may scan, each once for every filter that it goes through; above it 422.
         query_spans_max: u32 = 2_000_000_000,
         /// Steps that structural operators may take in one trace, about one for each span and operator; a trace that takes more
         /// is left out, and the answer says so.
         query_join_steps_max: u32 = 10_000_000,
-        /// Samples one metrics query may work out, before `topk()` and the like; above it 422.
+        /// Samples one metrics query may compute, before `topk()` and the like; above it 422.
         query_samples_max: u32 = 20_000_000,
         /// Bytes of memory one query may hold at once; above it 422.
         query_memory_max: ByteSize = ByteSize::mib(256),
@@ -98,7 +98,7 @@ limits! {
         search_limit_max: u32 = 262_144,
         /// Largest `spss` of a search, in spans per spanset.
         spans_per_spanset_max: u32 = 100,
-        /// Bytes of tag values in one answer; what does not fit is cut and the answer says so.
+        /// Bytes of tag values in one answer; further values are left out, and the answer says so.
         tag_values_bytes_max: ByteSize = ByteSize::mb(1),
         /// Tag names in one answer, per scope.
         tag_names_max: u32 = 10_000,
@@ -115,17 +115,17 @@ fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 section! {
-    /// Limits for everyone and the exceptions. This section is read again while the node runs.
+    /// Default limits and per-tenant overrides. This section is reloaded while the node runs.
     pub struct LimitSettings {
-        /// Limits of a tenant that has no exception.
+        /// Limits of a tenant that has no override.
         defaults: Limits = Limits::default(),
-        /// Exceptions by tenant id; each names only what differs.
+        /// Overrides by tenant id; each names only the fields that differ.
         tenants: BTreeMap<String, LimitsPatch> = BTreeMap::new(),
     }
 }
 
 impl LimitSettings {
-    /// What holds for this tenant.
+    /// The tenant's effective limits.
     pub fn of(&self, tenant: &str) -> Limits {
         match self.tenants.get(tenant) {
             Some(patch) => self.defaults.patched(patch),
@@ -179,11 +179,11 @@ impl LimitSettings {
     }
 }
 
-/// What a tenant may send where its limits say nothing and others share the node.
+/// The default `ingest_rate` with multitenancy.
 const INGEST_RATE_SHARED: ByteSize = ByteSize::mb(30);
 
 impl Limits {
-    /// The rate that holds, if any does.
+    /// The effective rate; `None` if unlimited.
     pub fn ingest_rate_where(&self, multitenancy: bool) -> Option<ByteSize> {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))
     }
@@ -240,7 +240,7 @@ impl Limits {
     }
 }
 
-/// The same rule as `model::TenantId`; a test of the server holds the two together.
+/// The same rule as `model::TenantId`; a test of the server checks that the two agree.
 pub fn is_tenant_id(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!_.*'()-".contains(&byte);
     (1..=150).contains(&text.len()) && text.bytes().all(allowed) && text != "." && text != ".."

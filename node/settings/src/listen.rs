@@ -1,7 +1,7 @@
-//! Where the node listens and what one connection may cost it.
+//! Listen addresses, client TLS and connection limits.
 //!
-//! Owns [`ListenSettings`], [`ClientTlsSettings`] and [`TenancySettings`]. The limits here protect the node before it knows whose request it
-//! is; what a tenant may do is in [`crate::limits`]. Which texts name an origin is in [`crate::origin`].
+//! Owns [`ListenSettings`], [`ClientTlsSettings`] and [`TenancySettings`]. These limits protect the node before it knows a
+//! request's tenant; limits per tenant are in [`crate::limits`]. The syntax of origins is in [`crate::origin`].
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -40,8 +40,8 @@ section! {
         /// Requests in flight on one HTTP/2 connection.
         http2_streams_max: u32 = 128,
         /// Origins of web pages whose browsers may send spans over OTLP/HTTP (CORS): `https://shop.example`, or a pattern in
-        /// which `*` stands for any characters, `https://*.shop.example` or `http://localhost:*`; `*` alone allows all. Programs
-        /// that are no browsers need none.
+        /// which `*` stands for any characters, `https://*.shop.example` or `http://localhost:*`; `*` alone allows all.
+        /// Clients other than browsers need no entry.
         // Not written while it is empty: a node that is older than the operator does not know it.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         allowed_origins: Vec<String> = Vec::new(),
@@ -49,9 +49,9 @@ section! {
         request_wire_bytes_max: ByteSize = ByteSize::mib(64),
         /// Bytes of a request after decompression; above it 413, found while inflating.
         request_bytes_max: ByteSize = ByteSize::mib(64),
-        /// Inflated bytes per sent byte, looked at after the first MiB; above it 413 (compression bomb).
+        /// Inflated bytes per sent byte, checked after the first MiB; above it 413 (compression bomb).
         inflate_ratio_max: u32 = 100,
-        /// Bytes per second below which a body that is still arriving is given up.
+        /// Bytes per second below which a body that is still arriving is aborted.
         body_rate_min: ByteSize = ByteSize::kib(1),
         /// How long a body may be slower than that.
         body_rate_grace: Period = Period::secs(10),
@@ -60,11 +60,11 @@ section! {
     }
 }
 
-/// What happens to clients that do not speak TLS where it is set.
+/// The handling of plaintext clients on a TLS port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Plaintext {
-    /// They are told to.
+    /// They are refused with a message that asks for TLS.
     Refuse,
     /// They are served as well, on the same ports.
     Allow,
@@ -73,14 +73,14 @@ pub enum Plaintext {
 named! { Plaintext { Refuse = "refuse", Allow = "allow", } }
 
 section! {
-    /// TLS on the ports of clients. The files are read again when they change.
+    /// TLS on the ports of clients. The files are reloaded when they change.
     pub struct ClientTlsSettings {
-        /// PEM: the certificate and what lies between it and the authority.
+        /// PEM: the certificate and its intermediates.
         certificate_file: PathBuf = PathBuf::new(),
         /// PEM: its key.
         key_file: PathBuf = PathBuf::new(),
-        /// PEM: the authorities of clients' certificates, for grants with `certificate`. Clients are asked for one; nobody must
-        /// have one. Not that of the nodes, whose certificates would count here, too.
+        /// PEM: the CAs of client certificates, for grants with `certificate`. A certificate is requested but optional. Do
+        /// not use the nodes' CA: their certificates would be accepted here too.
         #[serde(skip_serializing_if = "Option::is_none")]
         client_ca_file: Option<PathBuf> = None,
         /// `refuse` or `allow` clients that speak plain text.
@@ -89,13 +89,13 @@ section! {
 }
 
 section! {
-    /// Who owns a span.
+    /// Multitenancy.
     pub struct TenancySettings {
         /// Read the tenant from the header `X-Scope-OrgID` and answer 401 without it. Off: all is tenant `single-tenant`.
         multitenancy_enabled: bool = false,
-        /// Take spans of tenants that no setting names, up to `tenants_auto_max`. Off: those answer 403.
+        /// Accept spans of tenants that no setting names, up to `tenants_auto_max`. Off: those answer 403.
         tenants_auto: bool = true,
-        /// Tenants that may come into being by sending; further ones answer 403.
+        /// Tenants that may be created by their first write; further ones answer 403.
         tenants_auto_max: u32 = 1_000,
     }
 }
@@ -186,7 +186,7 @@ pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[St
     for (index, pattern) in patterns.iter().enumerate() {
         if !is_origin_pattern(pattern) {
             let message = format!(
-                "{pattern:?} is no origin as browsers send it: write scheme://host or scheme://host:port without a \
+                "{pattern:?} is not an origin as browsers send it: write scheme://host or scheme://host:port without a \
                      path, with * for any characters"
             );
             problems.add(&format!("{field}.{index}"), message);

@@ -1,23 +1,22 @@
-//! How a node divides the memory that its process may have.
+//! Memory budgets: how a node divides the memory limit of its process.
 //!
-//! Owns the table of shares and [`Budgets`], which is what every component is given. A budget that the settings name is
-//! taken as it is written; any other is its share of what the program itself leaves. The shares leave room for what nobody
-//! counts: what the allocator keeps for later, blocks while they are built, buffers of the log, answers on their way.
+//! Owns the table of shares and [`Budgets`], which every component is given. A budget in the settings is used as written; any
+//! other is a share of the memory above the program's own. The shares leave headroom for untracked memory: the allocator's
+//! free lists, blocks under construction, log buffers and responses in flight.
 //!
-//! Invariants: without written budgets, all of them together with [`PROCESS_BYTES`] and [`UNCOUNTED_PERCENT`] fit into any
-//! memory from [`MEMORY_LEAST`] on, and each is enough for one useful job.
+//! Invariants: the default budgets, [`PROCESS_BYTES`] and [`UNCOUNTED_PERCENT`] together fit into any limit from
+//! [`MEMORY_LEAST`] on, and each budget is enough for one useful job.
 //!
-//! Out of scope: how much memory there is. The server finds that out, because nothing here reads the machine.
+//! Out of scope: detecting the limit, which the server does, because nothing here reads the machine.
 
 use crate::NodeSettings;
 use crate::lifecycle::CompactionSettings;
 use crate::node::MemorySettings;
 use crate::quantity::ByteSize;
 
-/// Taken by the program before there is a span: code, threads, the catalog, connections. Measured: 75 MB with nothing stored, of
-/// which 31 MB are not code.
+/// Baseline memory of an empty node: code, threads, the catalog, connections. Measured: 75 MB, of which 31 MB are not code.
 pub const PROCESS_BYTES: ByteSize = ByteSize::mib(64);
-/// Left free of what is above [`PROCESS_BYTES`].
+/// Headroom, as a share of the memory above [`PROCESS_BYTES`].
 pub const UNCOUNTED_PERCENT: u64 = 12;
 /// The least memory in which every budget does one useful job.
 pub const MEMORY_LEAST: ByteSize = ByteSize::mib(256);
@@ -26,11 +25,11 @@ pub const MEMORY_LEAST: ByteSize = ByteSize::mib(256);
 struct Share {
     /// Of the memory above [`PROCESS_BYTES`].
     percent: u64,
-    /// What one useful job needs.
+    /// The bytes that one useful job needs.
     least: ByteSize,
     /// More is of little use.
     most: ByteSize,
-    /// What a counted byte takes in fact, in percent.
+    /// Actual memory per counted byte, in percent.
     taken_percent: u64,
 }
 
@@ -49,7 +48,7 @@ const IN_FLIGHT: Share = Share {
     most: ByteSize::mib(256),
     taken_percent: 200,
 };
-/// Beside it merged trace-id indexes and filters of traces have another quarter each, and names of attributes an eighth.
+/// In addition, merged trace-id indexes and trace filters take a quarter of it each, and attribute names an eighth.
 const BLOCK_CACHE: Share = Share {
     percent: 6,
     least: ByteSize::mib(8),
@@ -62,7 +61,7 @@ const COLUMN_CACHE: Share = Share {
     most: ByteSize::mib(512),
     taken_percent: 100,
 };
-/// Beside what a query counts stand the bytes from which a column is decoded.
+/// A query also holds the encoded bytes of the column that it decodes, which are not counted.
 const QUERIES: Share = Share {
     percent: 14,
     // Eight row groups at once, four columns of each.
@@ -91,7 +90,7 @@ const MERGES: Share = Share {
     taken_percent: 100,
 };
 
-/// Rather one merge than several with less than this each: they would write small row groups.
+/// With less than this per merge, fewer merges run: they would write small row groups.
 const MERGE_USEFUL: ByteSize = ByteSize::mib(64);
 /// More does not make a merge better.
 const MERGE_MOST: ByteSize = ByteSize::mib(512);
@@ -145,7 +144,7 @@ impl Budgets {
     pub fn of(settings: &NodeSettings, available: ByteSize) -> Self {
         let memory = &settings.memory;
         let in_flight = memory.in_flight.unwrap_or_else(|| {
-            // Whoever names only the part of a shard means that there is at least as much in all.
+            // If only the budget per shard is set, the total is at least that large.
             IN_FLIGHT
                 .of(available)
                 .max(memory.in_flight_per_shard.unwrap_or(ByteSize(0)))
@@ -176,7 +175,7 @@ impl Budgets {
         }
     }
 
-    /// The settings with these budgets written down: what is in effect.
+    /// The effective settings, with these budgets filled in.
     pub fn written_into(&self, settings: &NodeSettings) -> NodeSettings {
         let mut settings = settings.clone();
         settings.memory = MemorySettings {
@@ -202,7 +201,7 @@ impl Budgets {
         }
     }
 
-    /// What the process takes when every budget is full, without what nobody counts.
+    /// The memory of the process when every budget is full, excluding untracked memory.
     pub fn taken(&self) -> ByteSize {
         let merges = ByteSize(self.job_memory.0.saturating_mul(u64::from(self.jobs_max)));
         let parts = [

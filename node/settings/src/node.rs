@@ -12,7 +12,7 @@ use crate::quantity::{ByteSize, Period};
 use crate::section::{named, section};
 
 section! {
-    /// Who this node is.
+    /// The cluster's name and the data directory.
     pub struct IdentitySettings {
         /// Name of the cluster, kept beside its blocks when it is founded: a node that is set to another name does not join
         /// it and does not start.
@@ -23,8 +23,8 @@ section! {
 }
 
 section! {
-    /// Budgets of memory. Each is counted by us in bytes held, not measured by the allocator. What is absent is a share of
-    /// the memory that the process may have: [`crate::memory`] has the table.
+    /// Memory budgets. Each counts the bytes held, not the allocator's usage. An absent budget is a share of the process's
+    /// memory limit: [`crate::memory`] has the table.
     pub struct MemorySettings {
         /// Live spans of all shards in their columnar form; above it 429.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,10 +41,10 @@ section! {
         /// Columns of blocks, read by queries before: as they are stored, and as they are decoded.
         #[serde(skip_serializing_if = "Option::is_none")]
         column_cache: Option<ByteSize> = None,
-        /// What all queries of this node may hold together; a query that does not fit is refused.
+        /// Memory that all queries of this node may hold together; a query that does not fit is refused.
         #[serde(skip_serializing_if = "Option::is_none")]
         queries: Option<ByteSize> = None,
-        /// Counters of metrics from spans, and recent spans of which edges may be found.
+        /// Counters of metrics from spans, and the recent spans kept for the service graph.
         #[serde(skip_serializing_if = "Option::is_none")]
         span_metrics: Option<ByteSize> = None,
         /// Sums of block summaries by day, kept for metrics queries over long ranges.
@@ -79,14 +79,14 @@ section! {
         segment_bytes: ByteSize = ByteSize::mib(32),
         /// Disk the log may take. Above 70 % of it heads are flushed early, above 85 % new spans are refused with 503.
         quota_bytes: ByteSize = ByteSize::gib(8),
-        /// How often what the log holds is read again, to find damage while its spans are still in memory. 0s: never.
+        /// How often the log is scrubbed, to find damage while its spans are still in memory. 0s: never.
         scrub_interval: Period = Period::secs(600),
-        /// Bytes per second that this reads.
+        /// Bytes per second that scrubbing reads.
         scrub_rate: ByteSize = ByteSize::mib(8),
     }
 }
 
-/// What may stand alone as a level.
+/// The valid plain log levels.
 const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Form of the log lines on stderr.
@@ -100,9 +100,9 @@ pub enum LogFormat {
 named! { LogFormat { Text = "text", Json = "json", } }
 
 section! {
-    /// What the node says about itself.
+    /// The node's own logging.
     pub struct LogSettings {
-        /// Least level that is printed: error, warn, info, debug or trace, or directives such as `info,shard=debug`.
+        /// Lowest level that is printed: error, warn, info, debug or trace, or directives such as `info,shard=debug`.
         level: String = String::from("info"),
         /// text or json.
         format: LogFormat = LogFormat::Text,

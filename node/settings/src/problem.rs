@@ -16,7 +16,7 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Why there are no settings. Printed one problem per line.
+/// Why settings could not be loaded. Printed one problem per line.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// The file cannot be opened.
@@ -63,7 +63,7 @@ impl fmt::Display for Lines<'_> {
     }
 }
 
-/// Collects problems while a section checks itself; remembers where it is.
+/// Collects problems while a section checks itself; tracks the path of the current field.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
     found: Vec<Problem>,

@@ -1,4 +1,4 @@
-//! Sizes and lengths of time as people write them: `64MiB`, `30MB`, `2m`, `14d`.
+//! Byte sizes and durations with units: `64MiB`, `30MB`, `2m`, `14d`.
 //!
 //! Owns [`ByteSize`] and [`Period`], the only two quantities that settings use. Always holds: a printed quantity parses
 //! back to the same value, so a settings file that was read and written again means the same. Not here: bare numbers. A
@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByteSize(pub u64);
 
-/// A length of time, written with units (`500ms`, `2m`, `1h30m`, `14d`).
+/// A duration, written with units (`500ms`, `2m`, `1h30m`, `14d`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Period(pub Duration);
 
@@ -26,10 +26,10 @@ pub enum QuantityError {
     /// No digits where digits were needed.
     #[error("{0:?} is not a quantity: expected digits and a unit, as in {1}")]
     Shape(String, &'static str),
-    /// Digits with nothing behind them.
+    /// Digits without a unit.
     #[error("{0:?} has no unit: write {1}")]
     NoUnit(String, &'static str),
-    /// A unit we do not know.
+    /// An unknown unit.
     #[error("{0:?} has an unknown unit {1:?}: use one of {2}")]
     Unit(String, String, &'static str),
     /// More than fits in 64 bits.

@@ -1,8 +1,7 @@
-//! What queries mean when they leave something out, and what one query may cost.
+//! Query defaults, timeouts and size limits.
 //!
-//! Owns [`QuerySettings`]. Defaults follow Tempo where a user can see them. What differs by tenant (ranges, result
-//! sizes, concurrency) is in [`crate::limits::Limits`]. There is no end cutoff: a span is found as soon as it is
-//! acknowledged.
+//! Owns [`QuerySettings`]. Defaults follow Tempo where a user can see them. Limits per tenant (ranges, result sizes,
+//! concurrency) are in [`crate::limits::Limits`]. There is no end cutoff: a span is found as soon as it is acknowledged.
 
 use crate::origin::{ORIGINS_MAX, is_origin};
 use crate::problem::Problems;
@@ -21,7 +20,7 @@ section! {
         metrics_timeout: Period = Period::minutes(1),
         /// Time one trace by id may take.
         trace_timeout: Period = Period::secs(10),
-        /// Time a tag name or tag value lookup may scan before it answers with what it has, marked as cut.
+        /// Time a tag name or tag value lookup may scan before it returns a partial result.
         tag_timeout: Period = Period::secs(5),
         /// How far back a search without `start` and `end` looks. Live spans are always searched.
         recent_window: Period = Period::hours(1),
@@ -36,25 +35,24 @@ section! {
         /// Requests of each side that `/api/compare` reads; beyond it, a sample of the traces by their ids.
         #[serde(skip_serializing_if = "is_default_compare_requests_max")]
         compare_requests_max: u32 = 100_000,
-        /// What may stand before `/api/...` in a path, as in `/tempo/api/search`, and before the page for browsers: for proxies
-        /// that leave it there. Without it the same is answered.
+        /// An optional prefix of `/api/...` and of the web UI, as in `/tempo/api/search`, for proxies that do not strip it.
+        /// Paths without the prefix work too.
         path_prefix: String = String::new(),
-        /// Whether browsers are shown a page at `/`, and its files at `/ui/`. It asks what everybody may ask at `/api/`.
+        /// Whether the web UI is served at `/`, and its files at `/ui/`. It uses only the public API at `/api/`.
         ui_enabled: bool = true,
         /// Link from each span on the page to its logs; empty for none. The page fills in `{trace_id}`, `{span_id}`,
         /// `{service}`, `{tenant}`, `{start_ms}`, `{end_ms}`, `{start_iso}`, `{end_iso}`, `{span.KEY}` and `{resource.KEY}`.
         #[serde(skip_serializing_if = "String::is_empty")]
         ui_logs_url: String = String::new(),
-        /// Whether `/api/mcp` answers: queries by the Model Context Protocol, so that what is found may reach a language
-        /// model.
+        /// Whether `/api/mcp` serves the Model Context Protocol. Query results may then reach a language model.
         mcp_enabled: bool = false,
-        /// Origins (`https://host:port`) of web pages that may speak to `/api/mcp`. Programs that are no browsers need not be
-        /// named, nor pages that are loaded from the very IP address or `localhost` that they ask.
+        /// Origins (`https://host:port`) of web pages that may call `/api/mcp`. Clients other than browsers need no entry,
+        /// nor do pages loaded from the same IP address or `localhost` that they call.
         mcp_origins: Vec<String> = Vec::new(),
         /// Searches and metrics queries that run for longer are shared with the other nodes, each of which looks at the blocks
         /// that it has cached.
         share_after: Period = Period::millis(50),
-        /// Queries that run at once on this node, whoever asks.
+        /// Queries that run at once on this node, across all tenants.
         concurrent_max: u32 = 64,
         /// Threads that scan. Absent: one per CPU the node may use.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,10 +102,7 @@ impl QuerySettings {
             problems.at_least("zipkin.lookback", zipkin.lookback, Period::secs(1));
         }
         if !is_path_prefix(&self.path_prefix) {
-            let message = format!(
-                "must be like /tempo, without a slash at its end: {:?}",
-                self.path_prefix
-            );
+            let message = format!("must be like /tempo, without a trailing slash: {:?}", self.path_prefix);
             problems.add("path_prefix", message);
         }
         let url = &self.ui_logs_url;

@@ -1,6 +1,6 @@
 //! The ports of Zipkin, Jaeger and AWS X-Ray: their receivers and their query APIs.
 //!
-//! Every one is off until the settings name it: UDP authenticates nobody, an agent on the host may hold the port, and most
+//! Every one is off until the settings name it: UDP is unauthenticated, an agent on the host may hold the port, and most
 //! installations need one protocol. [`Port`] lists them for the node and for the operator. The limits and the TLS of
 //! [`crate::listen`] apply to the TCP ports here too.
 
@@ -61,7 +61,7 @@ section! {
         /// Strategies as JSON; Jaeger uses 5778.
         #[serde(skip_serializing_if = "Option::is_none")]
         http: Option<ListenAddress> = None,
-        /// Strategies in Jaeger's format. The file is read again when it changes.
+        /// Strategies in Jaeger's format. The file is reloaded when it changes.
         #[serde(skip_serializing_if = "Option::is_none")]
         strategies_file: Option<PathBuf> = None,
         /// Sampling probability of services for which the file has no strategy.

@@ -1,9 +1,8 @@
 //! `section!`: a settings section as a table of `field: type = default`.
 //!
-//! One of the few macros of this house. Without it every default stands in two or three places (the field's comment,
-//! `Default`, the per-tenant override), and projects that did so have shipped three different defaults for one field.
-//! Always holds: unknown keys are refused, a key that is absent or has no value means its default, and rustdoc shows that
-//! default. People comment out the lines of a section and leave its name.
+//! Without the macro, every default would be written in two or three places (the field's comment, `Default`, the per-tenant
+//! override), which drift apart. Always holds: unknown keys are refused, and rustdoc shows each default. A key that is absent
+//! or has no value means its default, because users comment out a section's lines and leave its name.
 
 /// Declares a section; every field needs a doc comment saying what it is and in which unit it is read.
 macro_rules! section {
@@ -44,12 +43,12 @@ macro_rules! limits {
         }
 
         $crate::section::patch! {
-            /// The fields one tenant has otherwise; absent ones follow the defaults of the file.
+            /// One tenant's overrides; absent ones follow the defaults of the file.
             pub struct $patch { $($(#[$field_meta])* $field: $type,)* }
         }
 
         impl $name {
-            /// These settings with what `patch` names put in their place.
+            /// These settings with the overrides of `patch` applied.
             pub fn patched(&self, patch: &$patch) -> Self {
                 Self { $($field: patch.$field.clone().unwrap_or_else(|| self.$field.clone()),)* }
             }
@@ -72,7 +71,7 @@ macro_rules! patch {
                 #[serde(deny_unknown_fields)]
                 struct Section { $($field: Option<$type>,)* }
 
-                // A name without any line of its own.
+                // A section name without contents.
                 let section = Option::<Section>::deserialize(deserializer)?.unwrap_or_default();
                 Ok(Self { $($field: section.$field,)* })
             }

@@ -1,9 +1,8 @@
-//! YAML text into settings, by shape alone: keys that exist, values of the right kind.
+//! Deserializes YAML into settings, checking only keys and value types.
 //!
-//! The YAML reader stops at the first fault. So that a person need not mend a file line by line, a file with a fault is
-//! read once more for each of its sections, all others passed over. **Always holds:** at most one problem of each section
-//! is reported, the first one as the reader words it; the work is bounded by [`SECTIONS_MAX`]
-//! and [`READ_AGAIN_BYTES_MAX`].
+//! The YAML reader stops at the first error. To report more than one, an invalid file is read again for each of its sections,
+//! skipping all others. **Always holds:** at most one problem per section is reported, the first, in the reader's words; the
+//! work is bounded by [`SECTIONS_MAX`] and [`READ_AGAIN_BYTES_MAX`].
 
 use std::fmt;
 
@@ -14,9 +13,9 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Vis
 use crate::NodeSettings;
 use crate::problem::Problem;
 
-/// Sections of a wrong file that are looked at; there are eighteen that mean something.
+/// Most sections of an invalid file that are checked; eighteen are defined.
 const SECTIONS_MAX: usize = 32;
-/// Larger texts say their first problem only: a running node reads its file every few seconds, and thirty readings of
+/// Larger texts report their first problem only: a running node reads its file every few seconds, and thirty readings of
 /// thousands of tenants would hold it up.
 const READ_AGAIN_BYTES_MAX: usize = 1 << 20;
 
@@ -35,7 +34,7 @@ pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
         return Err(vec![first]);
     }
     let mut seen = Vec::new();
-    // What this finds beyond the keys is the first problem again.
+    // This pass only collects the keys; its error would repeat the first problem.
     let _ = read_part(
         text,
         Part {
@@ -50,7 +49,7 @@ pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
             seen: &mut Vec::new(),
         };
         if let Err(problem) = read_part(text, part)
-            // A fault of the text itself ends every reading at the same place, whatever was looked for.
+            // A syntax error stops every pass at the same place, regardless of the section.
             && problems.iter().all(|known| known.message != problem.message)
         {
             problems.push(problem);
@@ -70,7 +69,7 @@ fn read_part(text: &str, part: Part<'_>) -> Result<NodeSettings, Problem> {
         read
     });
     read.map_err(|error| Problem {
-        // "." and "?" are what the path is called where there is none; a section that does not exist has none.
+        // An empty path prints as "." or "?"; an unknown section has an empty path.
         field: if field == "." || field == "?" {
             only.to_owned()
         } else {

@@ -1,6 +1,6 @@
 //! Metrics from spans: which are made, for which tenants, and where they are sent.
 //!
-//! Owns [`SpanMetricsSettings`], which is read again while the node runs. The metrics are configured in [`processors`],
+//! Owns [`SpanMetricsSettings`], which is reloaded while the node runs. The metrics are configured in [`processors`],
 //! in the words of Tempo's metrics generator, whose blocks are taken as they are; the receivers are in
 //! [`remote_write`].
 //!
@@ -55,7 +55,7 @@ pub enum SpanNames {
 named! { SpanNames { AsSent = "as_sent", Patterns = "patterns", } }
 
 section! {
-    /// Metrics from spans. This section is read again while the node runs.
+    /// Metrics from spans. This section is reloaded while the node runs.
     pub struct SpanMetricsSettings {
         /// Time between two samples of a series that is sent.
         interval: Period = Period::secs(15),
@@ -158,7 +158,7 @@ impl SpanMetricsSettings {
             || self.tenants.values().any(|tenant| makes(&tenant.processors))
     }
 
-    /// Fields that are taken because Tempo's files have them, and do nothing here.
+    /// Fields that are accepted for compatibility with Tempo's files, and have no effect.
     pub fn without_effect(&self) -> Vec<String> {
         let mut found = self.defaults.without_effect("span_metrics.defaults");
         for (tenant, patch) in &self.tenants {
@@ -227,7 +227,7 @@ impl GeneratorSettings {
     }
 
     fn patched(&self, patch: &TenantGeneratorSettings) -> Self {
-        // Destructured without `..`: a new field does not compile until a tenant can have it otherwise.
+        // Destructured without `..`: a new field does not compile until a tenant can override it.
         let TenantGeneratorSettings {
             processors,
             dry_run,
@@ -301,7 +301,7 @@ impl GeneratorSettings {
     }
 }
 
-/// Whether Prometheus takes this as the name of a label that users may set.
+/// Whether Prometheus accepts this as the name of a label that users may set.
 pub fn is_label_name(name: &str) -> bool {
     let starts_well = name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
@@ -314,7 +314,7 @@ fn check_label(problems: &mut Problems, field: &str, name: &str) {
         problems.add(
             field,
             format!(
-                "{name:?} is no label name: use letters, digits and _, without a digit or __ in front, and not \
+                "{name:?} is not a valid label name: use letters, digits and _, without a digit or __ in front, and not \
                  {BUCKET_LABEL}, which histograms have for their buckets"
             ),
         );

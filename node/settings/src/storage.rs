@@ -78,9 +78,9 @@ section! {
         endpoint: Option<String> = None,
         /// Allow an endpoint that begins with `http:`.
         allow_http: bool = false,
-        /// Ask `bucket.endpoint/key` instead of `endpoint/bucket/key`. An endpoint that begins with the bucket's name already is
-        /// asked as it is. Not where the endpoint is an IP address, nor over TLS where the bucket's name has a dot: no
-        /// certificate covers that.
+        /// Request `bucket.endpoint/key` instead of `endpoint/bucket/key`. An endpoint that already begins with the bucket's
+        /// name is used unchanged. Does not apply if the endpoint is an IP address, or over TLS if the bucket's name has a
+        /// dot, which no certificate covers.
         virtual_hosted_style: bool = false,
         /// File with the access key id. Needs `secret_access_key_file` too.
         access_key_id_file: Option<PathBuf> = None,
@@ -238,18 +238,18 @@ fn is_path_part(part: &str) -> bool {
     !part.is_empty() && part != "." && part != ".." && part.bytes().all(allowed)
 }
 
-/// Looser than any cloud, since stores of others are looser too; it keeps out characters that would change the URL.
+/// Looser than any cloud, since compatible stores are looser too; it keeps out characters that would change the URL.
 fn check_bucket(problems: &mut Problems, field: &str, name: &str) {
     if name.is_empty() {
         problems.add(field, "is missing");
     } else if name.len() > 255 || !is_path_part(name) {
-        problems.add(field, "is no name: 1 to 255 letters, digits and ._-");
+        problems.add(field, "is not a valid name: 1 to 255 letters, digits and ._-");
     }
 }
 
 fn check_region(problems: &mut Problems, field: &str, name: &str) {
     if name.len() > 63 || !is_path_part(name) {
-        problems.add(field, "is no region: 1 to 63 letters, digits and ._-");
+        problems.add(field, "is not a valid region: 1 to 63 letters, digits and ._-");
     }
 }
 

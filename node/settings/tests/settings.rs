@@ -1,4 +1,4 @@
-//! The settings file as its users meet it: text in, settings or one line per problem out.
+//! The settings file as users see it: each text gives settings, or one line per problem.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -341,17 +341,17 @@ fn storage_sections_must_fit_the_type() {
         ),
         (
             "storage: {type: S3, s3: {bucket: a/b, region: 'eu/1', endpoint: 'https://'}}",
-            "storage.s3.bucket: is no name: 1 to 255 letters, digits and ._-\n\
-             storage.s3.region: is no region: 1 to 63 letters, digits and ._-\n\
+            "storage.s3.bucket: is not a valid name: 1 to 255 letters, digits and ._-\n\
+             storage.s3.region: is not a valid region: 1 to 63 letters, digits and ._-\n\
              storage.s3.endpoint: must be a URL such as https://minio:9000",
         ),
         (
             "storage: {type: GCS, gcs: {bucket: 'a b'}}",
-            "storage.gcs.bucket: is no name: 1 to 255 letters, digits and ._-",
+            "storage.gcs.bucket: is not a valid name: 1 to 255 letters, digits and ._-",
         ),
         (
             "storage: {type: Azure, azure: {account: a/b, container: '$web'}}",
-            "storage.azure.account: is no name: 1 to 255 letters, digits and ._-",
+            "storage.azure.account: is not a valid name: 1 to 255 letters, digits and ._-",
         ),
         ("storage: {prefix: a/b-c_d.e}", "valid"),
         (

@@ -1,4 +1,4 @@
-/** Light or dark as it was chosen, before anything is painted. No module, since those wait for the document; the button is in `start.js`. */
+/** Applies the chosen theme before the first paint. Not a module, since modules are deferred; the button is in `start.js`. */
 try {
   const chosen = localStorage.getItem('vivace.theme');
   if (chosen === 'light' || chosen === 'dark') document.documentElement.dataset.theme = chosen;

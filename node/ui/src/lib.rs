@@ -1,4 +1,4 @@
-//! The page that a node shows in a browser: its files, the document, and their security headers.
+//! The web UI: its files, the document, and their security headers.
 //!
 //! Plain ES modules, styles and one document in `page/`, embedded: there is no build step. They are sent without their
 //! comments ([`slim`]). Files are asked for under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
@@ -88,7 +88,7 @@ files![
 
 const DOCUMENT: &str = include_str!("../page/index.html");
 
-/// The only script that is no module: the document waits for it.
+/// The only script that is not a module: the document waits for it.
 const FIRST: &str = "theme.js";
 
 /// Where the document names the folder of its files, and where the modules are announced that the first one needs.
@@ -116,9 +116,8 @@ fn sent() -> &'static [(&'static str, Vec<u8>)] {
     })
 }
 
-/// A script or a style sheet without comments of their own lines and without indentation, which are a third of it. The code
-/// stays on its line, so that the browser's messages name the right one. Nothing in these files goes on over the end of a line
-/// that would notice: a test sees to it.
+/// Strips whole-line comments and indentation, a third of the bytes, from a script or style sheet. Line numbers are kept for
+/// the browser's error messages. This would change a multi-line literal, so a test checks that the files have none.
 fn slim(text: &str) -> String {
     let mut slim = String::with_capacity(text.len());
     let mut is_comment = false;
@@ -202,7 +201,7 @@ fn folder() -> Option<&'static std::path::Path> {
     None
 }
 
-/// A file as it is on disk now; only plain names, which lead nowhere else.
+/// A file as it is on disk now; only plain names are accepted, which prevents path traversal.
 fn from_disk(name: &str) -> Option<Vec<u8>> {
     let is_plain = |segment: &str| segment.starts_with(|first: char| first.is_ascii_alphanumeric());
     let folder = folder().filter(|_| name.split('/').all(is_plain))?;

@@ -1,17 +1,17 @@
-//! Builds one trace out of spans that come from several places.
+//! Assembles one trace from spans that come from several heads and blocks.
 //!
-//! Heads and blocks hand over a span with its resource and scope; out comes the protobuf `Trace` (equal to OTLP's
-//! `TracesData`), grouped by equal resource and equal scope in the order they first came. A span that is there already is left
-//! out: a retry that came too late for the log's own duplicate check ends here.
+//! Each span arrives with its resource and scope. The result is the protobuf `Trace` (equal to OTLP's `TracesData`), grouped
+//! by equal resource and equal scope in order of first appearance. Duplicate spans are dropped, which covers retries that
+//! came too late for the log's own deduplication.
 //!
-//! An answer to a client has every message that Grafana's data source reads without asking whether it is there:
-//! `resource`, `scope` and `status`. It has no parent ids and no ids in links that are none, as those of zeros that
-//! some exporters send: clients would look for their spans. Stored spans stay as they were sent.
+//! An answer to a client has every message that Grafana's data source dereferences unchecked: `resource`, `scope` and
+//! `status`. Invalid parent and link ids, such as the all-zero ids of some exporters, are removed, because clients would look
+//! for their spans. Stored spans stay as they were sent.
 //!
-//! Invariants: the result has at most the given number of bytes; when that left spans out, it says so. Whether two
-//! spans are the same is decided by their original contents.
+//! Invariants: the result has at most the given number of bytes, and is marked if that left spans out. Duplicates are
+//! recognised by their original contents.
 //!
-//! Out of scope: which spans there are (`query`).
+//! Out of scope: finding the spans (`query`).
 
 mod shared;
 
@@ -74,7 +74,7 @@ pub struct AssembledTrace {
     pub bytes: Vec<u8>,
     /// Spans in it.
     pub span_count: usize,
-    /// Spans left out because they were there already.
+    /// Duplicate spans that were dropped.
     pub duplicate_count: usize,
     /// Whether spans were left out because the trace is too large.
     pub truncated: bool,
@@ -236,7 +236,7 @@ fn write_message(out: &mut Vec<u8>, number: u32, content: impl FnOnce(&mut Vec<u
 struct Identity {
     hash: u128,
     has_status: bool,
-    /// Whether its parent's id or one in a link is none.
+    /// Whether its parent's id or one in a link is invalid.
     has_false_ids: bool,
 }
 
@@ -272,12 +272,12 @@ fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity
     })
 }
 
-/// Whether an id that has to have so many bytes is there, but is none.
+/// Whether an id is present but invalid: all zeros, or not of the required length.
 fn is_false_id(id: &[u8], length: usize) -> bool {
     !id.is_empty() && (id.len() != length || id.iter().all(|byte| *byte == 0))
 }
 
-/// A span without the ids of other spans and traces that are none.
+/// The span without its invalid parent and link ids.
 fn without_false_ids(span: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut out = Vec::with_capacity(span.len());
     let mut fields = Fields::new(span);
@@ -314,7 +314,7 @@ fn without_false_ids_of_link(link: &[u8]) -> Result<Vec<u8>, Malformed> {
     Ok(out)
 }
 
-/// Whether a field of a `Link` is a trace id or a span id that is none.
+/// Whether a field of a `Link` is an invalid trace id or span id.
 fn is_false_id_of_link(entry: Entry<'_>) -> bool {
     match (entry.number, entry.value) {
         (1, Field::Bytes(trace_id)) => is_false_id(trace_id, 16),
@@ -347,7 +347,7 @@ pub struct TraceAnswer<'a> {
     pub metrics: TraceByIdMetrics,
     /// Whether everything that may hold spans of the trace was read.
     pub status: PartialStatus,
-    /// Why not.
+    /// The reason for a partial status.
     pub message: &'a str,
 }
 

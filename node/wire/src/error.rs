@@ -29,7 +29,7 @@ pub enum Error {
         /// The accepted size.
         limit: usize,
     },
-    /// The body grows too much when decompressed to be honest.
+    /// A decompression bomb: the body expands by more than the accepted ratio.
     #[error("request body decompresses to more than {ratio} times its size")]
     Bomb {
         /// The accepted ratio.
@@ -79,7 +79,7 @@ pub enum JsonReason {
     /// The text ends too early.
     #[error("unexpected end")]
     End,
-    /// A byte that cannot stand here.
+    /// An unexpected byte.
     #[error("unexpected character")]
     Character,
     /// Bytes after the end of the request.
@@ -94,10 +94,10 @@ pub enum JsonReason {
     /// A control character inside a string.
     #[error("control character in string")]
     Control,
-    /// A number JSON does not know.
+    /// An invalid JSON number.
     #[error("invalid number")]
     Number,
-    /// The value has another type than the field wants.
+    /// The value does not have the field's type.
     #[error("field {0} wants {1}")]
     Type(&'static str, &'static str),
     /// An integer that does not fit its field.

@@ -1,4 +1,4 @@
-//! The bytes in which spans travel from gateway to leader and lie in the log: sub-batches and entries.
+//! The encoding of spans between gateway and leader, and in the log: sub-batches and entries.
 //!
 //! ```text
 //! sub-batch   'S' 1 header body                 spans of one tenant, one shard, one request
@@ -31,15 +31,14 @@ pub use header::SubBatchHeader;
 /// request fits an entry: one window of [`PART_BYTES`], one span, one resource and one scope that reach into it.
 pub const SPAN_BYTES_CEILING: usize = 4 << 20;
 
-/// A request is cut into parts at every so many bytes of its body, so that entries stay small: a log entry has 4 MiB, which
-/// a part must fit into also where nothing of it can be compressed. Where a span falls depends on the body alone: a retry
-/// makes the same parts with the same hashes.
+/// A request is split into parts at multiples of this offset in its body, so that a part fits into a log entry of 4 MiB even
+/// if it is incompressible. The split depends on the body alone: a retry makes the same parts with the same hashes.
 pub const PART_BYTES: usize = 2 << 20;
 
 /// Decompressed bytes in one entry.
 pub const ENTRY_BODY_BYTES_MAX: usize = 32 << 20;
 
-// A byte that is not UTF-8 becomes three.
+// An invalid UTF-8 byte becomes U+FFFD, which takes three.
 const _: () = assert!(3 * PART_BYTES + 3 * SPAN_BYTES_CEILING + (1 << 20) <= ENTRY_BODY_BYTES_MAX);
 
 /// Recognises a batch that is sent again. Equal for equal (tenant, decompressed body, part).
@@ -53,8 +52,8 @@ impl BatchHash {
         Self(XxHash3_128::oneshot_with_seed(seed, body))
     }
 
-    /// The hash of the request without some of its spans; `rows` is a hash of which. Spans dropped because of the state
-    /// of the store may be taken by a retry, which is then another batch.
+    /// The hash of the request without some of its spans; `rows` is a hash of the dropped ones. A retry may store spans that
+    /// were dropped because of the store's state, so it must count as a different batch.
     pub(crate) fn without(self, rows: u64) -> Self {
         Self(XxHash3_128::oneshot_with_seed(rows, &self.0.to_le_bytes()))
     }

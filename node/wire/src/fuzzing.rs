@@ -36,14 +36,14 @@ pub fn otlp_proto(bytes: &[u8]) {
     assert_eq!(found, accepted);
 }
 
-/// Reads OTLP/JSON; the result is no larger than the text (half more from UTF-16), scans without a fault of its form,
-/// and can be written again.
+/// Reads OTLP/JSON. The result is no larger than the text (1.5 times from UTF-16), scans as well-formed, and can be written
+/// again.
 pub fn otlp_json(text: &[u8]) {
     let Ok(bytes) = json::export_request(text) else { return };
     assert!(bytes.len() <= text.len() / 2 * 3 + 64);
     let mut again = Vec::new();
     match json::write(&table::TRACE, &bytes, json::Dialect::Otlp, &mut again) {
-        // A byte that is not UTF-8 has become three.
+        // An invalid UTF-8 byte has become U+FFFD, which takes three.
         Ok(()) => assert!(json::export_request(&again).expect("we wrote it").len() <= 3 * bytes.len()),
         Err(error) => assert_eq!(error, Malformed::TooDeep),
     }

@@ -36,9 +36,9 @@ pub enum Encoding {
 pub struct InflateLimits {
     /// Decompressed size, inclusive.
     pub bytes_max: usize,
-    /// Growth factor that is taken for a bomb. Real batches of spans reach 10 to 40.
+    /// Growth factor above which a body counts as a decompression bomb. Real batches of spans reach 10 to 40.
     pub ratio_max: usize,
-    /// Up to this decompressed size the ratio is not looked at: small bodies of one repeated span compress well.
+    /// Up to this decompressed size the ratio is not checked: small bodies of one repeated span compress well.
     pub ratio_free_bytes: usize,
 }
 
@@ -157,7 +157,7 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
     Ok(sink.out.into())
 }
 
-/// Remembers that more was asked for than there is: the LZ4 decoder takes a frame without its end mark for a whole one.
+/// Records a read past the end of the input, because the LZ4 decoder accepts a frame that lacks its end mark.
 struct Starvable<'a> {
     rest: &'a [u8],
     starved: bool,

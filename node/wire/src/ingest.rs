@@ -3,7 +3,7 @@
 //! [`scan`] borrows the decompressed body: every byte is checked before any span is accepted, so malformed input (wire
 //! types, nesting, number of values) refuses the request as a whole, while spans that are merely unwanted (bad ids, too
 //! old, too large) are left out one by one and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad
-//! character is no reason to lose the spans of everybody else in a Collector's batch. Nothing is left out or changed
+//! character must not lose the other spans in a Collector's batch. Nothing is left out or changed
 //! silently: [`Outcome::partial_success`] says it to the exporter, the counters in [`Outcome`] to the operator.
 //!
 //! Postcondition: every accepted span is a well-formed OTLP `Span` whose strings are UTF-8 and whose ids have the right
@@ -46,7 +46,7 @@ pub struct Scan<'a> {
     /// Sorted by shard, part and trace id; those of one trace in the order of the request.
     runs: Vec<Run>,
     body_bytes: usize,
-    /// Rows that no run has any more, and a hash of which they are.
+    /// The number of rows that were removed from their runs, and a hash of those rows.
     left_out: Option<(usize, u64)>,
 }
 
@@ -101,7 +101,7 @@ pub struct Routed {
 /// let scan = scan(&body, &limits, |trace| ShardId::of(tenant.placement_hash(trace), 16))?;
 /// let (rejected, why) = scan.outcome().partial_success(&limits).expect("one span has no id");
 /// assert_eq!((rejected, scan.span_count()), (1, 1));
-/// assert_eq!(why, "rejected 1 of 2 spans, first: span id is not 8 bytes of which one is not zero");
+/// assert_eq!(why, "rejected 1 of 2 spans, first: span id is not 8 bytes, or is all zeros");
 /// let routed = scan.into_sub_batches(&tenant, BatchHash::of_request(&tenant, &body));
 /// assert_eq!(routed[0].sub_batch.header().span_count, 1);
 /// # Ok::<(), wire::Error>(())
@@ -200,7 +200,7 @@ struct Scanner<'a, 'l, F> {
     scan: Scan<'a>,
 }
 
-/// How far a scan had come.
+/// A position in the scan, to roll back to.
 #[derive(Debug, Clone, Copy, Default)]
 struct Mark {
     rows: usize,
@@ -242,7 +242,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
 }
 
 impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
-    /// The index of a resource or scope. `place` is where it stands.
+    /// The index of a resource or scope. `place` locates it for errors.
     fn shared(&mut self, owner: Owner<'a>, kind: &OwnerKind, place: &'a [u8]) -> Result<Shared, Fault<'a>> {
         let schema_url = owner.schema_url;
         // Owners split into pieces do not occur in practice, so they are not deduplicated.
@@ -254,7 +254,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         if let Some(known) = name.and_then(|name| self.known[kind.number].get(&name)) {
             return Ok(*known);
         }
-        // Three bytes in the place of one: this must not make it too large.
+        // U+FFFD takes three bytes in place of one; the repair must not push the message over its limit.
         let is_long = schema_url.len() > self.span_bytes_max() / 4;
         let repaired_url = rewrite::repair(schema_url, if is_long { "?" } else { "\u{fffd}" });
         let kept = self.keep(owner.message, &repaired_url, place, kind)?;
@@ -267,7 +267,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         Ok(shared)
     }
 
-    /// Checks a resource or scope, and cuts or rejects one that is beyond the limits. `place` is where it stands.
+    /// Checks a resource or scope, and cuts or rejects one that is beyond the limits. `place` locates it for errors.
     fn keep(
         &mut self,
         message: Option<Cow<'a, [u8]>>,

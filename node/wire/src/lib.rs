@@ -1,13 +1,13 @@
 //! Wire formats: OTLP from exporters, frames between nodes, and Tempo's messages to Grafana.
 //!
-//! The way in: [`inflate`] undoes the content encoding, [`json`] turns OTLP/JSON into protobuf, [`ingest`] checks every byte
+//! Ingest: [`inflate`] undoes the content encoding, [`json`] turns OTLP/JSON into protobuf, [`ingest`] checks every byte
 //! of the request in one pass and sorts its spans by shard, [`frame`] packs them into the sub-batches that the log keeps.
 //!
-//! The way out: [`assemble`] builds a trace from spans, [`tempopb`] has the messages of the query API, [`json`] spells them
+//! Responses: [`assemble`] builds a trace from spans, [`tempopb`] has the messages of the query API, [`json`] spells them
 //! as Grafana expects, from the tables of [`schema`], [`remote_write`] has the messages that go to Prometheus.
 //!
 //! Invariants:
-//! - Spans stay the bytes they arrived in. Nothing on the way in builds a struct per span.
+//! - Spans stay the bytes they arrived in. Nothing in ingest builds a struct per span.
 //! - A request is read completely before any of it is accepted: a malformed one is refused whole.
 //! - Arbitrary bytes never panic, and never allocate more than a small multiple of their size plus a constant.
 //!

@@ -118,7 +118,7 @@ pub struct BucketSpan {
     pub length: u32,
 }
 
-/// The messages of 2.0, whose texts stand in one table.
+/// The messages of 2.0, whose strings are in one symbol table.
 pub mod v2 {
     use super::{Histogram, Sample};
 
@@ -133,7 +133,7 @@ pub mod v2 {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct TimeSeries {
-        /// Names and values in turn, as places in `symbols`.
+        /// Names and values in turn, as indexes into `symbols`.
         #[prost(uint32, repeated, tag = "1")]
         pub labels_refs: Vec<u32>,
         #[prost(message, repeated, tag = "2")]
@@ -164,8 +164,7 @@ pub mod v2 {
     }
 
     impl Request {
-        /// Converts to a request of 1.0, which has no start timestamps. Places that are not in the table are empty
-        /// texts.
+        /// Converts to a request of 1.0, which has no start timestamps. Indexes outside the table become empty strings.
         pub fn into_v1(self) -> super::WriteRequest {
             let text = |place: &u32| {
                 let symbol = usize::try_from(*place).ok().and_then(|place| self.symbols.get(place));

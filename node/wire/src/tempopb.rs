@@ -53,9 +53,9 @@ pub mod table {
         }],
     };
 
-    /// Metrics messages as they were before June 2026, for [`crate::json::write_as`]. Grafana's data source and tempo-cli
-    /// of before refuse a JSON answer with `backendReads`, `backendBytes` or `additionalMetrics`; protobuf readers pass them
-    /// over.
+    /// Metrics messages as they were before June 2026, for [`crate::json::write_as`]. Older versions of Grafana's data source
+    /// and tempo-cli refuse a JSON answer with `backendReads`, `backendBytes` or `additionalMetrics`; protobuf readers skip
+    /// them.
     pub static BEFORE_BACKEND_READS: [(&Message, &Message); 3] = [
         (&SEARCH_METRICS, &first(&SEARCH_METRICS, 7)),
         (&METADATA_METRICS, &first(&METADATA_METRICS, 5)),

@@ -1,4 +1,4 @@
-//! The questions that all of Jaeger's query APIs share: services, operations and searches.
+//! The queries that all of Jaeger's query APIs share: services, operations and searches.
 
 use query::field::PRECEDENCE;
 

@@ -1,7 +1,7 @@
 //! Decodes Zipkin's JSON, v1 and v2, one span at a time.
 //!
-//! Both versions are read into one struct, so that a list sent to the other version's path is told the right one. Values are
-//! read leniently, since hand-written reporters send numbers as tags, fractions as times and half an emoji at a cut.
+//! Both versions are read into one struct, so that a list sent to the other version's path gets an error that names the right one. Values are
+//! read leniently, since hand-written reporters send numbers as tags, fractions as times and lone surrogates from truncation.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -15,13 +15,13 @@ pub type Fault<'a> = (&'a [u8], Malformed);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Owner<'a> {
     /// The `Resource` or `InstrumentationScope`; `None` when the sender left it out. Owned if it was sent in several pieces,
-    /// which are one message to protobuf; each of them is a message of its own.
+    /// which protobuf merges; each piece is a complete message.
     pub message: Option<Cow<'a, [u8]>>,
     /// Empty when the sender left it out.
     pub schema_url: &'a [u8],
 }
 
-/// Is led through a request by [`walk`].
+/// The visitor that [`walk`] calls for each part of a request.
 pub trait Visit<'a> {
     /// A `Span` message. Its scope and resource come later.
     fn span(&mut self, span: &'a [u8]) -> Result<(), Fault<'a>>;
@@ -33,7 +33,7 @@ pub trait Visit<'a> {
     fn resource_ends(&mut self, resource: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>>;
 }
 
-/// Leads `visitor` through `body`, an `ExportTraceServiceRequest` or a `TracesData`.
+/// Calls `visitor` for each part of `body`, an `ExportTraceServiceRequest` or a `TracesData`.
 #[inline]
 pub fn walk<'a>(body: &'a [u8], visitor: &mut impl Visit<'a>) -> Result<(), Fault<'a>> {
     let mut fields = Fields::new(body);

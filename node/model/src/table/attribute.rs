@@ -15,7 +15,7 @@ pub enum ValueType {
     Int = 2,
     /// Doubles.
     Double = 3,
-    /// Truth values.
+    /// Booleans.
     Bool = 4,
     /// Anything nested or empty, as `AnyValue` messages.
     Raw = 5,
@@ -34,7 +34,7 @@ impl ValueType {
     }
 }
 
-/// A text column is looked at once, after this many values …
+/// A text column is sampled once, after this many values …
 const INTERN_SAMPLE: usize = 8192;
 /// … and stops being a dictionary when more than one in this many of them was new.
 const INTERN_DISTINCT_DIVISOR: usize = 2;
@@ -48,15 +48,15 @@ pub enum AttributeData {
         ids: Vec<u32>,
         dict: Interner,
     },
-    /// Text that hardly repeats. The rows stand in here.
+    /// Text that hardly repeats. Holds its own row numbers.
     Plain(SparseBytes),
     /// Signed integers.
     Int(Vec<i64>),
     /// Doubles.
     Double(Vec<f64>),
-    /// Truth values.
+    /// Booleans.
     Bool(Vec<bool>),
-    /// `AnyValue` messages. The rows stand in here.
+    /// `AnyValue` messages. Holds its own row numbers.
     Raw(SparseBytes),
 }
 
@@ -117,7 +117,7 @@ impl AttributeColumn {
         self.value_type == value_type && *self.key == *key
     }
 
-    /// Adds a value of the column's own type; says no when `row` already has one.
+    /// Adds a value of the column's own type; returns false when `row` already has one.
     #[inline]
     pub(super) fn push(&mut self, row: u32, value: ValueRef<'_>) -> bool {
         if self.rows().last() == Some(&row) {

@@ -1,4 +1,4 @@
-//! Parents of hand-made traces, and of random ones against the rule as it is said in words.
+//! Parents of hand-made traces, and of random ones against a literal implementation of the rule.
 
 use proptest::prelude::*;
 
@@ -134,7 +134,7 @@ proptest! {
         prop_assert_eq!(parents(&spans), expected);
     }
 
-    /// Clients that know nothing of all this see the same tree by the ids that they are shown.
+    /// Clients that link spans by id alone see the same tree.
     #[test]
     fn shown_ids_alone_give_the_same_tree(
         calls in prop::collection::vec((0u64..8, 0u64..6, any::<[bool; 2]>()), 1..8),

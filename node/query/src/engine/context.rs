@@ -1,6 +1,6 @@
 //! State shared by all evaluation steps on one chunk.
 //!
-//! Columns are asked for once and kept; the rows of each trace, its tree and its summary are worked out when first
+//! Columns are asked for once and kept; the rows of each trace, its tree and its summary are computed when first
 //! needed. One context lives on one thread for one query over one chunk.
 
 use std::borrow::Cow;
@@ -21,7 +21,7 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Preorder, TraceRows};
 use crate::value::Static;
 
-/// One trace in so many is few: to look one up takes a microsecond, in which a thousand rows are looked at one by one.
+/// Selectivity below which traces are looked up one by one: a lookup takes a microsecond, as long as scanning a thousand rows.
 const FEW_TRACES: usize = 256;
 
 /// See the module's documentation.
@@ -174,7 +174,7 @@ impl<'c> Context<'c> {
         Ok(*self.traces.get_or_init(|| traces))
     }
 
-    /// The trees as the chunk has them; None where they are to be worked out.
+    /// The chunk's stored trees; None if they must be built from ids.
     pub(crate) fn preorder(&self) -> Result<Option<Preorder<'c>>> {
         if let Some(known) = self.preorder.get() {
             return Ok(*known);
@@ -236,7 +236,7 @@ impl<'c> Context<'c> {
     /// The rows of some traces, a set of ordinals.
     pub(crate) fn rows_of_traces(&self, wanted: &RowSet) -> Result<RowSet> {
         let traces = self.traces()?;
-        // Few are looked up where they stand together; to look up many costs more than to look at all rows.
+        // A few traces with contiguous rows are looked up; for many, scanning all rows is cheaper.
         if traces.in_preorder && wanted.iter().nth(traces.ids.len() / FEW_TRACES).is_none() {
             let mut rows = RowSet::empty(self.rows);
             for ordinal in wanted.iter() {
@@ -249,7 +249,7 @@ impl<'c> Context<'c> {
         Ok(RowSet::from_values(traces.ordinals, |ordinal| wanted.contains(ordinal)))
     }
 
-    /// Rows without a parent id that stand below no other.
+    /// Rows with neither a parent id nor a parent in the tree.
     pub(crate) fn roots(&self) -> Result<&RowSet> {
         if let Some(known) = self.roots.get() {
             return Ok(known);
@@ -294,7 +294,7 @@ impl<'c> Context<'c> {
         Ok(without)
     }
 
-    /// Takes out server spans that stand below their client's, whose id they share: see [`model::tree`].
+    /// Removes server spans that are children of the client span whose id they share: see [`model::tree`].
     fn leave_out_called(&self, roots: &mut RowSet) -> Result<()> {
         let (traces, columns) = (self.traces()?, self.columns(&ColumnRef::SpanId)?);
         let view = columns.first().map(model::column::ColumnCow::view);

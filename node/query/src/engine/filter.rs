@@ -1,7 +1,7 @@
 //! Vectorized filtering: selects the rows of a chunk that match a predicate.
 //!
 //! A matcher looks at each dictionary value once and then at ids; values without a dictionary are looked at in place;
-//! only the rest is evaluated row by row, and only for rows that are still in the running.
+//! only the rest is evaluated row by row, and only for rows that are still candidates.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -84,7 +84,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
     Ok(found)
 }
 
-/// Dearest last.
+/// The evaluation order: most expensive last.
 fn cost(predicate: &Predicate) -> u8 {
     match predicate {
         Predicate::All | Predicate::Nothing => 0,
@@ -152,7 +152,7 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
             };
             verdicts.map(is_kept).collect()
         }
-        // Numbers that stand for something else have to be looked at one by one.
+        // Numbers that encode another type must be checked one by one.
         Distinct::Ranges(ranges) if matches!(meaning, Meaning::Status | Meaning::Kind) => {
             vec![column::Verdict::Unsure; ranges.len()]
         }
@@ -184,7 +184,7 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
     Ok(Some(kept))
 }
 
-/// By the values as they stand in the columns, of which only those of `rows` are read if they are given: the rows `within`.
+/// Matches the stored column values. If `rows` is given, it lists the rows of `within`, and only those are read.
 fn match_read(
     ctx: &Context<'_>,
     field: &Field,
@@ -216,7 +216,7 @@ fn match_read(
     }
 }
 
-/// One row in so many is few: then only their pages are read.
+/// Selectivity below which only the pages of the selected rows are read.
 const FEW_ROWS: usize = 64;
 
 const WRONG_LENGTH: Error = Error::Inconsistent {
@@ -264,7 +264,7 @@ enum Verdict {
     Absent,
     No,
     Yes,
-    /// An array some elements of which satisfy it, while it wants all.
+    /// Some elements of an array match, but the operator requires all.
     Some,
 }
 
@@ -301,8 +301,8 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
                 if need_present {
                     present.add_all(&judge.dense(within, |v| v != Verdict::Absent));
                 }
-                // One value per row: anything but Yes is no match, so nothing has failed that matched elsewhere, unless
-                // the attribute has values of several types in one span, which cannot be.
+                // With one value per row, only `Yes` matches. A row cannot match in one column and fail in another, because
+                // an attribute has one type per span.
             }
             Rows::Sparse(at_rows) => {
                 for (at, row) in at_rows.iter().enumerate() {
@@ -325,7 +325,7 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
     Ok((present, matched))
 }
 
-/// Different integers of a column of which a pattern's verdict is remembered: codes are few, and of ids none comes twice.
+/// Most distinct integers per column whose pattern verdict is memoized: codes are few, and ids never repeat.
 const JUDGED_MAX: usize = 4096;
 
 /// A matcher bound to a view: answers by position.

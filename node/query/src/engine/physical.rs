@@ -1,4 +1,4 @@
-//! Values as they stand in columns, turned into the language's values.
+//! Converts stored column values to TraceQL values.
 
 use std::rc::Rc;
 
@@ -7,13 +7,13 @@ use model::{SpanId, TraceId, Value};
 
 use crate::value::{SpanKind, Static, Status};
 
-/// The physical columns of one [`crate::source::ColumnRef`], kept for the time a chunk is looked at.
+/// The physical columns of one [`crate::source::ColumnRef`], kept while a chunk is scanned.
 pub(crate) type Physical<'c> = Rc<Vec<ColumnCow<'c>>>;
 
 /// How to interpret a column's numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Meaning {
-    /// Themselves.
+    /// Plain integers.
     #[default]
     Plain,
     /// Nanoseconds, negative read as 0.
@@ -155,8 +155,8 @@ fn json(value: &Value) -> String {
     }
 }
 
-/// All values of `row` in the columns of one field, as they stand; sorted if they come from several columns, whose order
-/// among each other says nothing.
+/// All stored values of `row` in the columns of one field; sorted if they come from several columns, whose relative order is
+/// arbitrary.
 pub(crate) fn row_values(columns: &[ColumnCow<'_>], row: u32, meaning: Meaning) -> Static {
     let mut found: Vec<Static> = Vec::new();
     let mut sources = 0;

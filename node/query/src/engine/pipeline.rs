@@ -29,7 +29,7 @@ pub(crate) struct Spanset {
     pub(crate) attributes: Vec<(String, Static)>,
 }
 
-/// A plan at work on one chunk.
+/// The execution of a plan on one chunk.
 pub(crate) struct Run<'p, 'c> {
     pub(crate) ctx: &'p Context<'c>,
     pub(super) plan: &'p Plan,
@@ -154,8 +154,8 @@ impl<'p, 'c> Run<'p, 'c> {
         Ok(parts)
     }
 
-    /// The rows of those traces that are also elsewhere, of all that have a row among `rows`; None: of none. To ask
-    /// of a trace whether it is takes longer than most filters take for its rows.
+    /// The rows of split traces, among the traces that have a row in `rows`; None if there are none. Testing whether a trace
+    /// is split costs more than most filters cost for its rows.
     fn split_rows(&self, rows: &RowSet, is_split: &dyn Fn(&TraceId) -> bool) -> Result<Option<RowSet>> {
         let ids = self.ctx.traces()?.ids;
         let asked = match rows.len() < ids.len() {
@@ -170,7 +170,7 @@ impl<'p, 'c> Run<'p, 'c> {
         }
     }
 
-    /// Ordinals of traces that stand whole in the chunk and may be in the answer, ascending.
+    /// Ordinals of traces that are complete in the chunk and may be in the answer, ascending.
     pub(crate) fn candidates(&self) -> Result<Vec<u32>> {
         let whole = match (self.first_rows()?, self.plan.steps.first()) {
             (Some(rows), _) => self.ordinals_of(rows)?,
@@ -239,7 +239,7 @@ impl<'p, 'c> Run<'p, 'c> {
         Ok(self.runners[program].get_or_init(|| runner))
     }
 
-    /// The rows of the answer, in traces that stand whole in the chunk; None where they are to be had trace by trace.
+    /// The rows of the answer, in traces that are complete in the chunk; None if they must be computed trace by trace.
     pub(crate) fn only_rows(&self) -> Result<Option<&RowSet>> {
         match self.plan.steps.len() {
             1 => self.first_rows(),
@@ -322,7 +322,7 @@ impl<'p, 'c> Run<'p, 'c> {
             SpansetStep::Pipeline(steps) => self.steps(steps, ordinal, run, vec![input.clone()]),
             SpansetStep::Op(op, lhs, rhs) => {
                 let lhs = coalesce(self.spanset(lhs, ordinal, run, input)?);
-                // An empty side decides most operators; the other one need not be worked out then.
+                // An empty side decides most operators; the other one need not be evaluated then.
                 if lhs.is_none() && !matches!(op, SpansetOp::Or | SpansetOp::Structural(_, Flavour::Negated)) {
                     return Ok(Vec::new());
                 }

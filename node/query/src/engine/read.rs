@@ -17,7 +17,7 @@ use crate::value::Static;
 pub(crate) enum Reader<'c> {
     /// The first group with a value counts.
     Columns { groups: Vec<Group<'c>>, missing: Static },
-    /// Worked out from other columns.
+    /// Computed from other columns.
     Computed(Intrinsic),
     /// From the parent's row.
     OfParent(Box<Reader<'c>>),
@@ -133,7 +133,7 @@ impl<'c> Reader<'c> {
     }
 }
 
-/// The tree a row stands in, the rows of its trace, and its position among them.
+/// The tree that contains a row, the rows of its trace, and its position among them.
 fn place<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, super::context::TraceRun<'x>, u32)> {
     let ordinal = ctx.traces()?.ordinals[row as usize];
     let run = ctx.run(ordinal)?;

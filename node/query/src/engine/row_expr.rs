@@ -1,4 +1,4 @@
-//! Expressions worked out span by span: arithmetic, fields against fields, group keys.
+//! Expressions evaluated span by span: arithmetic, fields against fields, group keys.
 //!
 //! A [`Program`] is an expression with its fields numbered and its patterns compiled, so that nothing is looked up or
 //! compiled per row. Missing values give nil, and nil compares with nothing; so do overflow and division by zero.
@@ -108,7 +108,7 @@ fn lower(expr: &Expr, fields: &mut Vec<Field>) -> Result<Node> {
             _ => Node::Static(Static::Bool(false)),
         },
         Expr::Compare { op, lhs, rhs } => match (&**lhs, &**rhs, op.flipped()) {
-            // A text has a say about values of other types too.
+            // A string literal can also match numbers and booleans.
             (_, Expr::Static(text @ Static::Str(_)), _) => {
                 Node::Match(Matcher::new(*op, text)?, lower(lhs, fields)?.into())
             }
@@ -173,7 +173,7 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
     }
 }
 
-/// Whether a value that stands where a boolean is wanted is true: an array if any element is.
+/// Whether a value in a boolean context is true; an array is true if any element is.
 pub(crate) fn is_true(cell: &Cell) -> bool {
     cell.items().contains(&Static::Bool(true))
 }

@@ -20,20 +20,20 @@ use crate::value::{Static, Status};
 /// The search results of one chunk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChunkFinds {
-    /// Found traces that stand whole in the chunk, in the plan's order, at most as many as the search wants.
+    /// Found traces that are complete in the chunk, in the plan's order, at most as many as the search wants.
     pub traces: Vec<TraceMatch>,
     /// Traces that are also elsewhere and may be in the answer: to be loaded whole and searched again.
     pub split: Vec<SplitCandidate>,
     /// Spans and traces scanned.
     pub inspected: Inspected,
-    /// Memory of the finds, held in the budget until whoever takes them gives it back.
+    /// Memory of the results, charged to the budget until the caller releases it.
     pub held_bytes: usize,
 }
 
 /// A trace to be joined before it can be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SplitCandidate {
-    /// Which.
+    /// The trace.
     pub trace_id: TraceId,
     /// Earliest start seen of it in this chunk; the whole trace starts no later. A candidate whose place by this start is
     /// already behind the floor of the answer need not be loaded.
@@ -42,7 +42,7 @@ pub struct SplitCandidate {
     pub marks: Marks,
 }
 
-/// Counts of what a query looked at.
+/// Counts of the spans and traces that a query scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inspected {
     /// Spans.
@@ -69,7 +69,7 @@ const SHOWN: [ColumnRef; 6] = [
     ColumnRef::Status,
 ];
 
-/// A trace that stands whole in a chunk and is in its answer. Its result columns are not read yet.
+/// A trace that is complete in a chunk and is in its answer. Its result columns are not read yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Find {
     place: Place,
@@ -86,7 +86,7 @@ enum TraceRows {
 }
 
 impl Find {
-    /// Where it stands in the order of answers.
+    /// Its position in the result order.
     pub fn place(&self) -> Place {
         self.place
     }
@@ -294,7 +294,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
             summary(ctx, find.run(), &ids, &starts, &durations, &is_root)
         })
         .collect::<Result<Vec<_>>>()?;
-    // First the cut, because what is cut away is not read.
+    // Truncate first, so that the dropped spans are never read.
     let mut shown_rows = Vec::new();
     let mut cut: Vec<Vec<Vec<u32>>> = Vec::with_capacity(finds.len());
     for find in &finds {
@@ -411,7 +411,7 @@ fn summary(
     Ok(summary)
 }
 
-/// Leaves out server spans without a parent id that stand below their client's: see [`model::tree`].
+/// Leaves out server spans without a parent id that are children of their client span: see [`model::tree`].
 fn leave_out_called(
     ctx: &Context<'_>,
     run: TraceRun<'_>,

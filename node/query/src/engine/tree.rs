@@ -1,6 +1,6 @@
 //! The tree of one trace, over the positions 0.. of its rows.
 //!
-//! Taken from the chunk where it stands in depth-first order, built from ids otherwise; both by the rule of
+//! Taken from the chunk if its rows are in depth-first order, built from ids otherwise; both by the rule of
 //! [`model::tree`]. Safe for every input: orphans, cycles, ids that occur twice.
 //!
 //! Invariants: `order` lists every position once, parents before children, the subtree of `order[i]` being
@@ -20,7 +20,7 @@ pub(crate) struct Tree {
     pub(crate) order: Vec<u32>,
     /// By place in `order`: how many follow that are below.
     pub(crate) below: Vec<u32>,
-    /// By position: whether the span names no parent and stands below none.
+    /// By position: whether the span names no parent and has none in the tree.
     pub(crate) is_root: Vec<bool>,
     /// `(left, right)` by position: one count through the whole trace, up on the way in and on the way out.
     pub(crate) nested_set: Vec<(i64, i64)>,
@@ -29,7 +29,7 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// The tree of rows that stand in depth-first order.
+    /// The tree of rows that are in depth-first order.
     pub(crate) fn from_preorder(descendants: &[u32], parent_distance: &[u32], is_root: Vec<bool>) -> Tree {
         let n = descendants.len();
         let parent = parent_distance
@@ -146,7 +146,7 @@ fn open_circles(sorted: &[u32], parent: &mut [u32]) {
             walked_for[at as usize] = from;
             at = parent[at as usize];
         }
-        // Back at a span of this very walk: from there on it is a circle.
+        // The walk has returned to one of its own spans, so a cycle starts there.
         if at == NONE || walked_for[at as usize] != from {
             continue;
         }
@@ -196,7 +196,7 @@ mod tests {
         let tree = build(&[(20, 1, 2), (30, 2, 1), (5, 3, 2)]);
         assert_eq!(tree.parent, [NONE, 0, 1]);
         assert_eq!((tree.order, tree.below), (vec![0, 1, 2], vec![2, 1, 0]));
-        // Two circles and a root between them.
+        // Two cycles and a root between them.
         let spans = [(50, 1, 2), (51, 2, 1), (10, 3, 4), (11, 4, 3), (30, 9, 0)];
         assert_eq!(build(&spans).order, [2, 3, 4, 0, 1]);
     }

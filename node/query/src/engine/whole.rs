@@ -1,6 +1,6 @@
 //! The first step of a plan over all traces of a chunk at once: sets of rows instead of lists of spans, trace by trace.
 //!
-//! Where rows stand in depth-first order a relation is arithmetic on them, so `{…} >> {…}` is one pass over the chunk and
+//! If rows are in depth-first order, a relation is arithmetic on them, so `{…} >> {…}` is one pass over the chunk and
 //! no tree is built. Everything else is left to [`super::pipeline`], which gives the same.
 
 use super::context::Context;
@@ -13,12 +13,12 @@ use crate::source::Preorder;
 
 /// Only corrupt storage causes this error.
 const OUTSIDE: Error = Error::Inconsistent {
-    what: "a parent stands before the first row",
+    what: "a parent distance points before the first row",
 };
 
 impl Run<'_, '_> {
-    /// Rows that the first step keeps of the traces that stand whole in the chunk; None where that is worked out trace by
-    /// trace. To be asked when the first step's filters have been evaluated.
+    /// Rows that the first step keeps, in traces that are complete in the chunk; None if the step must be evaluated trace by
+    /// trace. Call it after the first step's filters have been evaluated.
     pub(crate) fn first_rows(&self) -> Result<Option<&RowSet>> {
         if let Some(known) = self.first_rows.get() {
             return Ok(known.as_ref());
@@ -94,7 +94,7 @@ fn joins(step: &SpansetStep) -> Option<usize> {
     }
 }
 
-/// Rows of `among` that stand in `relation` to some row of `from`, of the same trace.
+/// Rows of `among` that are in `relation` to some row of `from`, of the same trace.
 fn related(ctx: &Context<'_>, relation: Relation, from: &RowSet, among: &RowSet) -> Result<RowSet> {
     let mut kept = RowSet::empty(ctx.rows);
     if from.is_empty() || among.is_empty() {

@@ -1,4 +1,4 @@
-//! Expressions over one span, as they stand inside `{ }`, `by()` and aggregates.
+//! Expressions over one span, as written inside `{ }`, `by()` and aggregates.
 
 use super::{Parser, Tall, arith_op, compare_op, negated};
 use crate::ast::{ArithOp, Expr, LogicOp};

@@ -1,9 +1,8 @@
 //! EXPLAIN: renders plans as text, to diagnose slow queries.
 //!
-//! Below the steps stands how each part of their filters is answered, in the order in which it is tried. `index` and `bloom`
-//! say of a row group that it lacks a value, before anything is read of it. Then the part is asked once for each text of a
-//! `dictionary`, each value of a `column`, each resource or instrumentation scope in the table of them, each trace, or,
-//! dearest of all, `per span`.
+//! Below the steps, each part of their filters lists its access paths in the order tried. `index` and `bloom` skip a row
+//! group that lacks a value, before it is read. Then the part is evaluated once per entry of a `dictionary`, per value of a
+//! `column`, per resource or instrumentation scope, per trace, or, at the highest cost, `per span`.
 
 use std::fmt::Write as _;
 
@@ -90,7 +89,7 @@ fn answered_by(filter: &Predicate, lines: &mut Vec<String>) {
     }
 }
 
-/// How the values of a field are found that satisfy the matcher; `None`: any.
+/// The access paths for a field's values that satisfy the matcher; `None` matches any value.
 fn ways(field: &Field, matcher: Option<&Matcher>) -> String {
     let is_text = match matcher {
         Some(Matcher::Compare(_, value)) => matches!(value, Static::Str(_)),

@@ -1,7 +1,7 @@
-//! Tag value entries with an integer sort key.
+//! Tag value entries with an integer sort key (abbreviated keys).
 //!
-//! Comparing texts means looking for them in memory, again and again. So an entry begins with those bytes of its text that tell
-//! it from others; numbers are sorted, and only texts with the same number are compared.
+//! Comparing strings means repeated random memory access. So an entry begins with the distinguishing bytes of its string;
+//! entries are sorted as integers, and only strings with equal keys are compared.
 
 /// Fewer texts than this are compared right away.
 const FEW: usize = 32;
@@ -11,8 +11,8 @@ const DEPTH: u32 = 4;
 /// Longest text of an entry.
 pub(super) const TEXT_BYTES_MAX: usize = (1 << 24) - 1;
 
-/// A value whose text lies somewhere else. From the highest bit on: the place of its type among [`super::KINDS`], eight bytes
-/// of the text, where that lies, and its length.
+/// A value whose text is stored elsewhere. From the highest bit on: the index of its type in [`super::KINDS`], eight bytes of
+/// the text, the text's offset, and its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry(u128);
 
@@ -63,7 +63,7 @@ impl Entry {
     }
 }
 
-/// Brings entries into their order, each value once.
+/// Sorts and deduplicates entries.
 pub(super) fn sort(entries: &mut Vec<Entry>, texts: &[u8]) {
     sort_all(entries, texts, DEPTH);
     entries.dedup_by(|a, b| a.kind() == b.kind() && a.text(texts) == b.text(texts));
@@ -85,7 +85,7 @@ fn sort_all(entries: &mut [Entry], texts: &[u8], depth: u32) {
     }
 }
 
-/// With how many bytes all these texts begin; 0 if there are several types.
+/// The length of the common prefix of these texts; 0 if there are several types.
 pub(super) fn common<'a>(mut values: impl Iterator<Item = (u8, &'a [u8])>) -> usize {
     let Some((kind, mut common)) = values.next() else {
         return 0;

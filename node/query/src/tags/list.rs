@@ -32,7 +32,7 @@ impl ValueList {
         self.texts.len()
     }
 
-    /// Type, as [`super::TagValue::kind`], and text of each; a text is as good UTF-8 as it came.
+    /// Type, as [`super::TagValue::kind`], and text of each; texts are not validated as UTF-8.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&'static str, &[u8])> + Clone {
         let pair = |entry: &Entry| (kind_word(entry.kind()), entry.text(&self.texts));
         self.entries.iter().map(pair)
@@ -56,7 +56,7 @@ impl ValueList {
         is_cut
     }
 
-    /// Keeps those of which `keep` says so, by type and text.
+    /// Keeps the values for whose type and text `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&'static str, &[u8]) -> bool) {
         let Self { texts, entries } = self;
         entries.retain(|entry| keep(kind_word(entry.kind()), entry.text(texts)));

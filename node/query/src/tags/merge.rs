@@ -1,7 +1,7 @@
 //! K-way merge of ascending lists of values.
 //!
-//! A tournament: each place of a binary tree remembers which list lost there. When the smallest entry is taken, only the
-//! places above its list are played again: as many comparisons as the lists can be halved, mostly of two numbers.
+//! A loser tree: each node of a binary tree records the list that lost there. Taking the smallest entry replays only the
+//! nodes above its list: log2(k) comparisons, mostly of two integers.
 
 use super::entry::{Entry, common};
 
@@ -32,9 +32,9 @@ pub(super) struct Merge<'a> {
     lists: Vec<List<'a>>,
     /// The sort key of each list's first entry.
     keys: Vec<u128>,
-    /// By place; at the first the winner of all.
+    /// By tree node; node 0 holds the overall winner.
     losers: Vec<usize>,
-    /// With how many bytes all texts begin alike.
+    /// The length of the common prefix of all texts.
     common: usize,
 }
 
@@ -43,7 +43,7 @@ impl<'a> Merge<'a> {
         let lists = lists.map(|(entries, texts)| List { entries, texts });
         let lists: Vec<List<'a>> = lists.filter(|list| !list.entries.is_empty()).collect();
         let count = lists.len();
-        // Between two texts that begin alike, all do.
+        // A prefix shared by a list's first and last text is shared by all between them.
         let ends = lists.iter().flat_map(|list| {
             let ends = list.entries.first().into_iter().chain(list.entries.last());
             ends.map(|entry| (entry.kind(), entry.text(list.texts)))
@@ -55,7 +55,7 @@ impl<'a> Merge<'a> {
             losers: vec![0; count.max(1)],
             lists,
         };
-        // Place `n` is above `2n` and `2n + 1`; behind the last place stand the lists themselves.
+        // Node `n` is the parent of `2n` and `2n + 1`; the leaves are the lists.
         let mut winners: Vec<usize> = vec![0; count];
         winners.extend(0..count);
         for place in (1..count).rev() {
@@ -71,7 +71,7 @@ impl<'a> Merge<'a> {
         merge
     }
 
-    /// No more entries than this come, and no more bytes of text.
+    /// Upper bounds of the entries and of their bytes of text.
     pub(super) fn most(&self) -> (usize, usize) {
         let lists = self.lists.iter();
         lists.fold((0, 0), |(entries, bytes), list| {
@@ -82,7 +82,7 @@ impl<'a> Merge<'a> {
     #[inline]
     fn is_before(&self, one: usize, other: usize) -> bool {
         let keys = (self.keys[one], self.keys[other]);
-        // Which is smaller cannot be foreseen, but they are hardly ever the same.
+        // The order of two keys is unpredictable for the branch predictor, but equality is rare.
         if keys.0 == keys.1 {
             return self.lists[one].text() < self.lists[other].text();
         }

@@ -153,8 +153,8 @@ pub(crate) fn check(case: &Case) -> Result<(), TestCaseError> {
 /// Queries beyond it take the naive evaluator too long.
 const FUZZED_TEXT_MAX: usize = 512;
 
-/// The same for a fuzzer: eight bytes throw the dice for spans, cuts and window, the rest is the query. Text that is no
-/// query stands for one that the dice choose.
+/// The fuzz target: eight bytes seed the spans, cuts and window, and the rest is the query. Text that does not parse is
+/// replaced by a random query.
 pub(crate) fn traceql_eval_vs_naive(bytes: &[u8]) {
     let Some((dice, text)) = bytes.split_first_chunk::<8>() else {
         return;

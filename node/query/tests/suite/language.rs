@@ -1,4 +1,4 @@
-//! The language as a whole: printing and reading back, bounds, and texts nobody meant.
+//! The language as a whole: printing and parsing, bounds, and arbitrary input.
 
 use proptest::prelude::*;
 use query::Error;
@@ -267,7 +267,7 @@ fn any_query() -> impl Strategy<Value = Query> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Most of these queries mean nothing, so they are read without the check; only size limits may refuse them.
+    /// Most of these queries fail the type check, so they are read without the check; only size limits may refuse them.
     #[test]
     fn a_printed_query_reads_back_as_itself(query in any_query()) {
         let text = query.to_string();

@@ -137,7 +137,7 @@ fn check_whole(text: &str, spans: &[Span]) -> Result<(), TestCaseError> {
     implied(&query, text, spans)
 }
 
-/// For a fuzzer: eight bytes throw the dice for spans and an unfinished query, the rest is a text of its own.
+/// For a fuzzer: eight bytes seed the spans and an unfinished query, the rest is a text of its own.
 pub(crate) fn traceql_lenient(bytes: &[u8]) {
     let Some((dice, text)) = bytes.split_first_chunk::<8>() else {
         return;

@@ -1,6 +1,6 @@
 //! Random spans and random queries, for differential tests of an engine against the naive evaluator.
 //!
-//! The shard's tests include this file, `spans` and `naive` by path: the same dice for chunks in memory and for blocks.
+//! The shard's tests include this file, `spans` and `naive` by path: the same generators for chunks in memory and for blocks.
 
 use std::collections::BTreeMap;
 

@@ -117,7 +117,7 @@ pub(crate) fn compare(
         let wanted = expected
             .remove(&key)
             .ok_or_else(|| format!("{key} is too many in {text}"))?;
-        // Sums of floats that cancel out leave dust.
+        // Sums of floats that cancel out leave a rounding error.
         let is_close = |((at, value), (wanted_at, wanted)): (&(u64, f64), &(u64, f64))| {
             at == wanted_at && (value - wanted).abs() <= wanted.abs() * tolerance + 1e-18
         };

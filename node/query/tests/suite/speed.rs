@@ -44,7 +44,7 @@ fn words(of: impl Fn(usize) -> u32, words: Vec<String>) -> OwnedValues {
     }
 }
 
-/// A cheap stand-in for chance.
+/// A cheap pseudo-random hash.
 fn mix(x: usize) -> usize {
     (x.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 17) & 0xffff_ffff
 }

@@ -14,24 +14,24 @@ pub(super) const ISSUERS_MAX: usize = 32;
 const AUDIENCES_MAX: usize = 16;
 const CLAIMS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 1_024;
-/// Headers that mean something else already.
+/// Reserved headers.
 const TAKEN_HEADERS: [&str; 3] = ["authorization", "x-scope-orgid", "content-type"];
 
 section! {
     /// A JWT issuer. The keys come from `jwks_file` or `jwks_url`; without either, from where the issuer's
     /// `/.well-known/openid-configuration` says.
     pub struct IssuerSettings {
-        /// The claim `iss`, exactly as it stands in tokens.
+        /// The claim `iss`, exactly as it appears in tokens.
         issuer: String = String::new(),
-        /// One of these must be in the claim `aud`: tokens that are made out to others are refused.
+        /// One of these must be in the claim `aud`: tokens issued for other services are refused.
         audiences: Vec<String> = Vec::new(),
-        /// A file with the issuer's keys, a JSON Web Key Set. It is read again when it changes.
+        /// A file with the issuer's keys, a JSON Web Key Set. It is reloaded when it changes.
         #[serde(skip_serializing_if = "Option::is_none")]
         jwks_file: Option<PathBuf> = None,
         /// Where to fetch the keys, with https. Redirects are not followed.
         #[serde(skip_serializing_if = "Option::is_none")]
         jwks_url: Option<String> = None,
-        /// PEM: the authorities that may have signed the certificate of that address. Absent: those of the system.
+        /// PEM: the CAs trusted for that address. Absent: the system's CAs.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
         /// A header that has the token where `Authorization` has something else, such as `X-ID-Token` of Grafana. A request
@@ -44,12 +44,12 @@ section! {
 section! {
     /// The claims that a JWT must have.
     pub struct JwtProof {
-        /// Which of `access.issuers` has signed it.
+        /// The name of its issuer in `access.issuers`.
         issuer: String = String::new(),
         /// The claim `sub`. A `*` at the end stands for any characters: `system:serviceaccount:shop:*`.
         #[serde(skip_serializing_if = "Option::is_none")]
         subject: Option<String> = None,
-        /// Other claims: each is this text, or a list that has it. Dots lead into claims that are maps.
+        /// Other claims: each is this text, or a list that has it. Dots address nested claims.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         claims: BTreeMap<String, String> = BTreeMap::new(),
     }
@@ -62,14 +62,16 @@ impl IssuerSettings {
         }
         let are_texts = self.audiences.iter().all(|audience| is_text(audience));
         if self.audiences.is_empty() || self.audiences.len() > AUDIENCES_MAX || !are_texts {
-            let message = format!("must name 1 to {AUDIENCES_MAX} audiences: tokens for others would open this store");
+            let message = format!(
+                "must name 1 to {AUDIENCES_MAX} audiences: otherwise tokens issued for other services would be accepted"
+            );
             problems.add("audiences", message);
         }
         match (&self.jwks_file, &self.jwks_url) {
             (Some(_), Some(_)) => problems.add("jwks_file", "excludes jwks_url: the keys come from one of them"),
             (Some(file), None) if file.as_os_str().is_empty() => problems.add("jwks_file", "is empty"),
             (Some(_), None) if self.ca_file.is_some() => {
-                problems.add("ca_file", "is of no use: the keys come from a file");
+                problems.add("ca_file", "has no effect: the keys come from a file");
             }
             (Some(_), None) => {}
             (None, Some(url)) => check_url("jwks_url", url, problems),
@@ -78,11 +80,11 @@ impl IssuerSettings {
         if let Some(header) = &self.token_header {
             let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
             if header.is_empty() || header.len() > 100 || !header.bytes().all(is_token) {
-                problems.add("token_header", "is no name of a header");
+                problems.add("token_header", "is not a valid header name");
             } else if TAKEN_HEADERS.iter().any(|taken| header.eq_ignore_ascii_case(taken)) {
                 problems.add(
                     "token_header",
-                    "has a meaning of its own; without this setting, tokens come in Authorization",
+                    "is a reserved header; without this setting, tokens come in Authorization",
                 );
             }
         }
@@ -90,7 +92,7 @@ impl IssuerSettings {
 }
 
 impl JwtProof {
-    /// Whether nodes take it, provided that they know the issuer.
+    /// Whether nodes accept this proof, provided that they know the issuer.
     pub fn is_sound(&self) -> bool {
         self.has_sound_subject() && self.has_sound_claims()
     }
@@ -108,18 +110,15 @@ impl JwtProof {
 
     pub(super) fn check(&self, problems: &mut Problems, issuers: &BTreeMap<String, IssuerSettings>) {
         if !issuers.contains_key(&self.issuer) {
-            problems.add("issuer", format!("{:?} is none of access.issuers", self.issuer));
+            problems.add("issuer", format!("{:?} is not in access.issuers", self.issuer));
         }
         if !self.has_sound_subject() {
-            problems.add(
-                "subject",
-                "must be the claim \"sub\", or its beginning with a * behind it",
-            );
+            problems.add("subject", "must be the claim \"sub\", or a prefix of it followed by *");
         }
         if !self.has_sound_claims() {
             problems.add(
                 "claims",
-                format!("must be at most {CLAIMS_MAX}, each with a name and a text"),
+                format!("must be at most {CLAIMS_MAX}, each with a name and a value"),
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Text in, value or sentence out.
+//! Parsing and printing of quantities, and the error messages.
 
 use super::*;
 

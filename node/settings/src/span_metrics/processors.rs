@@ -33,7 +33,7 @@ pub enum Processor {
     ServiceGraphsLatency,
     ServiceGraphsConnectionInfo,
     HostInfo,
-    /// Tempo's blocks for TraceQL metrics, which need no processor here: taken, and without effect.
+    /// Tempo's blocks for TraceQL metrics, which need no processor here: accepted, and without effect.
     LocalBlocks,
 }
 
@@ -191,9 +191,9 @@ limits! {
         histogram_buckets: Vec<f64> = doubling(0.1, 8),
         /// Attributes that are labels.
         dimensions: Vec<String> = Vec::new(),
-        /// Attributes that name a server without spans; the first that is there counts.
+        /// Attributes that name a server without spans; the first one present is used.
         peer_attributes: Vec<String> = names(["peer.service", "db.name", "db.system", "db.system.name"]),
-        /// Attributes by which a client span is one of a database.
+        /// Attributes that mark a client span as a database call.
         database_name_attributes: Vec<String> = names(["db.namespace", "db.name", "db.system", "db.system.name"]),
         /// Dimensions as `client_x` and `server_x`.
         enable_client_server_prefix: bool = false,
@@ -213,7 +213,7 @@ limits! {
 limits! {
     /// Options of the processor `host-info`.
     pub struct HostInfoProcessor, HostInfoPatch {
-        /// Resource attributes that identify a host; the first that is there counts.
+        /// Resource attributes that identify a host; the first one present is used.
         host_identifiers: Vec<String> = names(["k8s.node.name", "host.id"]),
         metric_name: String = String::from("traces_host_info"),
     }
@@ -275,11 +275,14 @@ impl SpanMetricsProcessor {
             let field = format!("dimension_mappings.{index}");
             let label = label_of(&mapping.name);
             if !is_label_name(&label) {
-                problems.add(&format!("{field}.name"), format!("{:?} is no label name", mapping.name));
+                problems.add(
+                    &format!("{field}.name"),
+                    format!("{:?} is not a valid label name", mapping.name),
+                );
             } else if !taken.insert(label) {
                 problems.add(
                     &format!("{field}.name"),
-                    format!("{:?} is the name of another label already", mapping.name),
+                    format!("{:?} is already the name of another label", mapping.name),
                 );
             }
             if mapping.source_labels.is_empty() {
@@ -311,7 +314,10 @@ impl HostInfoProcessor {
         if !is_label_name(&self.metric_name) {
             problems.add(
                 "metric_name",
-                format!("{:?} is no metric name: use letters, digits and _", self.metric_name),
+                format!(
+                    "{:?} is not a valid metric name: use letters, digits and _",
+                    self.metric_name
+                ),
             );
         }
     }
@@ -350,7 +356,7 @@ fn check_labels(problems: &mut Problems, field: &str, attributes: &[String]) {
         }
         let why = match label == BUCKET_LABEL {
             true => "histograms have a label of that name for their buckets",
-            false => "it begins with a digit or two signs that become _",
+            false => "it begins with a digit or two characters that become _",
         };
         problems.add(
             &format!("{field}.{index}"),
@@ -408,7 +414,7 @@ fn check_match(problems: &mut Problems, field: &str, part: &PolicyMatch) {
             problems.add(
                 &format!("{field}.key"),
                 format!(
-                    "{:?} is none of resource.x, span.x, name, kind and status",
+                    "{:?} is not one of resource.x, span.x, name, kind or status",
                     attribute.key
                 ),
             );
@@ -419,7 +425,10 @@ fn check_match(problems: &mut Problems, field: &str, part: &PolicyMatch) {
             }
             (PolicyValue::Text(pattern), MatchType::Regex) => {
                 if let Err(error) = regex::Regex::new(pattern) {
-                    problems.add(&format!("{field}.value"), format!("is no regular expression: {error}"));
+                    problems.add(
+                        &format!("{field}.value"),
+                        format!("is not a valid regular expression: {error}"),
+                    );
                 }
             }
             (_, MatchType::Regex) => {

@@ -33,9 +33,9 @@ const RESERVED_HEADERS: [&str; 8] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WriteMessage {
-    /// Remote write 1.0, which every receiver takes.
+    /// Remote write 1.0, which every receiver accepts.
     V1,
-    /// Remote write 2.0; the sender goes back to 1.0 where it is not understood.
+    /// Remote write 2.0; the sender falls back to 1.0 if the receiver refuses it.
     V2,
 }
 
@@ -131,7 +131,7 @@ impl RemoteWriteSettings {
             .chain(tls.flat_map(|tls| tls.ca_file.iter().chain(&tls.certificate_file).chain(&tls.key_file)))
     }
 
-    /// Host and port of the URL; `None` if it is not one that is taken.
+    /// Host and port of the URL; `None` if the URL is not accepted.
     pub fn host_and_port(&self) -> Option<(&str, u16)> {
         let authority = authority(&self.url).filter(|authority| is_host(authority))?;
         let usual = if self.url.starts_with("https://") { 443 } else { 80 };
@@ -194,7 +194,7 @@ impl RemoteWriteSettings {
                 problems.add("tls", "certificate_file and key_file go together: name both or neither");
             }
             if self.url.starts_with("http://") {
-                problems.add("tls", "is of no use: the URL begins with http://");
+                problems.add("tls", "has no effect: the URL begins with http://");
             }
         }
         self.check_headers(problems);
@@ -217,7 +217,7 @@ impl RemoteWriteSettings {
             let lower = name.to_ascii_lowercase();
             let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
             if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_token) {
-                problems.add(&field, "is no name of a header");
+                problems.add(&field, "is not a valid header name");
             } else if RESERVED_HEADERS.contains(&lower.as_str()) {
                 problems.add(&field, "is set by the protocol");
             } else if !seen.insert(lower) {
@@ -250,7 +250,10 @@ pub(super) fn check(receivers: &[RemoteWriteSettings], path: &str, problems: &mu
         problems.at(format!("{path}.{index}"), |problems| {
             receiver.check(problems);
             if !seen.insert(receiver.label()) {
-                problems.add("name", format!("{:?} is another receiver's already", receiver.label()));
+                problems.add(
+                    "name",
+                    format!("{:?} is already the name of another receiver", receiver.label()),
+                );
             }
         });
     }

@@ -1,4 +1,4 @@
-//! Text in, settings or the problems out.
+//! Parsing and validation of the section `span_metrics`.
 
 use super::processors::Processor;
 use super::{GeneratorSettings, SpanMetricsSettings};
@@ -107,11 +107,11 @@ fn what_is_wrong_names_the_field() {
         ("{interval: 10m}", "span_metrics.interval: 10m is too large: at most 5m"),
         (
             "{external_labels: {a-b: c}}",
-            "span_metrics.external_labels.a-b: \"a-b\" is no label name",
+            "span_metrics.external_labels.a-b: \"a-b\" is not a valid label name",
         ),
         (
             "{tenant_label: __name__}",
-            "span_metrics.tenant_label: \"__name__\" is no label name",
+            "span_metrics.tenant_label: \"__name__\" is not a valid label name",
         ),
         (
             "{defaults: {label_sets_max: 0}}",
@@ -135,11 +135,11 @@ fn what_is_wrong_names_the_field() {
         ),
         (
             "{defaults: {span_metrics: {dimensions: [a.b], dimension_mappings: [{name: a_b, source_labels: [c]}]}}}",
-            "span_metrics.defaults.span_metrics.dimension_mappings.0.name: \"a_b\" is the name of another label already",
+            "span_metrics.defaults.span_metrics.dimension_mappings.0.name: \"a_b\" is already the name of another label",
         ),
         (
             "{defaults: {span_metrics: {filter_policies: [{include: {match_type: regex, attributes: [{key: name, value: '('}]}}]}}}",
-            "span_metrics.defaults.span_metrics.filter_policies.0.include.attributes.0.value: is no regular expression",
+            "span_metrics.defaults.span_metrics.filter_policies.0.include.attributes.0.value: is not a valid regular expression",
         ),
         (
             "{defaults: {service_graphs: {filter_policies: [{exclude: {attributes: [{key: x, value: 1}]}}]}}}",
@@ -169,7 +169,7 @@ fn a_receiver_is_checked() {
         ),
         (
             "{url: 'http://a/w', headers: {'a b': x}}",
-            "headers.a b: is no name of a header",
+            "headers.a b: is not a valid header name",
         ),
         (
             "{url: 'http://a/w', bearer_file: /t, sigv4: {region: r}}",
@@ -201,6 +201,6 @@ fn a_receiver_is_checked() {
     let twice = wrong("{remote_write: [{url: 'http://a:1/x'}, {url: 'http://a:1/y'}]}");
     assert_eq!(
         twice,
-        "span_metrics.remote_write.1.name: \"a:1\" is another receiver's already"
+        "span_metrics.remote_write.1.name: \"a:1\" is already the name of another receiver"
     );
 }

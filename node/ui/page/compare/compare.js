@@ -1,7 +1,7 @@
 /**
  * Two traces side by side: the tree of the second with the durations of both, and the changed attributes of each span.
  *
- * `?trace=B&with=A`: the trace that was looked at is compared with another one.
+ * `?trace=B&with=A`: the open trace is compared with another one.
  */
 
 /** @import { Pair } from './span_pairs.js' */
@@ -18,7 +18,7 @@ import { indented, virtualList } from '../components/virtual_list.js';
 import { toTrace } from '../trace/spans.js';
 import { rowAt, toRows } from '../trace/tree.js';
 
-/** A duration has changed by more than this, as the node has it too. */
+/** The threshold for a changed duration; the node uses the same. */
 const CHANGE_NANOS = 1e6;
 const CHANGE_PART = 0.2;
 
@@ -99,7 +99,7 @@ function shown(root, a, b, patch, { announce }) {
     const wanted = new Set();
     for (const each of all) {
       if (only.checked && !isChanged(each) && each !== first) continue;
-      // With all above it, which say where it is.
+      // Its ancestors are shown too, for context.
       /** @type {Pair | undefined} */
       let above = each;
       for (; above && !wanted.has(above); above = above.parent) wanted.add(above);
@@ -137,7 +137,7 @@ function shown(root, a, b, patch, { announce }) {
       tookA,
       tookB,
       signed(more),
-      // The part that no span below explains is full.
+      // The part that no descendant explains is drawn solid.
       el(
         'div.more-bar',
         { style: { width: `${(Math.abs(more) / longest) * 100}%` } },

@@ -1,5 +1,5 @@
 /**
- * Two traces as one tree: which span of one is which span of the other. Pure.
+ * Merges two traces into one tree by pairing their spans. Pure.
  *
  * Spans are paired as the node pairs them when it compares traces, by service, name and kind and preferably below the same
  * parent, in the order of the tree; the node's changes of a span then belong to the same row.

@@ -1,5 +1,5 @@
 /**
- * A canvas that fills its parent, is as sharp as the screen, and is painted again when its size or the theme changes.
+ * A canvas that fills its parent, matches the device pixel ratio, and is repainted when its size or the theme changes.
  */
 
 import { el } from '../core/dom.js';
@@ -32,7 +32,7 @@ export function canvasFor(draw) {
     });
   }
 
-  /** Once before the next frame, however often it is called. */
+  /** Schedules one repaint for the next frame; repeated calls are coalesced. */
   function soon() {
     if (!isAsked) requestAnimationFrame(now);
     isAsked = true;

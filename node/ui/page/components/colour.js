@@ -8,7 +8,7 @@ import { store, stored } from '../core/format.js';
 
 const HUES = 10;
 const PLACES = 2 * HUES;
-/** Names remembered at most, and letters of one. */
+/** Most names remembered, and most characters of a name. */
 const NAMES_MAX = 500;
 const LETTERS_MAX = 200;
 
@@ -26,7 +26,7 @@ function remembered() {
 }
 
 /**
- * Which of the 20 colours a name gets beside those that are taken.
+ * The slot among the 20 colours for a name, avoiding those in use.
  * @param {string} name
  * @param {Set<number>} taken
  * @returns {number}
@@ -59,7 +59,7 @@ export function colourOf(service) {
  * @returns {string}
  */
 export function colourAt(place) {
-  // Neighbours are three hues apart, since a taken place gives the next one.
+  // Neighbours are three hues apart, since a collision takes the next slot.
   const hue = 55 + ((place * 3) % HUES) * 30;
   const [light, dark] = place % PLACES < HUES ? [0.46, 0.66] : [0.62, 0.82];
   return `light-dark(oklch(${light} 0.14 ${hue}), oklch(${dark} 0.12 ${hue}))`;

@@ -66,7 +66,7 @@ export function errorView(error, again) {
     'div.problem',
     { role: 'alert' },
     el('p', message),
-    // The same wrong request would have the same answer.
+    // Retrying an invalid request would fail the same way.
     wants ? button('Log in again', () => location.reload()) : status !== 400 && button('Ask again', again),
     isTransient && el('p.soft', 'It is asked again every 5 seconds.'),
   );

@@ -121,7 +121,7 @@ export function queryInput(label, submit, offersRecent = false) {
         return el('li', { id: `${id}-${at}`, role: 'option', onmousedown }, el('code.cut', text), el('span', note));
       }),
     );
-    // With nothing typed Tab must lead on, and Enter submit.
+    // With nothing typed, Tab must move the focus and Enter must submit.
     mark(offered.length > 0 && place.typed ? 0 : -1);
   }
 
@@ -165,7 +165,7 @@ export function queryInput(label, submit, offersRecent = false) {
       return;
     }
     const rest = input.value.slice(place.to);
-    // An opened text is closed by the proposal; its old end goes.
+    // The proposal closes the open string, so the rest of the old string is removed.
     const after = place.typed.startsWith('"') ? rest.replace(/^"/, '') : rest;
     const before = `${input.value.slice(0, place.from)}${text}${after.startsWith(' ') ? '' : ' '}`;
     input.value = before + after;
@@ -197,7 +197,7 @@ export function queryInput(label, submit, offersRecent = false) {
     set(text) {
       input.value = text;
     },
-    /** Makes place for one more condition in the first filter. @param {string} query */
+    /** Makes room for one more condition in the first filter. @param {string} query */
     extend(query) {
       const end = query.indexOf('}');
       const before = query.slice(0, end).trimEnd() + (/\{\s*$/.test(query.slice(0, end)) ? ' ' : ' && ');

@@ -1,5 +1,5 @@
 /**
- * A list of any length of which only the rows on screen exist: one tall element, and in it as many rows as fit and eight
+ * A virtualised list, which renders only the visible rows: one tall element, and in it as many rows as fit and eight
  * more, which are filled again while it scrolls. All rows have one height.
  *
  * The focus stays on the list; `aria-activedescendant` names the selected row, which therefore always exists.
@@ -24,7 +24,7 @@ let lists = 0;
  * @property {(index: number) => [props: Props & { class?: string }, ...cells: Child[]]} fill
  * @property {(index: number) => void} select After keys or the pointer have selected a row
  * @property {(index: number) => void} open After Enter
- * @property {(key: string, index: number) => boolean} [key] Sees each key first; `true`: taken
+ * @property {(key: string, index: number) => boolean} [key] Sees each key first; `true`: handled
  * @property {() => void} [end] The last row is on screen: more may be loaded
  */
 
@@ -33,9 +33,9 @@ let lists = 0;
  * @property {HTMLElement} element Give it a height; it scrolls
  * @property {HTMLElement} header
  * @property {number} selected -1: none
- * @property {(count: number) => void} setCount Draws all again with so many rows
+ * @property {(count: number) => void} setCount Redraws with this many rows
  * @property {() => void} refresh Fills the rows on screen again
- * @property {(index: number, options?: { scroll?: boolean }) => void} select Selects without telling `select`
+ * @property {(index: number, options?: { scroll?: boolean }) => void} select Selects without calling the `select` callback
  * @property {() => void} close
  */
 
@@ -43,7 +43,7 @@ let lists = 0;
 const LEVELS_MAX = 18;
 
 /**
- * The cell of a tree that says where a row is.
+ * A tree cell, indented by the row's depth.
  * @param {number} depth
  * @param {...Child} children
  */

@@ -1,6 +1,6 @@
 /**
- * Requests to the node: tenant and token are added, a node that is busy is asked again, and a failure is thrown as an
- * `ApiError` with the node's own words. Only `/api/…` is asked, relative to the page, so that any prefix works.
+ * Requests to the node: tenant and token are added, requests to a busy node are retried, and a failure is thrown as an
+ * `ApiError` with the node's message. Only `/api/…` is asked, relative to the page, so that any prefix works.
  *
  * Requests and pauses belong to the screen that is open when they begin. When it is left they end with an `AbortError`,
  * and the node drops its queries.
@@ -17,7 +17,7 @@ const ROOTLESS = '<root span not yet received>';
 /** Whether the root of a listed trace is known. @param {string} [service] */
 export const hasRoot = (service) => !!service && service !== ROOTLESS;
 
-/** How often a request is sent in all when the node says that it is busy. */
+/** Total attempts of a request while the node is busy. */
 const TRIES_MAX = 4;
 
 let screen = new AbortController();
@@ -31,14 +31,14 @@ export function endRequests() {
 export class ApiError extends Error {
   /**
    * @param {number} status 0: no answer
-   * @param {string} message the node's own words
+   * @param {string} message the node's message
    * @param {Wanted} [wants]
    */
   constructor(status, message, wants) {
     super(message);
     this.status = status;
     this.wants = wants;
-    /** Where the query is wrong, counted from 1; 0: not said. */
+    /** The column of a query error, from 1; 0 if unknown. */
     this.column = Number(/\bcol (\d+)/.exec(message)?.[1] ?? 0);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Makes elements. User data becomes text and never markup: nothing here parses HTML, and the policy of the page
+ * Makes elements. User data becomes text and never markup: nothing here parses HTML, and the Content Security Policy
  * would stop it.
  */
 
@@ -70,7 +70,7 @@ export const button = (text, onclick, props) => el('button', { type: 'button', o
 export const closeButton = (close) => button('×', close, { class: 'close', 'aria-label': 'Close' });
 
 /**
- * Puts these in the place of all that is in `parent`.
+ * Replaces the children of `parent`.
  * @template {Element} E
  * @param {E} parent
  * @param {...Child} children
@@ -113,5 +113,5 @@ export function table(name, heads, rows) {
   return el('div.table-scroll', element);
 }
 
-/** Whether a key is pressed that makes another one a command of the browser. @param {KeyboardEvent | MouseEvent} event */
+/** Whether a modifier key is held, which makes the event a browser command. @param {KeyboardEvent | MouseEvent} event */
 export const hasModifier = ({ ctrlKey, metaKey, altKey }) => ctrlKey || metaKey || altKey;

@@ -10,7 +10,7 @@ const UNITS = /** @type {const} */ ([
 ]);
 
 /**
- * Three digits that matter: `1.38 s`, `123 ms`, `9.9 ms`, `2 min 5 s`.
+ * A duration with three significant digits: `1.38 s`, `123 ms`, `9.9 ms`, `2 min 5 s`.
  * @param {number} ns
  * @returns {string}
  */
@@ -24,7 +24,7 @@ export function duration(ns) {
   return `${digits(ns / size)} ${unit}`;
 }
 
-/** The same of seconds, which metrics are in. @param {number} value */
+/** Formats a duration in seconds, the unit of metrics. @param {number} value */
 export const inSeconds = (value) => duration(value * 1e9);
 
 /** @param {number} seconds */
@@ -70,7 +70,7 @@ export function short(value) {
 export const perSecond = (value) => `${short(value)} /s`;
 
 /**
- * A part of one as `4.2 %`.
+ * A fraction as `4.2 %`.
  * @param {number} part
  * @returns {string}
  */
@@ -125,7 +125,7 @@ export function idOf(base64 = '') {
   return Array.from(atob(base64), (char) => char.charCodeAt(0).toString(16).padStart(2, '0')).join('');
 }
 
-/** Where storage is forbidden a choice holds until the page is left. @type {Map<string, string>} */
+/** Fallback if local storage is blocked: a choice lasts until the page is closed. @type {Map<string, string>} */
 const remembered = new Map();
 
 /**

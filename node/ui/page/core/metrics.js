@@ -63,7 +63,7 @@ export const keyOf =
   ({ labels }) =>
     names.map((name) => labels[name] ?? '').join('\n');
 
-/** The same of an operation. */
+/** The labels that identify an operation. */
 export const BY_OPERATION = 'by (resource.service.name, name)';
 export const operationOf = keyOf('resource.service.name', 'name');
 

@@ -16,7 +16,7 @@ export function idIn(text) {
   if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, '') };
   if (/^[\da-f]{1,32}$/.test(plain) && (/\d/.test(plain) || plain.length >= 16)) return { trace: plain };
   if (!/^(https?:\/\/|[?/])/.test(plain)) return undefined;
-  // The digits of an encoded sign, as in `%22`, do not belong to an id.
+  // The digits of a percent escape, as in `%22`, do not belong to an id.
   const link = plain.replace(/%[\da-f]{2}/g, ' ');
   const trace = (/trace(?:_?id)?s?[=/ :]+([\da-f]{8,32})(?![\da-f])/.exec(link) ??
     /(?:^|[^\da-f])([\da-f]{32})(?![\da-f])/.exec(link))?.[1];
@@ -81,7 +81,7 @@ export const withoutHints = (query) => query.slice(0, tokens(query).find(({ text
 /** @param {string} query */
 export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true)`;
 
-/** Conditions on how a span went, not on which span it is. */
+/** Conditions on a span's outcome rather than its identity. */
 const SYMPTOM = /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span)?\.error\.type|[\w.]*status_code)\b/;
 
 /**
@@ -105,7 +105,7 @@ export function durationsOf(query) {
 }
 
 /**
- * A text as TraceQL spells it.
+ * A TraceQL string literal.
  * @param {string} text
  * @returns {string}
  */
@@ -148,7 +148,7 @@ function parts(query) {
 }
 
 /**
- * The query with one more condition in its first filter; one that is there already is not repeated, and none changes nothing.
+ * The query with one more condition in its first filter; a duplicate or empty condition changes nothing.
  * @param {string} query
  * @param {string} condition
  * @returns {string}
@@ -163,7 +163,7 @@ export function withFilter(query, condition) {
 }
 
 /**
- * The query without this condition, if it is one of those that all must hold.
+ * The query without this condition, if it is an operand of the outermost `&&`.
  * @param {string} query
  * @param {string} condition
  * @returns {string}
@@ -182,7 +182,7 @@ export function withoutFilter(query, condition) {
 export const hasFilter = (query, condition) => conditions(parts(query)?.[1] ?? '').includes(condition);
 
 /**
- * The conditions of a filter that all must hold: the operands of the outermost `&&`.
+ * The conjuncts of a filter: the operands of the outermost `&&`.
  * @param {string} inside the text between the braces
  * @returns {string[]}
  */
@@ -233,7 +233,7 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
  * The completion context at the caret.
  * @typedef {object} Place
  * @property {'name' | 'value' | 'none'} kind
- * @property {number} from Where the word begins that a proposal takes the place of
+ * @property {number} from Start of the word that a proposal replaces
  * @property {number} to
  * @property {string} typed The word up to the caret
  * @property {string} name For a value, its attribute
@@ -248,7 +248,7 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
 export function placeAt(query, caret) {
   const all = tokens(query.slice(0, caret));
   const last = all.at(-1);
-  // A word that the caret touches is being typed; signs and closed texts are finished.
+  // A word that the caret touches is being typed; operators and closed strings are complete.
   const isTyped = last?.to === caret && /^[\p{L}\p{N}_."\x60]/u.test(last.text) && !/^(["\x60]).*\1$/s.test(last.text);
   const from = isTyped ? (all.pop()?.from ?? 0) : caret;
   const to = isTyped ? caret + (/^[^\s{}()|,=<>!"&]*/.exec(query.slice(caret))?.[0].length ?? 0) : caret;

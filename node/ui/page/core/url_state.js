@@ -83,13 +83,13 @@ export function written(state) {
 }
 
 /**
- * The state after `changes`: window and tenant stay unless changed, all else goes.
+ * The state after `changes`: window and tenant stay unless changed; all other fields are dropped.
  * @param {State} now
  * @param {Changes} changes
  * @returns {State}
  */
 export function next({ since, start, end, tenant }, changes) {
-  // A window is one thing: half of the old one does not stay beside half of the new one.
+  // A window is replaced as a whole, so that old and new bounds never mix.
   const isOther = 'since' in changes || 'start' in changes || 'end' in changes;
   return parse(written({ ...(!isOther && { since, start, end }), tenant, ...changes }));
 }
@@ -147,7 +147,7 @@ export function windowOf(state, otherwise = '1h') {
 }
 
 /**
- * From when to when a window is, in Unix milliseconds.
+ * The start and end of a window, in Unix milliseconds.
  * @param {Window} window
  * @returns {[fromMs: number, toMs: number]}
  */

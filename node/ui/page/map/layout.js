@@ -1,5 +1,5 @@
 /**
- * Where the map draws each service: in columns by the longest way to it from the services that nobody calls, so that calls lead to
+ * Layered graph layout of the map: a service's column is its longest path from the services without callers, so that calls lead to
  * the right. Pure.
  */
 
@@ -19,11 +19,11 @@ export function layout(calls, roots) {
   const called = new Set(calls.map(({ to }) => to));
   /** @type {Map<string, number>} */
   const distance = new Map();
-  /** Services on the way from the first one. @type {Set<string>} */
+  /** The current path of the depth-first search. @type {Set<string>} */
   const way = new Set();
   /** @param {string} name @param {number} at */
   const reach = (name, at) => {
-    // A call that closes a circle leads back.
+    // A call that closes a cycle is a back edge.
     if (way.has(name) || (distance.get(name) ?? -1) >= at) return;
     distance.set(name, at);
     way.add(name);

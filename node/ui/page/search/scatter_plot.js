@@ -1,5 +1,5 @@
 /**
- * The plot of a search: time across, the time that a trace took upwards on a logarithmic scale. Grey cells are all matches, dots single
+ * The plot of a search: start time on the x axis, duration on a logarithmic y axis. Grey cells are all matches, dots single
  * traces. Drag chooses a window and a range of durations at once.
  */
 
@@ -32,7 +32,7 @@ export function scatterPlot(drag, click) {
   const msAt = (x) => from + x * (to - from);
   /** @param {number} y */
   const secondsAt = (y) => low * (high / low) ** (1 - y);
-  /** To the edge means without an end. @type {(a: number, b: number) => [number, number]} */
+  /** A drag to the edge leaves that side unbounded. @type {(a: number, b: number) => [number, number]} */
   const range = (a, b) => {
     const [top, bottom] = ordered(a, b);
     return [bottom > 0.98 ? 0 : secondsAt(bottom), top < 0.02 ? Infinity : secondsAt(top)];

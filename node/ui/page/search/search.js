@@ -1,5 +1,5 @@
 /**
- * The traces that a query finds: a plot to drag over, filters that edit the query and so teach it, a list, and panels that explain
+ * The traces that a query finds: a plot to drag over, filters that edit the query text, a list, and panels that explain
  * them. A metrics query shows its series instead.
  */
 
@@ -37,7 +37,7 @@ const PAGE = 200;
 const LIVE_MS = 2000;
 /** Live polls overlap by this much, since spans arrive late. */
 const LIVE_OVERLAP_SECONDS = 10;
-/** Dots when the list has only a part of the matches: so many of the slowest traces, and as many exemplars from the whole window. */
+/** Dots when the list has only a part of the matches: this many of the slowest traces, and as many exemplars from the whole window. */
 const EXTRA_DOTS = 100;
 /** Conditions asked one by one when nothing is found. */
 const ASKED_MAX = 6;
@@ -100,7 +100,7 @@ export function open(root, state, context) {
   const conditions = onlyFilter(query);
   context.title(query === '{ }' ? 'Search' : query);
 
-  /** With the place underlined where the query is wrong. @type {typeof errorView} */
+  /** Underlines the position of a query error. @type {typeof errorView} */
   const explain = (error, again) => {
     const { column = 0 } = /** @type {import('../core/api_client.js').ApiError} */ (error);
     const at = Math.min(column - 1, query.length);
@@ -286,7 +286,7 @@ export function open(root, state, context) {
     go({ trace: slow.id, with: quick.id });
   }
 
-  /** @param {string} id The third takes the place of the first. */
+  /** @param {string} id A third ticked trace replaces the first. */
   function tick(id) {
     ticked = ticked.includes(id) ? ticked.filter((one) => one !== id) : [...ticked, id].slice(-2);
     compare.disabled = ticked.length < 2;

@@ -10,7 +10,7 @@ import { attempt } from '../components/error_view.js';
 const REFRESH_MS = 2000;
 /** Rates remembered: two minutes. */
 const POINTS_MAX = 60;
-/** Without a span for so long none are arriving. */
+/** After this long without a span, ingest counts as stopped. */
 const SILENCE_MS = 60_000;
 
 /** The setting or the change that helps, where the reason alone does not say it. @type {Record<string, string>} */

@@ -56,7 +56,7 @@ export function readable(text) {
 }
 
 /**
- * Whether some text of an attribute contains this, which is in lower case.
+ * Whether any text of an attribute contains the lower-case search term.
  * @param {KeyValue[] | undefined} attributes
  * @param {string} text
  * @returns {boolean}

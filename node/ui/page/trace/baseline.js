@@ -22,7 +22,7 @@ import { SPAN } from './tree.js';
 /** The baseline is the hour before the trace; incoming links are searched in the hour after it. */
 const HOUR = 3600;
 const FACTOR_MIN = 2;
-/** A usual trace took as long as the median, give or take this part. */
+/** A usual trace took as long as the median, give or take this fraction. */
 const USUAL_PART = 0.15;
 
 /** The key of an operation in `usualDurations`. @param {Operation} of */

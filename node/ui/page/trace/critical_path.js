@@ -27,7 +27,7 @@ export function criticalPath(rows) {
   if (!(root.span.duration > 0)) return { ...path, reason: 'the root span has no duration' };
 
   const timed = rows.filter(({ kind, span }) => kind === SPAN && span.duration > 0).sort((a, b) => b.span.end - a.span.end);
-  // Groups of alike spans are looked through.
+  // Groups of similar spans are replaced by their members.
   const latest = Map.groupBy(timed, ({ parent }) => (parent?.kind === ALIKE ? parent.parent : parent));
   const tolerance = TOLERANCE * root.span.duration;
   /** @type {[Row, number][]} */

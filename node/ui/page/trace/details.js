@@ -1,5 +1,5 @@
 /**
- * One span with all that is known of it: its way up to the root, attributes, events, links both ways, ids.
+ * The details of one span: its ancestors, attributes, events, links in both directions, and ids.
  *
  * Copy, filter and exclude are seen in the attribute that has the pointer or the focus. Up and down go from one to the next, Tab into
  * its buttons and out of the list, so that 30 attributes are one stop.
@@ -118,7 +118,7 @@ export function details(view, on) {
     const search = () =>
       attempt(place, async () => {
         replace(place, el('p.soft', 'Searching…'));
-        // Not for each span that an arrow key passes.
+        // Debounced, so that moving with the arrow keys does not search for each span.
         await pause(PASSING_MS);
         if (!place.isConnected) return;
         const links = await linksTo(trace, idOf(spanId));
@@ -235,7 +235,7 @@ function attributeRows(scope, attributes, filter) {
   return el('div', { role: 'grid', 'aria-label': 'Attributes', onkeydown: move }, rows);
 }
 
-/** A name that may go on in the next line after its dots. @param {string} name */
+/** A name with line break opportunities after its dots. @param {string} name */
 const breakable = (name) => (name.length > 80 ? name : name.split(/(?<=[._])/).map((part) => [part, el('wbr')]));
 
 /** @param {KeyboardEvent} event */

@@ -47,7 +47,7 @@ export function firstFailure(failed) {
 }
 
 /**
- * The next of these rows after `row`, or before it; round again at the end.
+ * The next of these rows after `row`, or before it; wraps around at the end.
  * @param {Row[]} rows In the order of the tree.
  * @param {Row} row
  * @param {1 | -1} direction

@@ -1,5 +1,5 @@
 /**
- * The whole trace in small, above its views. Dragging selects the time range of the views.
+ * A miniature of the whole trace, above its views. Dragging selects the time range of the views.
  */
 
 /** @import { View } from './view_state.js' */

@@ -68,7 +68,7 @@ export function timeline(view, on) {
    * @param {number} bottom
    */
   function boxes(edges, top, bottom) {
-    /** Just outside is enough. @param {number} time */
+    /** Clamped to just outside the visible range. @param {number} time */
     const x = (time) => Math.round(Math.max(-9, Math.min(1009, ((time - view.from) / (view.to - view.from)) * 1000)));
     /** @type {Map<number, number>} */
     const ends = new Map();
@@ -149,7 +149,7 @@ export function timeline(view, on) {
 
   return {
     element: list.element,
-    /** Draws all again: folds, marks or zoom have changed. */
+    /** Redraws: folds, marks or zoom have changed. */
     draw() {
       shown = openRows(view.rows, (row) => isClosed(view, row));
       replace(head, axis(view));

@@ -31,7 +31,7 @@ import { rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
 import { isClosed, rowId, rowsOf } from './view_state.js';
 
-/** A trace that may be on its way is asked for so often. */
+/** Attempts to fetch a trace that may still be arriving. */
 const TRIES_MAX = 15;
 const TRY_AGAIN_MS = 2000;
 /** More folds would not fit into an address. */
@@ -316,7 +316,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   /** @param {string} query */
   async function addMatches(query) {
     const ids = await matchesOf(trace, query);
-    // Where all match, no mark says anything.
+    // If all spans match, marking them adds nothing.
     if (ids.size < spans.length) view.matched = spans.filter(({ span }) => ids.has(span.sent.spanId));
     if (!drawn.span && view.failed.length === 0 && view.selected === top && view.matched[0]) show(view.matched[0]);
     else current?.draw();

@@ -5,7 +5,7 @@
  * Two kinds of rows stand for no span: a parent that is not here, above its children, and five or more alike leaves of
  * one parent, which are one row until it is opened. Rows are in preorder, so a row's descendants are the `size - 1` rows
  * after it, and a closed subtree is skipped in one step. Ids that occur twice and spans that are their own ancestors
- * are in no trace that an SDK made; each span still has exactly one row.
+ * occur only in malformed traces; each span still has exactly one row.
  */
 
 /** @import { Span } from './spans.js' */
@@ -78,7 +78,7 @@ export function toRows(spans, { isPlain = false } = {}) {
     const stack = [[first]];
     for (let next = stack.pop(); next; next = stack.pop()) {
       const [each, parent] = next;
-      // A row of a cycle comes round again and is left out.
+      // A row that is reached again through a cycle is skipped.
       if (placed.has(each)) continue;
       placed.add(each);
       each.at = rows.push(each) - 1;

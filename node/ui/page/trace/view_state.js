@@ -62,7 +62,7 @@ const MINUTE = 60e9;
 const LONG_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1440].map((minutes) => minutes * MINUTE);
 
 /**
- * Round times for an axis: at steps of 1, 2 or 5, and from a minute on of those that clocks have.
+ * Round times for an axis: at steps of 1, 2 or 5, and from a minute on at the steps of a clock face.
  * @param {{ from: number, to: number }} view
  * @param {number} most
  * @returns {number[]}

@@ -1,7 +1,7 @@
-//! Ids of their own for spans of an answer that share one: see [`model::tree`].
+//! Gives distinct ids to spans of an answer that share one: see [`model::tree`].
 //!
-//! A node gives them to the spans that it has when it puts an answer together. This is for answers made of several, and for
-//! those of other nodes and versions.
+//! A node does this for its own spans while it assembles an answer. This module handles answers that are merged from several,
+//! and those of other nodes and versions.
 
 use model::TraceId;
 use model::tree::{Node, distinct_ids};
@@ -39,7 +39,7 @@ pub fn separate_shared_ids(trace: &mut Trace) -> bool {
     !shown.is_empty()
 }
 
-/// An id that is none is 0, as an absent one.
+/// An invalid id is 0, like an absent one.
 fn number(id: &[u8]) -> u64 {
     id.try_into().map_or(0, u64::from_be_bytes)
 }

@@ -13,7 +13,7 @@ use model::proto::write_varint;
 
 use crate::error::{Error, FrameReason};
 
-/// A `Resource` or an `InstrumentationScope` with the schema url that stood beside it.
+/// A `Resource` or an `InstrumentationScope` with its schema url.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Blob<'a> {
     /// The message; `None` when the exporter left it out, which is not the same as empty.
@@ -49,7 +49,7 @@ impl<'a> Contents<'a> {
         let resources = offsets(&mut reader, body.len())?;
         let scopes = offsets(&mut reader, body.len())?;
         let spans = reader.rest();
-        // Three lengths make the smallest span.
+        // The smallest span takes three bytes, one for each varint.
         if (span_count as usize).saturating_mul(3) > spans.len() {
             return Err(FrameReason::Count.into());
         }

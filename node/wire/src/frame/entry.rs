@@ -76,7 +76,7 @@ struct Scratch {
     payload: Vec<u8>,
 }
 
-/// Beyond this, a scratch buffer is given back after use.
+/// Beyond this, a scratch buffer is freed after use.
 const SCRATCH_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {

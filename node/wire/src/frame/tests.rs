@@ -1,4 +1,4 @@
-//! Frames come back as they went in, old ones for ever, broken ones never panic.
+//! Frames round-trip, released formats stay readable, and corrupt frames never panic.
 
 use std::path::PathBuf;
 
@@ -115,7 +115,7 @@ fn an_entry_has_a_size() {
             .count(),
         3
     );
-    // A header that promises more is not believed.
+    // A header that declares too large a size is refused.
     let mut frame = builder.finish().to_vec();
     let body_bytes = 6 + 1 + TenantId::SINGLE.len() + 16 + 4 + 8 + 8;
     frame[body_bytes..body_bytes + 4].copy_from_slice(&u32::MAX.to_le_bytes());

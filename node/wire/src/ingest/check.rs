@@ -287,8 +287,8 @@ impl<'l> Checker<'l> {
     }
 }
 
-/// Takes apart a `KeyValue` as nearly every exporter writes it: a short key, then a value that is one short string, one
-/// small integer, a bool or a double. Gives the key, and the string if it is one; `None` sends the message the long way.
+/// Fast path for the common `KeyValue`: a short key, then one short string, small integer, bool or double. Returns the key,
+/// and the value if it is a string; `None` means that the general path must read the message.
 ///
 /// These are most of the bytes of most requests, and this is several times faster than walking two messages.
 #[inline]

@@ -41,7 +41,7 @@ pub struct IngestLimits {
     pub oversize: Oversize,
     /// A span that ended and started before this is rejected; zero accepts any age. A span without times is accepted.
     pub oldest_unix_nanos: u64,
-    /// When the request came. A span that nothing else gives a time starts then; zero leaves it without one.
+    /// The time of receipt, which is the start of a span that has no other time; zero leaves it without one.
     pub received_unix_nanos: u64,
 }
 
@@ -70,10 +70,10 @@ pub const VALUE_DEPTH_MAX: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Rejection {
     /// The trace id is not 16 bytes or all zero.
-    #[error("trace id is not 16 bytes of which one is not zero")]
+    #[error("trace id is not 16 bytes, or is all zeros")]
     TraceId,
     /// The span id is not 8 bytes or all zero.
-    #[error("span id is not 8 bytes of which one is not zero")]
+    #[error("span id is not 8 bytes, or is all zeros")]
     SpanId,
     /// Older than the tenant's retention.
     #[error("span is older than the retention")]
@@ -133,7 +133,7 @@ impl Rejection {
     }
 }
 
-/// How often something was beyond a limit.
+/// Counts of items over their limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Excess {
     /// Attributes beyond the number allowed.

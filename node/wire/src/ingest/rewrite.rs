@@ -1,11 +1,11 @@
-//! Changes a message that cannot be kept as it came. Only messages in which [`super::check`] found something come here, those
-//! that are too large, and spans whose status came in pieces, so this may allocate.
+//! Truncates and repairs a message that cannot be stored as sent. This is the slow path, so it may allocate: it sees only
+//! messages in which [`super::check`] found a violation, oversized ones, and spans whose status came in pieces.
 //!
 //! - Of attributes, events and links the first ones are kept; the rest is counted into the message's own `dropped_…_count`.
-//! - A text that is too long is cut at a character and says so itself: `… [cut: 81,234 bytes, limit
-//!   attribute_value_bytes_max 65,536]`, or only `…` where a limit leaves no room for that. It fills the limit at most.
-//! - Bytes that are not UTF-8 become U+FFFD, one for each sequence that is broken, as everywhere else.
-//! - A message that is still too large has its values cut further, before it is given up.
+//! - An overlong string is cut at a character boundary and ends with a marker: `… [cut: 81,234 bytes, limit
+//!   attribute_value_bytes_max 65,536]`, or only `…` if the limit is too small for that. The result never exceeds the limit.
+//! - Each invalid UTF-8 sequence becomes one U+FFFD.
+//! - A message that is still too large has its values cut further before it is rejected.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -34,7 +34,7 @@ pub(super) struct Rewritten {
     pub(super) shortened: u64,
 }
 
-/// Rewrites `message` so that it keeps to `limits` and, if that can be, has at most `bytes_max` bytes.
+/// Rewrites `message` so that it keeps to `limits` and, if possible, has at most `bytes_max` bytes.
 pub(super) fn fit(
     message: &[u8],
     rewrite: Rewrite,
@@ -50,7 +50,7 @@ pub(super) fn fit(
     };
     let mut bytes = rewrite(&rewriter, message)?;
     if bytes.len() > bytes_max && message.len() <= bytes_max {
-        // Three bytes in the place of one: this must not cost the span.
+        // U+FFFD takes three bytes in place of one; the repair must not get the span rejected.
         rewriter.replacement = "?";
         bytes = rewrite(&rewriter, message)?;
     }
@@ -247,7 +247,7 @@ impl Rewriter<'_> {
         })
     }
 
-    /// A value, cut if it is too long; then it says so.
+    /// Writes a value, truncated with a marker if it is too long.
     fn value<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         if text.len() <= self.value_bytes_max {
             return self.repair(text);
@@ -258,7 +258,7 @@ impl Rewriter<'_> {
             Grouped(text.len() as u64),
             self.reason
         );
-        // More of the value than of the note.
+        // The marker must be shorter than the kept part of the value.
         let note = if note.len() * 2 <= self.value_bytes_max {
             &note
         } else {
@@ -315,7 +315,7 @@ pub(super) fn repair<'t>(text: &'t [u8], replacement: &str) -> Cow<'t, [u8]> {
     out.into()
 }
 
-/// The first so many members of a repeated field; the others are counted.
+/// Admits the first members of a repeated field up to a limit, and counts the others.
 struct Quota {
     left: usize,
     dropped: u64,

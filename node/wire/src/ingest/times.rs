@@ -1,8 +1,7 @@
-//! Gives a start to spans that came without one, so that a search, which asks for a range of time, finds them.
+//! Assigns a start time to spans that lack one, so that a search by time range finds them.
 //!
 //! A span that only has an end starts there. One that has neither starts and ends with the earliest span of its trace in the
-//! same request, else when the request came. A request that is sent again is recognised all the same: its hash is of the
-//! bytes that were sent.
+//! same request, or else at the time of receipt. A retry is still recognised, because the hash covers the bytes as sent.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -51,7 +51,7 @@ impl Outcome {
         }
         if texts > 0 {
             parts.push(format!(
-                "replaced what is not UTF-8 by U+FFFD in {}",
+                "replaced invalid UTF-8 by U+FFFD in {}",
                 counted(texts, "text")
             ));
         }

@@ -1,12 +1,11 @@
-//! Keeps one trace from growing without end: spans beyond a live trace's size limit are rejected one by one. Before
-//! that comes to pass, long values go: from half of its bytes on, a trace keeps only the beginning of each, so that the
-//! prompts and stack traces of its first spans do not cost it the last ones.
+//! The size limit of a live trace: spans beyond it are rejected one by one. From half of the byte limit on, long values are
+//! truncated, so that the prompts and stack traces of a trace's first spans do not crowd out its last ones.
 //!
-//! Only the leader of a trace's shard knows how large the trace is, so it decides, over the sub-batch that it is about to
-//! store ([`SubBatch::limit_traces`]), and [`TraceExcess`] goes back to the node that has the sender's connection.
+//! Only the leader of a trace's shard knows the trace's size, so the leader applies the limit to the sub-batch that it is
+//! about to store ([`SubBatch::limit_traces`]), and returns [`TraceExcess`] to the node that has the sender's connection.
 //!
-//! A sub-batch whose spans would all fit into the largest live trace is let through without looking at any trace
-//! ([`TraceLimits::let_pass`]): nearly all are.
+//! Fast path, taken by nearly all sub-batches: if all spans would fit into the largest live trace, no trace is looked up
+//! ([`TraceLimits::let_pass`]).
 //!
 //! Out of scope: the sizes of live traces (`shard`), which the caller supplies.
 
@@ -85,7 +84,7 @@ impl Outcome {
     }
 }
 
-/// The room that is left in some traces.
+/// The remaining quota of some traces.
 struct Room<'l> {
     limits: &'l TraceLimits,
     ingest: &'l IngestLimits,
@@ -93,7 +92,7 @@ struct Room<'l> {
     traces: Vec<TraceId>,
     /// In the order of `traces`.
     sizes: Vec<TraceSize>,
-    /// Likewise: those that had no room for a span. They take nothing more, though it may be smaller.
+    /// In the order of `traces`: whether a span was rejected. All later spans are then rejected too, even smaller ones.
     full: Vec<bool>,
     excess: TraceExcess,
 }
@@ -230,8 +229,8 @@ impl SubBatch {
         let kept = kept.iter().map(|(span, bytes)| FrameSpan { span: bytes, ..**span });
         let body = BodyWriter::new(&mut resources, &mut scopes).write(kept.clone());
         let header = SubBatchHeader {
-            // The same spans again are the same batch; spans dropped now may be taken by a retry, which is then another
-            // batch.
+            // A retry with the same kept spans is the same batch. A retry may store spans that are dropped now, and must then
+            // count as a different batch.
             hash: if excess.spans > 0 {
                 header.hash.without(left_out.finish())
             } else {

@@ -2,7 +2,7 @@
 //!
 //! A request refused as a whole may not be sent again, so the parser accepts all that it can and warns the sender of
 //! deviations ([`ExportRequest::note`], OTLP's warning beside success): a byte order mark, UTF-16, several documents in
-//! one body, fields of another spelling, the JSON of another product. A body that is no JSON at all is refused.
+//! one body, fields of another spelling, the JSON of another product. A body that is not JSON at all is refused.
 
 use std::borrow::Cow;
 
@@ -38,12 +38,12 @@ const FOREIGN: [(&str, &str); 7] = [
     ("batches", "an answer of Tempo and called resourceSpans here"),
     (
         "resourceMetrics",
-        "a request with metrics, and only traces are taken here",
+        "a request with metrics, and only traces are accepted here",
     ),
-    ("resourceLogs", "a request with logs, and only traces are taken here"),
+    ("resourceLogs", "a request with logs, and only traces are accepted here"),
     (
         "resourceProfiles",
-        "a request with profiles, and only traces are taken here",
+        "a request with profiles, and only traces are accepted here",
     ),
 ];
 
@@ -66,7 +66,7 @@ enum Documents {
     /// This many requests, one a line, as the Collector's file exporter writes them. Protobuf of several messages one
     /// after the other is that of all of them.
     Requests(u64),
-    /// A list, which no request is.
+    /// A JSON array, which is never a valid request.
     List,
 }
 
@@ -104,7 +104,7 @@ pub(super) struct Tolerated {
 }
 
 impl Tolerated {
-    /// Notes a field that `message` does not have. New senders may know more than we do, so it is told only where it matters.
+    /// Records an unknown field of `message`. Newer senders may add fields, so it is reported only if it is a likely mistake.
     pub(super) fn unknown(&mut self, message: &'static Message, key: &[u8]) {
         if self.misspelt.is_some() {
             return;
@@ -192,7 +192,7 @@ fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match character {
             Ok(character) => out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-            // No UTF-8 either: the reader counts it.
+            // Written as invalid UTF-8, so that the reader repairs and counts it.
             Err(_) => out.push(0xff),
         }
     }

@@ -107,7 +107,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// Reads `null` when it stands here.
+    /// Reads `null` if it is the next token.
     #[inline]
     pub(super) fn null(&mut self) -> Result<bool, JsonReason> {
         if self.peek()? != b'n' {
@@ -240,7 +240,7 @@ impl<'a> Lexer<'a> {
         })
     }
 
-    /// Reads a value of any kind and forgets it.
+    /// Skips a value of any kind.
     pub(super) fn skip(&mut self) -> Result<(), JsonReason> {
         match self.peek()? {
             b'{' => {

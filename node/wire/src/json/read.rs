@@ -4,7 +4,7 @@
 //! means absent, 64-bit integers may be strings or numbers, enumerations numbers or names, doubles also `"NaN"`,
 //! `"Infinity"` and `"-Infinity"`. The same field twice is an error: keeping either would lose the other.
 //!
-//! [`Reader`] can be told to bear more ([`super::export`]).
+//! [`Reader`] also has a tolerant mode ([`super::export`]).
 
 use std::borrow::Cow;
 
@@ -38,7 +38,7 @@ pub(super) struct Reader<'t> {
 }
 
 impl<'t> Reader<'t> {
-    /// Reads `text`, which is UTF-8 if nothing odd is borne.
+    /// Reads `text`, which must be UTF-8 in strict mode.
     pub(super) fn new(text: &'t [u8], dialect: Dialect, odd: Option<Tolerated>) -> Self {
         let broken = match odd {
             None => InvalidText::Refused,
@@ -330,7 +330,7 @@ impl<'t> Reader<'t> {
         let length = self.out.len() - start;
         let prefix = proto::varint_len(length as u64);
         proto::write_varint(&mut self.out, length as u64);
-        // The length now stands behind the message: move it to the front.
+        // The length now follows the message: move it to the front.
         self.out[start..].rotate_right(prefix);
     }
 }

@@ -31,13 +31,13 @@ pub enum Point {
     Native(Histogram),
 }
 
-/// A request that grows.
+/// A request under construction.
 #[derive(Debug)]
 pub struct RequestWriter {
     version: Version,
     series: Vec<u8>,
     symbols: Symbols,
-    /// Labels before `__name__`, between it and `le`, and after `le`: encoded (1.0), or places in the table (2.0).
+    /// Labels before `__name__`, between it and `le`, and after `le`: encoded (1.0), or indexes into the symbol table (2.0).
     encoded: [Vec<u8>; 3],
     places: [Vec<u32>; 3],
     labels: Vec<u8>,
@@ -159,7 +159,7 @@ impl RequestWriter {
         self.points.extend(series.encode_to_vec());
     }
 
-    /// The request, not compressed; the writer begins anew.
+    /// The request, not compressed; the writer is reset.
     pub fn finish(&mut self) -> Vec<u8> {
         self.samples = 0;
         let mut request = Vec::new();

@@ -1,4 +1,4 @@
-//! We read as protobuf says: pieces, repeats, damage; prost is the other opinion.
+//! Split, repeated and damaged fields are read by protobuf's rules, with prost as the oracle.
 
 use super::*;
 

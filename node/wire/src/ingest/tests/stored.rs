@@ -125,7 +125,7 @@ fn bad_ids_reject_their_span_alone() {
     assert_eq!(rejected, 8);
     assert_eq!(
         message,
-        "rejected 8 of 9 spans, first: trace id is not 16 bytes of which one is not zero"
+        "rejected 8 of 9 spans, first: trace id is not 16 bytes, or is all zeros"
     );
     assert_eq!(scan.outcome().rejections[..2], [4, 4]);
     assert_eq!(stored(scan).len(), 1);

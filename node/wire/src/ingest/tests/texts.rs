@@ -1,10 +1,10 @@
-//! Text that is not UTF-8, anywhere text can stand: it is repaired, and nothing else of the request is touched or lost.
+//! Text that is not UTF-8, in every string field: it is repaired, and nothing else of the request is touched or lost.
 
 use opentelemetry_proto::tonic::common::v1::EntityRef;
 
 use super::*;
 
-/// A request in which `marked` stands at one place, beside an innocent span.
+/// A request with `marked` in one field, beside a valid span.
 type Place = fn(marked: &str) -> ExportTraceServiceRequest;
 
 fn beside_others(marked: Span) -> ExportTraceServiceRequest {
@@ -266,7 +266,7 @@ fn text_that_is_not_utf8_is_mended_wherever_it_is() {
                 assert_eq!(found.outcome().repaired.texts, 1, "{what}");
                 assert_eq!(
                     found.outcome().partial_success(&limits),
-                    Some((0, "replaced what is not UTF-8 by U+FFFD in 1 text".to_owned()))
+                    Some((0, "replaced invalid UTF-8 by U+FFFD in 1 text".to_owned()))
                 );
                 let expected = place(&format!("{MARK}{repaired}")).encode_to_vec();
                 let expected = scan(&expected, &limits, one_shard).unwrap();

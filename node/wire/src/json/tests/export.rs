@@ -74,7 +74,7 @@ fn json_of_another_shape_is_named() {
         ),
         (
             r#"{"resourceMetrics":[]}"#,
-            r#"field "resourceMetrics" is not understood, it is from a request with metrics, and only traces are taken here; no span was found; "#,
+            r#"field "resourceMetrics" is not understood, it is from a request with metrics, and only traces are accepted here; no span was found; "#,
         ),
         (
             r#"{"a\"b\u0000é":1}"#,
@@ -140,7 +140,7 @@ fn the_last_member_of_a_value_counts() {
     }
 }
 
-/// Half an emoji and bytes that are no text come through to where they are repaired and counted, and cost nothing else.
+/// Lone surrogates and invalid UTF-8 reach ingest, which repairs and counts them; nothing else is lost.
 #[test]
 fn broken_text_is_mended_later() {
     let name = |name: &[u8]| {
