@@ -222,7 +222,7 @@ impl SpanTable {
                 .find_spans(twin)
                 .any(|other| other != row && self.is_equal_span(other, row))
         {
-            self.take_back(row, span.len());
+            self.pop_row(row, span.len());
             return Ok(None);
         }
         let Self {
@@ -271,7 +271,7 @@ impl SpanTable {
     }
 
     /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
-    fn take_back(&mut self, row: u32, otlp_bytes: usize) {
+    fn pop_row(&mut self, row: u32, otlp_bytes: usize) {
         self.forget(row);
         if let Some(size) = self
             .trace

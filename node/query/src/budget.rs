@@ -45,7 +45,7 @@ struct Spent {
 }
 
 impl Spent {
-    fn beside(shared: Vec<Arc<SharedMemory>>) -> Spent {
+    fn new(shared: Vec<Arc<SharedMemory>>) -> Spent {
         Spent {
             spans: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -162,7 +162,7 @@ impl Budget {
     pub fn new(limits: Limits) -> Budget {
         Budget {
             limits,
-            spent: Arc::new(Spent::beside(Vec::new())),
+            spent: Arc::new(Spent::new(Vec::new())),
             pause: None,
         }
     }
@@ -171,7 +171,7 @@ impl Budget {
     pub fn sharing(limits: Limits, shared: Vec<Arc<SharedMemory>>) -> Budget {
         Budget {
             limits,
-            spent: Arc::new(Spent::beside(shared)),
+            spent: Arc::new(Spent::new(shared)),
             pause: None,
         }
     }

@@ -74,7 +74,7 @@ fn regex_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
         regex_syntax::Error::Translate(error) => (error.kind().to_string(), error.span()),
         error => return last_line(error),
     };
-    format!("{reason} at character {}", pattern.sign_at(span.start.offset))
+    format!("{reason} at character {}", pattern.char_position(span.start.offset))
 }
 
 /// Longer quotes are not located: the search could be slow on repetitive text.

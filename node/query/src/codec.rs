@@ -242,7 +242,7 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
 }
 
 /// Implements [`Codec`] for a struct, encoding the fields in the order given.
-macro_rules! travels {
+macro_rules! impl_codec {
     ($($type:ident { $($field:ident),+ })+) => {
         $(impl Codec for $type {
             fn write(&self, out: &mut Vec<u8>) {
@@ -257,7 +257,7 @@ macro_rules! travels {
     };
 }
 
-travels! {
+impl_codec! {
     TimeRange { start_unix_nanos, end_unix_nanos }
     Inspected { spans, traces }
     SplitCandidate { trace_id, start_unix_nanos, marks }

@@ -53,7 +53,7 @@ pub(crate) fn parse_expr_tokens(text: &str, tokens: &[Token<'_>]) -> Result<Expr
 }
 
 /// A tree and its height.
-struct Tall<T> {
+struct WithHeight<T> {
     node: T,
     height: u32,
 }
@@ -390,7 +390,7 @@ impl<'t, 'a> Parser<'t, 'a> {
     }
 
     /// Spanset, scalar and metrics operators of at least `rank_min`.
-    fn operators(&mut self, rank_min: u8) -> Result<Tall<Node>> {
+    fn operators(&mut self, rank_min: u8) -> Result<WithHeight<Node>> {
         let mut lhs = self.operand()?;
         loop {
             let Tok::Sym(sym) = *self.tok() else { return Ok(lhs) };
@@ -402,7 +402,7 @@ impl<'t, 'a> Parser<'t, 'a> {
             self.advance();
             let rhs = self.operators(if sym == Sym::Caret { rank } else { rank + 1 })?;
             let height = self.above(lhs.height, rhs.height)?;
-            lhs = Tall {
+            lhs = WithHeight {
                 node: self.combine(at, sym, lhs.node, rhs.node)?,
                 height,
             };
@@ -496,11 +496,11 @@ impl<'t, 'a> Parser<'t, 'a> {
         self.fail_at(at, format!("syntax error: {scalar} is not a number"))
     }
 
-    fn operand(&mut self) -> Result<Tall<Node>> {
+    fn operand(&mut self) -> Result<WithHeight<Node>> {
         match self.tok() {
             Tok::Sym(Sym::BraceOpen) => {
                 let filter = self.filter()?;
-                Ok(Tall {
+                Ok(WithHeight {
                     node: Node::Spanset(SpansetExpr::Filter(filter)),
                     height: 1,
                 })
@@ -509,11 +509,11 @@ impl<'t, 'a> Parser<'t, 'a> {
                 p.advance();
                 let node = p.bracketed()?;
                 p.expect(Sym::ParenClose)?;
-                Ok(Tall { node, height: p.depth })
+                Ok(WithHeight { node, height: p.depth })
             }),
             Tok::Sym(Sym::Minus) => {
                 let value = self.literal()?;
-                Ok(Tall {
+                Ok(WithHeight {
                     node: Node::Scalar(ScalarExpr::Static(value)),
                     height: 1,
                 })
@@ -527,7 +527,7 @@ impl<'t, 'a> Parser<'t, 'a> {
                     _ => Some(self.expr()?),
                 };
                 self.expect(Sym::ParenClose)?;
-                Ok(Tall {
+                Ok(WithHeight {
                     node: Node::Scalar(ScalarExpr::Aggregate(aggregate, expr)),
                     height: 1,
                 })
@@ -535,7 +535,7 @@ impl<'t, 'a> Parser<'t, 'a> {
             _ => match self.static_here() {
                 Some(value) => {
                     self.advance();
-                    Ok(Tall {
+                    Ok(WithHeight {
                         node: Node::Scalar(ScalarExpr::Static(value)),
                         height: 1,
                     })

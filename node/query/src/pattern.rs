@@ -59,7 +59,7 @@ impl Pattern {
     }
 
     /// The position in the original pattern, counted from 1, that corresponds to a byte of the translation.
-    pub(crate) fn sign_at(&self, offset: usize) -> usize {
+    pub(crate) fn char_position(&self, offset: usize) -> usize {
         let behind = self.starts.partition_point(|start| *start <= offset);
         // If several characters became one part, take the first.
         let start = behind.checked_sub(1).map_or(0, |last| self.starts[last]);
@@ -187,9 +187,9 @@ mod tests {
         assert_eq!(pattern.text(), r"é\{a}[0-9](x\.)");
         let places: Vec<usize> = ["é", "{", "a", "0", "(", "x", ")"]
             .iter()
-            .map(|part| pattern.sign_at(pattern.text().find(part).unwrap()))
+            .map(|part| pattern.char_position(pattern.text().find(part).unwrap()))
             .collect();
         assert_eq!(places, [1, 2, 3, 5, 7, 8, 14]);
-        assert_eq!(pattern.sign_at(pattern.text().len()), 15);
+        assert_eq!(pattern.char_position(pattern.text().len()), 15);
     }
 }

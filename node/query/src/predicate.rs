@@ -233,8 +233,12 @@ fn texts_of(matcher: &Matcher) -> Option<HashSet<String>> {
 
 fn compile(expr: &Expr) -> Result<Predicate> {
     if !references_span(expr) {
-        let truth = row_expr::constant(expr) == Static::Bool(true);
-        return Ok(if truth { Predicate::All } else { Predicate::Nothing });
+        let equals_bool = row_expr::constant(expr) == Static::Bool(true);
+        return Ok(if equals_bool {
+            Predicate::All
+        } else {
+            Predicate::Nothing
+        });
     }
     match expr {
         Expr::Logic(op, operands) => {
@@ -242,7 +246,7 @@ fn compile(expr: &Expr) -> Result<Predicate> {
             Ok(if *op == LogicOp::And { and(parts) } else { or(parts) })
         }
         // A field that is not a boolean is neither true nor false.
-        Expr::Field(field) => truth(field, true),
+        Expr::Field(field) => equals_bool(field, true),
         Expr::Not(inner) => compile_not(expr, inner),
         Expr::Compare { op, lhs, rhs } => compile_compare(expr, *op, lhs, rhs),
         Expr::Static(_) | Expr::Neg(_) | Expr::Arith { .. } => Ok(Predicate::PerSpan(Program::new(expr)?)),
@@ -255,7 +259,7 @@ fn compile_not(expr: &Expr, inner: &Expr) -> Result<Predicate> {
         (operand, wanted) = (inner, !wanted);
     }
     match operand {
-        Expr::Field(field) => truth(field, wanted),
+        Expr::Field(field) => equals_bool(field, wanted),
         Expr::Logic(..) | Expr::Compare { .. } => Ok(match (wanted, compile(operand)?) {
             (true, same) => same,
             (false, Predicate::All) => Predicate::Nothing,
@@ -267,7 +271,7 @@ fn compile_not(expr: &Expr, inner: &Expr) -> Result<Predicate> {
     }
 }
 
-fn truth(field: &Field, wanted: bool) -> Result<Predicate> {
+fn equals_bool(field: &Field, wanted: bool) -> Result<Predicate> {
     Ok(Predicate::Match(
         field.clone(),
         Matcher::Compare(CompareOp::Eq, Static::Bool(wanted)),

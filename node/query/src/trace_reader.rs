@@ -103,7 +103,7 @@ impl<'c> TraceReader<'c> {
             return Ok(matches);
         }
         let run = Run::new(&self.ctx, &search.plan);
-        run.look(None, None)?;
+        run.evaluate_filters(None, None)?;
         if let Some(rows) = run.only_rows()? {
             rows.iter().for_each(|row| matches[row as usize] = true);
             return Ok(matches);

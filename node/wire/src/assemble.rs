@@ -117,7 +117,7 @@ impl TraceAssembler {
         let Identity {
             hash,
             has_status,
-            has_false_ids,
+            has_invalid_ids,
         } = identity(resource, scope, span)?;
         if !self.seen.insert(hash) {
             self.duplicate_count += 1;
@@ -127,8 +127,8 @@ impl TraceAssembler {
         let mut missing_status: &[u8] = &[];
         let mut span = Cow::Borrowed(span);
         if self.purpose == Purpose::Answering {
-            if has_false_ids {
-                span = Cow::Owned(without_false_ids(&span)?);
+            if has_invalid_ids {
+                span = Cow::Owned(without_invalid_ids(&span)?);
             }
             resource.0.get_or_insert_default();
             scope.0.get_or_insert_default();
@@ -237,7 +237,7 @@ struct Identity {
     hash: u128,
     has_status: bool,
     /// Whether its parent's id or one in a link is invalid.
-    has_false_ids: bool,
+    has_invalid_ids: bool,
 }
 
 /// Two spans with the same hash are the same span.
@@ -251,13 +251,13 @@ fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity
         key.extend_from_slice(&XxHash3_64::oneshot_with_seed(seed, blob.message.unwrap_or_default()).to_le_bytes());
         key.extend_from_slice(&XxHash3_64::oneshot(blob.schema_url).to_le_bytes());
     }
-    let (mut content, mut has_status, mut has_false_ids) = (0u128, false, false);
+    let (mut content, mut has_status, mut has_invalid_ids) = (0u128, false, false);
     let mut fields = Fields::new(span);
     while let Some(entry) = fields.next_field()? {
         has_status |= entry.number == span_field::STATUS;
-        has_false_ids |= match (entry.number, entry.value) {
-            (span_field::PARENT_SPAN_ID, Field::Bytes(id)) => is_false_id(id, 8),
-            (span_field::LINKS, Field::Bytes(link)) => has_false_ids_of_link(link)?,
+        has_invalid_ids |= match (entry.number, entry.value) {
+            (span_field::PARENT_SPAN_ID, Field::Bytes(id)) => is_invalid_id(id, 8),
+            (span_field::LINKS, Field::Bytes(link)) => has_invalid_ids_of_link(link)?,
             _ => false,
         };
         if !is_spelled_out_zero(entry) {
@@ -268,24 +268,24 @@ fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity
     Ok(Identity {
         hash: XxHash3_128::oneshot(&key),
         has_status,
-        has_false_ids,
+        has_invalid_ids,
     })
 }
 
 /// Whether an id is present but invalid: all zeros, or not of the required length.
-fn is_false_id(id: &[u8], length: usize) -> bool {
+fn is_invalid_id(id: &[u8], length: usize) -> bool {
     !id.is_empty() && (id.len() != length || id.iter().all(|byte| *byte == 0))
 }
 
 /// The span without its invalid parent and link ids.
-fn without_false_ids(span: &[u8]) -> Result<Vec<u8>, Malformed> {
+fn without_invalid_ids(span: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut out = Vec::with_capacity(span.len());
     let mut fields = Fields::new(span);
     while let Some(entry) = fields.next_field()? {
         match (entry.number, entry.value) {
-            (span_field::PARENT_SPAN_ID, Field::Bytes(id)) if is_false_id(id, 8) => {}
+            (span_field::PARENT_SPAN_ID, Field::Bytes(id)) if is_invalid_id(id, 8) => {}
             (span_field::LINKS, Field::Bytes(link)) => {
-                write_bytes(&mut out, span_field::LINKS, &without_false_ids_of_link(link)?);
+                write_bytes(&mut out, span_field::LINKS, &without_invalid_ids_of_link(link)?);
             }
             _ => out.extend_from_slice(entry.raw),
         }
@@ -293,21 +293,21 @@ fn without_false_ids(span: &[u8]) -> Result<Vec<u8>, Malformed> {
     Ok(out)
 }
 
-fn has_false_ids_of_link(link: &[u8]) -> Result<bool, Malformed> {
+fn has_invalid_ids_of_link(link: &[u8]) -> Result<bool, Malformed> {
     let mut fields = Fields::new(link);
     while let Some(entry) = fields.next_field()? {
-        if is_false_id_of_link(entry) {
+        if is_invalid_id_of_link(entry) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn without_false_ids_of_link(link: &[u8]) -> Result<Vec<u8>, Malformed> {
+fn without_invalid_ids_of_link(link: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut out = Vec::with_capacity(link.len());
     let mut fields = Fields::new(link);
     while let Some(entry) = fields.next_field()? {
-        if !is_false_id_of_link(entry) {
+        if !is_invalid_id_of_link(entry) {
             out.extend_from_slice(entry.raw);
         }
     }
@@ -315,10 +315,10 @@ fn without_false_ids_of_link(link: &[u8]) -> Result<Vec<u8>, Malformed> {
 }
 
 /// Whether a field of a `Link` is an invalid trace id or span id.
-fn is_false_id_of_link(entry: Entry<'_>) -> bool {
+fn is_invalid_id_of_link(entry: Entry<'_>) -> bool {
     match (entry.number, entry.value) {
-        (1, Field::Bytes(trace_id)) => is_false_id(trace_id, 16),
-        (2, Field::Bytes(span_id)) => is_false_id(span_id, 8),
+        (1, Field::Bytes(trace_id)) => is_invalid_id(trace_id, 16),
+        (2, Field::Bytes(span_id)) => is_invalid_id(span_id, 8),
         _ => false,
     }
 }

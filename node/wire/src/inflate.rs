@@ -129,7 +129,7 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
         Encoding::Zlib => {
             let mut stream = flate2::bufread::ZlibDecoder::new(input);
             sink.drain(&mut stream)?;
-            sink.nothing_left(stream.get_ref())?;
+            sink.check_no_trailing_bytes(stream.get_ref())?;
         }
         Encoding::Zstd => {
             let mut stream = zstd::stream::read::Decoder::with_buffer(input).map_err(|e| sink.broken(e))?;
@@ -143,29 +143,29 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
         Encoding::Snappy if !framed_snappy => sink.snappy_block(input)?,
         Encoding::Snappy | Encoding::SnappyFramed => sink.drain(snap::read::FrameDecoder::new(input))?,
         Encoding::Lz4 => {
-            let mut source = Starvable {
+            let mut source = EofTracker {
                 rest: input,
-                starved: false,
+                read_past_end: false,
             };
             sink.drain(lz4_flex::frame::FrameDecoder::new(&mut source))?;
-            if source.starved {
+            if source.read_past_end {
                 return Err(sink.broken(io::Error::from(io::ErrorKind::UnexpectedEof)));
             }
-            sink.nothing_left(source.rest)?;
+            sink.check_no_trailing_bytes(source.rest)?;
         }
     }
     Ok(sink.out.into())
 }
 
 /// Records a read past the end of the input, because the LZ4 decoder accepts a frame that lacks its end mark.
-struct Starvable<'a> {
+struct EofTracker<'a> {
     rest: &'a [u8],
-    starved: bool,
+    read_past_end: bool,
 }
 
-impl Read for Starvable<'_> {
+impl Read for EofTracker<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.starved |= self.rest.is_empty() && !buffer.is_empty();
+        self.read_past_end |= self.rest.is_empty() && !buffer.is_empty();
         self.rest.read(buffer)
     }
 }
@@ -223,7 +223,7 @@ impl Sink<'_> {
         Ok(())
     }
 
-    fn nothing_left(&self, rest: &[u8]) -> Result<(), Error> {
+    fn check_no_trailing_bytes(&self, rest: &[u8]) -> Result<(), Error> {
         if rest.is_empty() {
             Ok(())
         } else {

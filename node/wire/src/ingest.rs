@@ -25,9 +25,9 @@ use crate::frame::{
 
 mod check;
 mod limits;
+mod partial_success;
 mod rewrite;
 mod times;
-mod told;
 mod traces;
 
 use check::{Checked, Checker, Findings};
@@ -221,7 +221,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
                 let rows = &mut self.scan.rows[self.scope_began.rows..];
                 rows.iter_mut().for_each(|row| row.scope = scope);
             }
-            Err(reason) => self.scan.take_back(self.scope_began, reason),
+            Err(reason) => self.scan.roll_back(self.scope_began, reason),
         }
         self.scope_began = self.scan.mark();
         Ok(())
@@ -233,7 +233,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
                 let rows = &mut self.scan.rows[self.resource_began.rows..];
                 rows.iter_mut().for_each(|row| row.resource = resource);
             }
-            Err(reason) => self.scan.take_back(self.resource_began, reason),
+            Err(reason) => self.scan.roll_back(self.resource_began, reason),
         }
         self.resource_began = self.scan.mark();
         self.scope_began = self.resource_began;
@@ -410,7 +410,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Rejects the spans accepted since `began`, because their resource or scope is rejected.
-    fn take_back(&mut self, began: Mark, reason: Rejection) {
+    fn roll_back(&mut self, began: Mark, reason: Rejection) {
         let spans = self.rows.len() - began.rows;
         self.outcome.cut = began.cut;
         self.outcome.repaired = began.repaired;

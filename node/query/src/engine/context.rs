@@ -259,7 +259,7 @@ impl<'c> Context<'c> {
             Some(preorder) => {
                 roots.keep_common(&RowSet::from_values(preorder.parent_distance, |distance| distance == 0))
             }
-            None => self.leave_out_called(&mut roots)?,
+            None => self.remove_shared_id_servers(&mut roots)?,
         }
         Ok(self.roots.get_or_init(|| roots))
     }
@@ -295,7 +295,7 @@ impl<'c> Context<'c> {
     }
 
     /// Removes server spans that are children of the client span whose id they share: see [`model::tree`].
-    fn leave_out_called(&self, roots: &mut RowSet) -> Result<()> {
+    fn remove_shared_id_servers(&self, roots: &mut RowSet) -> Result<()> {
         let (traces, columns) = (self.traces()?, self.columns(&ColumnRef::SpanId)?);
         let view = columns.first().map(model::column::ColumnCow::view);
         let ids = match view.map(|view| (view.rows, view.values)) {

@@ -294,7 +294,7 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
     let wants_all = matcher.wants_all() && !group.each;
     for column in group.columns.iter() {
         let view = column.view();
-        let judge = Judge::new(&view, matcher, group);
+        let judge = BoundMatcher::new(&view, matcher, group);
         match view.rows {
             Rows::All => {
                 matched.add_all(&judge.dense(within, |v| v == Verdict::Yes));
@@ -329,7 +329,7 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
 const JUDGED_MAX: usize = 4096;
 
 /// A matcher bound to a view: answers by position.
-struct Judge<'v> {
+struct BoundMatcher<'v> {
     values: Values<'v>,
     matcher: &'v Matcher,
     meaning: Meaning,
@@ -340,8 +340,8 @@ struct Judge<'v> {
     id: Option<(CompareOp, [u8; 8])>,
 }
 
-impl<'v> Judge<'v> {
-    fn new(view: &ColumnView<'v>, matcher: &'v Matcher, group: &Group<'_>) -> Judge<'v> {
+impl<'v> BoundMatcher<'v> {
+    fn new(view: &ColumnView<'v>, matcher: &'v Matcher, group: &Group<'_>) -> BoundMatcher<'v> {
         let (meaning, each) = (group.meaning, group.each);
         let by_id = match view.values {
             Values::Dict { dict, .. } => dict_verdicts(&dict, matcher, meaning, each),
@@ -356,7 +356,7 @@ impl<'v> Judge<'v> {
             }
             _ => None,
         };
-        Judge {
+        BoundMatcher {
             values: view.values,
             matcher,
             meaning,

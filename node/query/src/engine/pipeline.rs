@@ -106,7 +106,7 @@ impl<'p, 'c> Run<'p, 'c> {
     /// be in the answer once joined, by ordinal, with the marks of their local parts.
     ///
     /// Only traces of `wanted`, a set of ordinals, are looked at; None: all. None of `is_split`: no trace is elsewhere.
-    pub(crate) fn look(
+    pub(crate) fn evaluate_filters(
         &self,
         is_split: Option<&dyn Fn(&TraceId) -> bool>,
         wanted: Option<&RowSet>,
@@ -392,7 +392,7 @@ impl<'p, 'c> Run<'p, 'c> {
         run: TraceRun<'_>,
         set: Spanset,
     ) -> Result<Option<Spanset>> {
-        let mut noted = Noted::default();
+        let mut noted = ScalarValues::default();
         let lhs = self.scalar(&step.lhs, ordinal, run, &set, &mut noted)?;
         let rhs = self.scalar(&step.rhs, ordinal, run, &set, &mut noted)?;
         if !lhs.order(&rhs).is_some_and(|ordering| step.op.accepts(ordering)) {
@@ -415,7 +415,7 @@ impl<'p, 'c> Run<'p, 'c> {
         ordinal: u32,
         run: TraceRun<'_>,
         set: &Spanset,
-        noted: &mut Noted,
+        noted: &mut ScalarValues,
     ) -> Result<Static> {
         match scalar {
             Scalar::Static(value) => Ok(value.clone()),
@@ -451,7 +451,7 @@ impl<'p, 'c> Run<'p, 'c> {
                 };
                 let found = coalesce(self.steps(steps, ordinal, run, vec![input])?).unwrap_or_default();
                 noted.positions.extend_from_slice(&found.positions);
-                let mut inner = Noted::default();
+                let mut inner = ScalarValues::default();
                 let value = self.scalar(value, ordinal, run, &found, &mut inner)?;
                 noted.positions.append(&mut inner.positions);
                 if value != Static::Nil {
@@ -465,7 +465,7 @@ impl<'p, 'c> Run<'p, 'c> {
 
 /// Values collected while a scalar filter is evaluated.
 #[derive(Default)]
-struct Noted {
+struct ScalarValues {
     attributes: Vec<(String, Static)>,
     has_pipelines: bool,
     positions: Vec<u32>,

@@ -181,7 +181,7 @@ pub(crate) fn find(
         return Ok(finds);
     }
     let is_wanted = |ordinal: u32| wanted.as_ref().is_none_or(|wanted| wanted.contains(ordinal));
-    let split = run.look(Some(is_split), wanted.as_ref())?;
+    let split = run.evaluate_filters(Some(is_split), wanted.as_ref())?;
     let whole = run.candidates()?;
 
     for (ordinal, marks) in split.into_iter().filter(|(ordinal, _)| is_wanted(*ordinal)) {
@@ -397,7 +397,7 @@ fn summary(
             roots.push((start, row));
         }
     }
-    leave_out_called(ctx, run, ids, &mut roots)?;
+    remove_shared_id_servers(ctx, run, ids, &mut roots)?;
     let earliest = roots.iter().map(|(start, _)| *start).min();
     roots.retain(|(start, _)| Some(*start) == earliest);
     summary.root = match roots.as_slice() {
@@ -412,7 +412,7 @@ fn summary(
 }
 
 /// Leaves out server spans without a parent id that are children of their client span: see [`model::tree`].
-fn leave_out_called(
+fn remove_shared_id_servers(
     ctx: &Context<'_>,
     run: TraceRun<'_>,
     ids: &Physical<'_>,

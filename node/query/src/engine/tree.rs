@@ -59,7 +59,7 @@ impl Tree {
         for (at, up) in sorted.iter().zip(parents) {
             parent[*at as usize] = sorted.get(up as usize).copied().unwrap_or(NONE);
         }
-        open_circles(&sorted, &mut parent);
+        break_cycles(&sorted, &mut parent);
         let mut is_root = vec![false; n];
         for node in &nodes {
             is_root[node.row as usize] = node.parent == 0 && parent[node.row as usize] == NONE;
@@ -134,7 +134,7 @@ impl Tree {
 
 /// Cuts the parent link of the earliest span of every cycle, as the block writer does: it then is an orphan like any
 /// other, and the cycle's descendants keep their parents.
-fn open_circles(sorted: &[u32], parent: &mut [u32]) {
+fn break_cycles(sorted: &[u32], parent: &mut [u32]) {
     let mut rank = vec![0; sorted.len()];
     for (place, at) in (0u32..).zip(sorted) {
         rank[*at as usize] = place;

@@ -24,13 +24,13 @@ impl Run<'_, '_> {
             return Ok(known.as_ref());
         }
         let rows = match self.plan.steps.first() {
-            Some(Step::Spanset(step)) if self.is_done_at_once(step)? => Some(self.rows(step)?),
+            Some(Step::Spanset(step)) if self.is_vectorizable(step)? => Some(self.rows(step)?),
             _ => None,
         };
         Ok(self.first_rows.get_or_init(|| rows).as_ref())
     }
 
-    fn is_done_at_once(&self, step: &SpansetStep) -> Result<bool> {
+    fn is_vectorizable(&self, step: &SpansetStep) -> Result<bool> {
         let joins = match joins(step) {
             None => return Ok(false),
             Some(0) => return Ok(true),

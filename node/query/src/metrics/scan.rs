@@ -105,7 +105,7 @@ pub fn metrics_chunk(
             Some(predicate) if !needs_whole => filter(&ctx, predicate, &in_time)?,
             _ => {
                 let run = Run::new(&ctx, &leg.spans);
-                for (ordinal, marks) in run.look(is_split, None)? {
+                for (ordinal, marks) in run.evaluate_filters(is_split, None)? {
                     // A trace's spans inside the window are counted where they are stored; a part without any is
                     // irrelevant.
                     if !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)) {

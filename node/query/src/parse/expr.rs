@@ -1,6 +1,6 @@
 //! Expressions over one span, as written inside `{ }`, `by()` and aggregates.
 
-use super::{Parser, Tall, arith_op, compare_op, negated};
+use super::{Parser, WithHeight, arith_op, compare_op, negated};
 use crate::ast::{ArithOp, Expr, LogicOp};
 use crate::error::Result;
 use crate::lex::{Sym, Tok};
@@ -39,7 +39,7 @@ impl Parser<'_, '_> {
         self.binary(rank::LOGIC).map(|tall| tall.node)
     }
 
-    fn binary(&mut self, rank_min: u8) -> Result<Tall<Expr>> {
+    fn binary(&mut self, rank_min: u8) -> Result<WithHeight<Expr>> {
         let mut lhs = self.unary()?;
         loop {
             let Tok::Sym(sym) = *self.tok() else { return Ok(lhs) };
@@ -57,7 +57,7 @@ impl Parser<'_, '_> {
         }
     }
 
-    fn join(&mut self, op: Op, lhs: Tall<Expr>, rhs: Tall<Expr>) -> Result<Tall<Expr>> {
+    fn join(&mut self, op: Op, lhs: WithHeight<Expr>, rhs: WithHeight<Expr>) -> Result<WithHeight<Expr>> {
         let node = match op {
             Op::Logic(op) => {
                 // A run of one operator stays flat, however long it is.
@@ -65,7 +65,7 @@ impl Parser<'_, '_> {
                     if same == op {
                         operands.push(rhs.node);
                         let height = lhs.height.max(self.above(rhs.height, 0)?);
-                        return Ok(Tall {
+                        return Ok(WithHeight {
                             node: Expr::Logic(op, operands),
                             height,
                         });
@@ -97,13 +97,13 @@ impl Parser<'_, '_> {
                 rhs: rhs.node.into(),
             },
         };
-        Ok(Tall {
+        Ok(WithHeight {
             node,
             height: self.above(lhs.height, rhs.height)?,
         })
     }
 
-    fn unary(&mut self) -> Result<Tall<Expr>> {
+    fn unary(&mut self) -> Result<WithHeight<Expr>> {
         match self.tok() {
             Tok::Sym(Sym::Minus) => self.deeper(|p| {
                 p.advance();
@@ -114,13 +114,13 @@ impl Parser<'_, '_> {
                 };
                 let height = p.above(inner.height, 0)?;
                 let node = literal.map_or_else(|| Expr::Neg(inner.node.into()), Expr::Static);
-                Ok(Tall { node, height })
+                Ok(WithHeight { node, height })
             }),
             Tok::Sym(Sym::Not) => self.deeper(|p| {
                 p.advance();
                 let inner = p.binary(rank::MUL)?;
                 let height = p.above(inner.height, 0)?;
-                Ok(Tall {
+                Ok(WithHeight {
                     node: Expr::Not(inner.node.into()),
                     height,
                 })
@@ -138,7 +138,7 @@ impl Parser<'_, '_> {
                     (None, None) => return self.unexpected("an attribute, an intrinsic or a value"),
                 };
                 self.advance();
-                Ok(Tall { node, height: 1 })
+                Ok(WithHeight { node, height: 1 })
             }
         }
     }

@@ -81,8 +81,8 @@ fn answered_by(filter: &Predicate, lines: &mut Vec<String>) {
         Predicate::Not(inner) => return answered_by(inner, lines),
         Predicate::NamesNoParent | Predicate::IsRoot => format!("{filter}: column"),
         Predicate::PerSpan(program) => format!("{{ {} }}: per span", program.expr),
-        Predicate::Exists(field) => format!("{filter}: {}", ways(field, None)),
-        Predicate::Match(field, matcher) => format!("{filter}: {}", ways(field, Some(matcher))),
+        Predicate::Exists(field) => format!("{filter}: {}", access_paths(field, None)),
+        Predicate::Match(field, matcher) => format!("{filter}: {}", access_paths(field, Some(matcher))),
     };
     if !lines.contains(&line) {
         lines.push(line);
@@ -90,7 +90,7 @@ fn answered_by(filter: &Predicate, lines: &mut Vec<String>) {
 }
 
 /// The access paths for a field's values that satisfy the matcher; `None` matches any value.
-fn ways(field: &Field, matcher: Option<&Matcher>) -> String {
+fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
     let is_text = match matcher {
         Some(Matcher::Compare(_, value)) => matches!(value, Static::Str(_)),
         Some(Matcher::OneOf(_) | Matcher::Regex(_) | Matcher::NotRegex(_)) => true,
@@ -114,7 +114,7 @@ fn ways(field: &Field, matcher: Option<&Matcher>) -> String {
             (None, _) => return "per span".to_owned(),
         },
     };
-    let mut ways: Vec<&str> = Vec::new();
+    let mut access_paths: Vec<&str> = Vec::new();
     for column in &columns {
         let tried: &[&str] = match column {
             ColumnRef::Attribute(Scope::Resource, _) => &["resource table"],
@@ -129,12 +129,12 @@ fn ways(field: &Field, matcher: Option<&Matcher>) -> String {
             _ => &["column"],
         };
         for way in tried {
-            if !ways.contains(way) {
-                ways.push(way);
+            if !access_paths.contains(way) {
+                access_paths.push(way);
             }
         }
     }
-    ways.join(", ")
+    access_paths.join(", ")
 }
 
 fn step_text(plan: &Plan, step: &Step) -> String {

@@ -6,7 +6,7 @@
 use super::entry::{Entry, common};
 
 /// Beyond every entry's key.
-const OVER: u128 = u128::MAX;
+const EXHAUSTED: u128 = u128::MAX;
 
 /// Entries that ascend, and where their texts lie.
 struct List<'a> {
@@ -19,7 +19,7 @@ impl<'a> List<'a> {
     #[inline]
     fn key(&self, skipped: usize) -> u128 {
         let first = self.entries.first();
-        first.map_or(OVER, |first| first.key(first.text(self.texts), skipped))
+        first.map_or(EXHAUSTED, |first| first.key(first.text(self.texts), skipped))
     }
 
     fn text(&self) -> &'a [u8] {

@@ -19,7 +19,7 @@ export async function attempt(place, load, explain = errorView) {
   try {
     await load();
   } catch (error) {
-    if (isEnded(error)) return;
+    if (isAborted(error)) return;
     const shown = explain(error, async () => {
       await attempt(place, load, explain);
       shown.remove();
@@ -29,7 +29,7 @@ export async function attempt(place, load, explain = errorView) {
 }
 
 /** Whether the page itself aborted the request. @param {unknown} error */
-export const isEnded = (error) => error instanceof DOMException && error.name === 'AbortError';
+const isAborted = (error) => error instanceof DOMException && error.name === 'AbortError';
 
 /**
  * The message or sign-in form for an error. A node that does not answer is asked again every five seconds for as long as this is shown.

@@ -1,6 +1,6 @@
 //! Ingest limits per request and per span, and the counts of rejections and truncations.
 //!
-//! Out of scope: the sentences that exporters read about it ([`super::told`]).
+//! Out of scope: the sentences that exporters read about it ([`super::partial_success`]).
 
 use model::TraceId;
 use model::limit::Limit;

@@ -154,9 +154,9 @@ impl Rewriter<'_> {
                 span_field::ATTRIBUTES => attributes.keep(&mut out, entry, |pair| self.key_value(pair))?,
                 span_field::EVENTS => events.keep(&mut out, entry, |event| self.owner(event, &EVENT))?,
                 span_field::LINKS => links.keep(&mut out, entry, |link| self.owner(link, &LINK))?,
-                span_field::DROPPED_ATTRIBUTES => attributes.already(entry)?,
-                span_field::DROPPED_EVENTS => events.already(entry)?,
-                span_field::DROPPED_LINKS => links.already(entry)?,
+                span_field::DROPPED_ATTRIBUTES => attributes.add_sender_count(entry)?,
+                span_field::DROPPED_EVENTS => events.add_sender_count(entry)?,
+                span_field::DROPPED_LINKS => links.add_sender_count(entry)?,
                 span_field::NAME | span_field::TRACE_STATE => self.text(&mut out, entry)?,
                 _ => out.extend_from_slice(entry.raw),
             }
@@ -195,7 +195,7 @@ impl Rewriter<'_> {
             if entry.number == shape.attributes {
                 quota.keep(&mut out, entry, |pair| self.key_value(pair))?;
             } else if entry.number == shape.dropped {
-                quota.already(entry)?;
+                quota.add_sender_count(entry)?;
             } else if shape.texts.contains(&entry.number) {
                 self.text(&mut out, entry)?;
             } else {
@@ -346,7 +346,7 @@ impl Quota {
         Ok(())
     }
 
-    fn already(&mut self, entry: Entry<'_>) -> Result<(), Malformed> {
+    fn add_sender_count(&mut self, entry: Entry<'_>) -> Result<(), Malformed> {
         self.dropped = self.dropped.saturating_add(entry.varint()?);
         Ok(())
     }

@@ -85,7 +85,7 @@ impl Outcome {
 }
 
 /// The remaining quota of some traces.
-struct Room<'l> {
+struct TraceQuotas<'l> {
     limits: &'l TraceLimits,
     ingest: &'l IngestLimits,
     /// Ascending.
@@ -97,7 +97,7 @@ struct Room<'l> {
     excess: TraceExcess,
 }
 
-impl<'l> Room<'l> {
+impl<'l> TraceQuotas<'l> {
     /// `traces` in any order; `live` says how large they are, in ascending order, and omitted sizes count as zero.
     fn new(
         limits: &'l TraceLimits,
@@ -187,12 +187,12 @@ impl SubBatch {
         let spans: Vec<(TraceId, u64, FrameSpan<'_>)> = spans.collect::<Result<_, Error>>()?;
         let mut traces: Vec<TraceId> = spans.iter().map(|(trace_id, ..)| *trace_id).collect();
         traces.dedup();
-        let mut room = Room::new(limits, ingest, traces, live);
+        let mut quotas = TraceQuotas::new(limits, ingest, traces, live);
         let (mut kept, mut left_out) = (Vec::with_capacity(spans.len()), XxHash3_64::new());
         let (mut start_min_unix_nanos, mut start_max_unix_nanos) = (u64::MAX, 0);
         for (row, (trace_id, start_unix_nanos, span)) in (0_u32..).zip(&spans) {
             let mut bytes = Cow::Borrowed(span.span);
-            if room.take(*trace_id, &mut bytes) {
+            if quotas.take(*trace_id, &mut bytes) {
                 kept.push((span, bytes));
                 start_min_unix_nanos = start_min_unix_nanos.min(*start_unix_nanos);
                 start_max_unix_nanos = start_max_unix_nanos.max(*start_unix_nanos);
@@ -200,9 +200,9 @@ impl SubBatch {
                 left_out.write_u32(row);
             }
         }
-        let Room {
+        let TraceQuotas {
             traces, sizes, excess, ..
-        } = room;
+        } = quotas;
         let sizes = traces.into_iter().zip(sizes).collect();
         if excess == TraceExcess::default() || kept.is_empty() {
             return Ok(Limited {
@@ -279,12 +279,12 @@ impl Scan<'_> {
         let (mut rejected, mut which) = (0, XxHash3_64::new());
         for runs in runs.chunk_by_mut(|a, b| a.shard == b.shard) {
             let (shard, traces) = (runs[0].shard, runs.iter().map(|run| run.trace_id).collect());
-            let mut room = Room::new(limits, ingest, traces, |traces| live(shard, traces));
+            let mut quotas = TraceQuotas::new(limits, ingest, traces, |traces| live(shard, traces));
             for run in runs {
                 let first = run.first_row as usize;
                 let taken = rows[first..first + run.row_count as usize]
                     .iter_mut()
-                    .map_while(|row| room.take(run.trace_id, &mut row.span).then_some(()))
+                    .map_while(|row| quotas.take(run.trace_id, &mut row.span).then_some(()))
                     .count();
                 let kept = u32::try_from(taken).unwrap_or(u32::MAX);
                 if kept < run.row_count {
@@ -294,10 +294,10 @@ impl Scan<'_> {
                     run.row_count = kept;
                 }
             }
-            // `room.excess.spans` is incomplete: spans after a trace's first rejected one were not checked.
+            // `quotas.excess.spans` is incomplete: spans after a trace's first rejected one were not checked.
             outcome.count_excess(&TraceExcess {
                 spans: 0,
-                ..room.excess
+                ..quotas.excess
             });
         }
         if rejected > 0 {

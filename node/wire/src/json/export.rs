@@ -55,8 +55,8 @@ pub fn export(text: &[u8]) -> Result<ExportRequest, Error> {
     let text = as_utf8(text);
     let mut reader = Reader::new(&text, Dialect::Otlp, Some(Tolerated::default()));
     let documents = documents(&mut reader).map_err(|reason| reader.error(reason))?;
-    let (message, odd) = (reader.out, reader.odd.unwrap_or_default());
-    let note = odd.note(documents, || otlp::spans(&message).next().is_some());
+    let (message, tolerated) = (reader.out, reader.tolerated.unwrap_or_default());
+    let note = tolerated.note(documents, || otlp::spans(&message).next().is_some());
     Ok(ExportRequest { message, note })
 }
 

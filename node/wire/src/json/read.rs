@@ -34,13 +34,13 @@ pub(super) struct Reader<'t> {
     dialect: Dialect,
     pub(super) out: Vec<u8>,
     /// The tolerated deviations so far. `None`: strict parsing.
-    pub(super) odd: Option<Tolerated>,
+    pub(super) tolerated: Option<Tolerated>,
 }
 
 impl<'t> Reader<'t> {
     /// Reads `text`, which must be UTF-8 in strict mode.
-    pub(super) fn new(text: &'t [u8], dialect: Dialect, odd: Option<Tolerated>) -> Self {
-        let broken = match odd {
+    pub(super) fn new(text: &'t [u8], dialect: Dialect, tolerated: Option<Tolerated>) -> Self {
+        let broken = match tolerated {
             None => InvalidText::Refused,
             Some(_) => InvalidText::Kept,
         };
@@ -48,7 +48,7 @@ impl<'t> Reader<'t> {
             lexer: Lexer::new(text, broken),
             dialect,
             out: Vec::with_capacity(text.len() / 2),
-            odd,
+            tolerated,
         }
     }
 
@@ -86,8 +86,8 @@ impl<'t> Reader<'t> {
                 .enumerate()
                 .find(|(_, f)| f.json.as_bytes() == &*key)
             else {
-                if let Some(odd) = &mut self.odd {
-                    odd.unknown(message, &key);
+                if let Some(tolerated) = &mut self.tolerated {
+                    tolerated.unknown(message, &key);
                 }
                 self.lexer.skip()?;
                 continue;
@@ -101,10 +101,10 @@ impl<'t> Reader<'t> {
                 1 << place
             };
             if seen & bit != 0 {
-                match &mut self.odd {
+                match &mut self.tolerated {
                     // As protobuf has it, the last one counts.
-                    Some(odd) if field.shape == Shape::Oneof => {
-                        odd.values_with_members += 1;
+                    Some(tolerated) if field.shape == Shape::Oneof => {
+                        tolerated.values_with_members += 1;
                         self.out.truncate(member);
                     }
                     _ => return Err(JsonReason::Duplicate(field.json)),
@@ -187,7 +187,7 @@ impl<'t> Reader<'t> {
                 }
             }
             Kind::Bool => {
-                let value = self.truth(field)?;
+                let value = self.boolean(field)?;
                 if keep_zero || value {
                     proto::write_varint_field(&mut self.out, number, u64::from(value));
                 }
@@ -256,7 +256,7 @@ impl<'t> Reader<'t> {
         base64::decode(&text).ok_or(JsonReason::Base64(field.json))
     }
 
-    fn truth(&mut self, field: &'static Field) -> Result<bool, JsonReason> {
+    fn boolean(&mut self, field: &'static Field) -> Result<bool, JsonReason> {
         match self.lexer.peek()? {
             b't' => self.lexer.literal(b"true").map(|()| true),
             b'f' => self.lexer.literal(b"false").map(|()| false),
