@@ -5,6 +5,7 @@ import test from 'node:test';
 
 import {
   conditions,
+  durationsOf,
   hasFilter,
   idIn,
   literal,
@@ -86,6 +87,15 @@ test('hints are replaced, and the symptom is split from its population', () => {
     symptom: 'status = error && duration >= 1s',
   });
   assert.deepEqual(splitSymptom('{ status = error } | count() > 2'), { population: '{ status = error } | count() > 2', symptom: '' });
+});
+
+test('the percentile of "slower than p95" is taken over the whole filter, also with ||', () => {
+  const spans = '{ resource.service.name = "shop" && (kind = server || kind = consumer) }';
+  assert.deepEqual(durationsOf(spans), { spans, field: 'duration' });
+  assert.deepEqual(durationsOf('{ .a = 1 || .b = 2 }'), {
+    spans: '({ .a = 1 || .b = 2 }) && { nestedSetParent < 0 } | { nestedSetParent < 0 }',
+    field: 'trace:duration',
+  });
 });
 
 test('conditions are what stands between the outermost ands', () => {

@@ -39,6 +39,7 @@ mod store_fixture;
 mod summaries;
 mod threads;
 mod trace_indexes;
+mod zero_ids;
 
 // The fixture belongs to `shard`, whose modules it names as its own.
 use shard::{
