@@ -134,7 +134,10 @@ fn a_file_is_read_as_editors_save_it() {
             Err("UTF-16 without a byte order mark"),
         ),
         ([b"flush:\n".to_vec(), latin1].concat(), Err("line 2 is not UTF-8")),
-        (b"\xff\xfea".to_vec(), Err("begins as UTF-16LE and is none")),
+        (
+            b"\xff\xfea".to_vec(),
+            Err("has the byte order mark of UTF-16LE but is not valid"),
+        ),
     ] {
         fs::write(&file, &bytes).unwrap();
         match (load(&file), expected) {

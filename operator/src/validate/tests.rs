@@ -185,7 +185,7 @@ fn what_needs_arithmetic_is_refused_with_its_field() {
         ),
         (
             "receivers: {otlp: {http: {allowedOrigins: ['https://a.example', shop.example]}}}",
-            "spec.receivers.otlp.http.allowedOrigins: \"shop.example\" is no origin",
+            "spec.receivers.otlp.http.allowedOrigins: \"shop.example\" is not an origin",
         ),
         ("tls: {mode: Disabled}", "spec.tls.mode: Disabled is for one node"),
         ("config: {flush: {tail: 1}}", "spec.config: unknown field `tail`"),

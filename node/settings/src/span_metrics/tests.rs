@@ -143,7 +143,7 @@ fn what_is_wrong_names_the_field() {
         ),
         (
             "{defaults: {service_graphs: {filter_policies: [{exclude: {attributes: [{key: x, value: 1}]}}]}}}",
-            "span_metrics.defaults.service_graphs.filter_policies.0.exclude.attributes.0.key: \"x\" is none of",
+            "span_metrics.defaults.service_graphs.filter_policies.0.exclude.attributes.0.key: \"x\" is not one of",
         ),
         ("{tenants: {a/b: {}}}", "span_metrics.tenants.a/b: not a tenant id"),
         (
@@ -183,7 +183,7 @@ fn a_receiver_is_checked() {
             "{url: 'https://a/w', tls: {key_file: /k}}",
             "tls: certificate_file and key_file go together",
         ),
-        ("{url: 'http://a/w', tls: {ca_file: /c}}", "tls: is of no use"),
+        ("{url: 'http://a/w', tls: {ca_file: /c}}", "tls: has no effect"),
     ] {
         let said = wrong(&format!("{{remote_write: [{receiver}]}}"));
         let said = said.strip_prefix("span_metrics.remote_write.0").unwrap_or(&said);

@@ -77,7 +77,7 @@ export function errorView(error, again) {
 /** A notice with the reasons why answers are partial, if any are. @param {...string} lacks */
 export function partialNotice(...lacks) {
   const told = [...new Set(lacks)].filter(Boolean);
-  return told.length > 0 && el('p.partial', { role: 'status' }, `Some is missing here: ${told.join('; ')}`);
+  return told.length > 0 && el('p.partial', { role: 'status' }, `This result is partial: ${told.join('; ')}`);
 }
 
 /**

@@ -93,7 +93,7 @@ function answerOf(text, { headers, status }) {
     return Object.assign(answer, { lack, cursor: headers.get('X-Vivace-Cursor') });
   } catch {
     // A proxy that shows its login page instead.
-    throw new ApiError(status, 'This is not an answer of the node: something before it has answered.', 'session');
+    throw new ApiError(status, 'This answer is not from the node: a proxy in front of it has answered.', 'session');
   }
 }
 

@@ -91,7 +91,7 @@ export function open(root, state, context) {
         })),
         table('calls', heads, rows),
       );
-    else replace(place, el('div.absent', el('h1', 'No calls between services'), el('p', 'None matches in this window of time.')));
+    else replace(place, el('div.absent', el('h1', 'No calls between services'), el('p', 'No call matches in this window.')));
   }
 
   return { update: () => isLoaded && draw() };

@@ -16,8 +16,8 @@ const SILENCE_MS = 60_000;
 /** The setting or the change that helps, where the reason alone does not say it. @type {Record<string, string>} */
 const ADVICE = {
   trace_too_large: 'Raise limits.defaults.trace_bytes_max, or end such traces earlier',
-  invalid_trace_id: 'Mend the sender: each span needs the id of its trace',
-  invalid_span_id: 'Mend the sender: each span needs an id',
+  invalid_trace_id: 'Fix the sender: each span needs the id of its trace',
+  invalid_span_id: 'Fix the sender: each span needs an id',
   too_old: 'Send spans sooner, or set the sender’s clock',
   span_too_large: 'Record less in one span: this bound is fixed',
   too_large: 'Send smaller batches, or raise listen.request_bytes_max',
@@ -101,7 +101,7 @@ export function open(root, _state, context) {
         'section',
         el('h2', 'Notices'),
         notices?.map((text) => el('p.warning', text)),
-        !notices?.length && el('p.soft', notices ? 'None: all is well.' : 'Those of the node are at /status, for who runs it.'),
+        !notices?.length && el('p.soft', notices ? 'None: all is well.' : 'Operators find the node’s notices at /status.'),
       ),
     );
   }
