@@ -17,11 +17,9 @@
 pub mod act;
 pub mod ca;
 pub mod client_ca;
-pub mod deletion;
 pub mod grafana_api;
-mod kept_secrets;
+pub(crate) mod kept_secrets;
 pub mod objects;
-pub mod ownership;
 pub mod tenant_finalizer;
 pub mod tokens;
 
@@ -30,12 +28,13 @@ use std::sync::atomic::Ordering;
 use crds::cluster::status::DatasourceStatus;
 
 use crate::apply::ca::CaError;
-use crate::apply::ownership::{NameConflict, Owner};
-use crate::controller::Context;
+use crate::context::Context;
 use crate::objects::Objects;
+use crate::observe::certificates::CertificateState;
+use crate::ownership::{NameConflict, Owner};
 use crate::plan::Plan;
 use crate::plan::access::AccessState;
-use crate::plan::certificates::{CertificateRenewal, CertificateState};
+use crate::plan::certificates::CertificateRenewal;
 
 /// Why not everything was written.
 #[derive(Debug, thiserror::Error)]

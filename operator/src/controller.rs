@@ -14,26 +14,25 @@
 //! read, before its act is done; non-disruptive objects are applied before that; while the cluster is paused nothing is
 //! written but its status, and certificates that would expire.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crds::TracingCluster;
 use crds::cluster::autoscaling::AutoscalingMode;
 use jiff::Timestamp;
+use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::controller::Action;
-use kube::runtime::events::Recorder;
-use kube::runtime::reflector::{ObjectRef, Store};
-use kube::{Client, ResourceExt as _};
 use serde_json::json;
-use tokio::sync::RwLock;
 
 use crate::apply::act::{self, Outcome};
 use crate::apply::ca::CaError;
-use crate::apply::{Applied, ApplyError, apply, deletion};
+use crate::apply::{Applied, ApplyError, apply};
+use crate::cluster::{Cluster, Problem};
+use crate::context::Context;
+use crate::deletion;
 use crate::names;
-use crate::objects::DiscoveredKinds;
 use crate::observe::{ObserveError, observe, rollouts};
 use crate::orphans;
 use crate::plan::{Plan, PlannedAction, plan};
@@ -42,7 +41,7 @@ use crate::status::status_writer::{record_outcome, write_refusal, write_status, 
 use crate::status::tenant_status::ClusterAbsence;
 use crate::status::{self, refused, synced};
 use crate::token::Token;
-use crate::validate::{Cluster, Environment, Problem, validate};
+use crate::validate::validate;
 
 /// Why a run ended early. It is tried again, later each time.
 #[derive(Debug, thiserror::Error)]
@@ -78,56 +77,6 @@ impl ReconcileError {
             Self::Apply(error) => Some(error.to_string()),
             _ => None,
         }
-    }
-}
-
-/// Counters for /metrics and the tests.
-#[derive(Debug, Default)]
-pub struct Counters {
-    pub runs: AtomicU64,
-    pub failures: AtomicU64,
-    pub writes: AtomicU64,
-}
-
-/// State shared by all reconciliations.
-pub struct Context {
-    pub client: Client,
-    pub environment: Environment,
-    pub recorder: Recorder,
-    /// Kinds of others that are served; looked up now and then.
-    pub served: RwLock<DiscoveredKinds>,
-    pub nodes: reqwest::Client,
-    pub counters: Counters,
-    /// The clusters of each namespace that is watched, as they were seen last: for /metrics.
-    pub stores: std::sync::RwLock<Vec<Store<TracingCluster>>>,
-}
-
-impl Context {
-    /// Lets /metrics tell of the clusters in here too.
-    pub(crate) fn show(&self, clusters: Store<TracingCluster>) {
-        let mut stores = self.stores.write().unwrap_or_else(PoisonError::into_inner);
-        stores.push(clusters);
-    }
-
-    /// Whether the watch cache holds this cluster.
-    pub(crate) fn has_cluster(&self, name: &str, namespace: &str) -> bool {
-        let cluster = ObjectRef::<TracingCluster>::new(name).within(namespace);
-        let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
-        stores.iter().any(|store| store.get(&cluster).is_some())
-    }
-
-    /// Every cluster that is looked after, as it was seen last.
-    pub fn clusters(&self) -> Vec<Arc<TracingCluster>> {
-        let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
-        stores.iter().flat_map(Store::state).collect()
-    }
-}
-
-impl std::fmt::Debug for Context {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context")
-            .field("environment", &self.environment)
-            .finish_non_exhaustive()
     }
 }
 

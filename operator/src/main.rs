@@ -16,12 +16,12 @@ use kube::runtime::events::{Recorder, Reporter};
 use tokio::sync::{RwLock, watch};
 use vivace_operator::admin::{TIMEOUT, standalone};
 use vivace_operator::api;
-use vivace_operator::controller::{Context, Counters};
+use vivace_operator::cluster::Environment;
+use vivace_operator::context::{Context, Counters};
 use vivace_operator::leader::Leader;
 use vivace_operator::metrics;
 use vivace_operator::names;
 use vivace_operator::net;
-use vivace_operator::validate::Environment;
 use vivace_operator::watching::{run, served};
 
 /// How often kinds of others are looked for: as often as a settled cluster is looked at, so that alerts come within a minute after

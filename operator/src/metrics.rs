@@ -10,7 +10,7 @@ use crds::TracingCluster;
 use crds::cluster::rollouts::RolloutVerdict;
 use kube::ResourceExt as _;
 
-use crate::controller::Counters;
+use crate::context::Counters;
 
 /// Everything, as Prometheus reads it.
 pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<Item = &'a TracingCluster>) -> String {

@@ -10,7 +10,9 @@ mod account;
 pub mod client_tls;
 mod config_map;
 mod dashboard;
+pub mod endpoint;
 pub mod grafana;
+pub(crate) mod kinds;
 mod monitoring;
 mod overlay;
 mod pod;
@@ -33,12 +35,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::{DynamicObject, ObjectMeta};
 use settings::AccessSettings;
 
+use crate::cluster::{Cluster, owner};
 use crate::names;
 use crate::objects::client_tls::ClientCa;
-use crate::observe::store_pods::StorePods;
-use crate::plan::Rebuild;
+use crate::objects::endpoint::StorePods;
 use crate::token::Token;
-use crate::validate::Cluster;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
 pub use overlay::Ignored;
@@ -76,6 +77,13 @@ impl DiscoveredKinds {
     pub fn has(&self, kind: &str) -> bool {
         self.0.contains(kind)
     }
+}
+
+/// A rebuild requested by annotation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rebuild {
+    /// Do without the copy of the catalog in the bucket.
+    pub without_root: bool,
 }
 
 /// Inputs of the objects besides the resource.
@@ -188,18 +196,6 @@ fn metadata(cluster: &Cluster, name: impl Into<String>) -> ObjectMeta {
         labels: Some(names::labels(&cluster.name)),
         owner_references: Some(vec![owner(cluster)]),
         ..ObjectMeta::default()
-    }
-}
-
-/// The resource as owner of its objects.
-pub fn owner(cluster: &Cluster) -> OwnerReference {
-    OwnerReference {
-        api_version: format!("{}/v1alpha1", crds::GROUP),
-        kind: "TracingCluster".to_owned(),
-        name: cluster.name.clone(),
-        uid: cluster.uid.clone(),
-        controller: Some(true),
-        block_owner_deletion: Some(true),
     }
 }
 

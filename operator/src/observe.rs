@@ -12,28 +12,29 @@
 pub mod certificates;
 pub mod client_tls;
 pub mod lookup;
-pub mod name_conflicts;
 pub mod nodes;
+pub mod prefix_conflict;
 pub mod rollouts;
+pub mod service_accounts;
 pub mod state;
 pub mod store_pods;
 pub mod tokens;
 
-mod service_accounts;
 mod workload;
 
 use crds::TracingCluster;
 use jiff::Timestamp;
 
-use crate::apply::ownership::{self, NameConflict};
-use crate::controller::Context;
+use crate::cluster::{Lookups, Problem};
+use crate::context::Context;
+use crate::name_conflicts;
 use crate::objects::client_tls::ClientCa;
 use crate::observe::nodes::{Nodes, ask};
-use crate::observe::state::{Observed, SavedState};
+use crate::observe::service_accounts::are_keys_needed;
+use crate::observe::state::{Observed, SavedState, is_too_early};
 use crate::observe::workload::Workload;
-use crate::plan::client_certificates::is_too_early;
-use crate::plan::jwt::are_keys_needed;
-use crate::validate::{Lookups, Problem, validate};
+use crate::ownership::{self, NameConflict};
+use crate::validate::validate;
 
 /// Why a run ends before anything is decided.
 #[derive(Debug, thiserror::Error)]

@@ -17,10 +17,10 @@ use kube::runtime::events::{Event, EventType};
 use kube::{Error, Resource as _, ResourceExt as _};
 
 use crate::apply::tenant_finalizer::{self, FinalizerStep};
-use crate::controller::Context;
+use crate::cluster::tenants;
+use crate::context::Context;
 use crate::status::status_writer::write_tenant_status;
 use crate::status::tenant_status::{self, ClusterAbsence};
-use crate::validate::tenants;
 
 /// Requeue interval for a terminating tenant, since no watch reports its cluster's deletion. The check usually hits the
 /// cache.

@@ -49,9 +49,7 @@ mod replace;
 mod resize;
 mod rotate;
 mod scale;
-pub mod tokens;
 mod upgrade;
-pub mod version;
 pub mod window;
 
 use std::time::Duration;
@@ -60,6 +58,7 @@ use crds::cluster::status::OperationKind;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::admin::{Command, RaftId};
+use crate::cluster::{Cluster, Problem};
 use crate::names;
 use crate::objects::{Objects, build};
 use crate::observe::state::{Observed, SavedState};
@@ -68,12 +67,11 @@ use crate::plan::certificates::{CertificateRenewal, CertificateStep};
 use crate::plan::client_certificates::ClientCertificateStep;
 use crate::plan::object_inputs::object_inputs;
 use crate::token::Token;
-use crate::validate::{Cluster, Problem};
 
 pub use cluster_view::{ClusterView, Hashes, Slot};
 pub use gate::closed as gate_closed;
 pub use hibernate::applied_pods;
-pub use rebuild::{Rebuild, asked as rebuild_asked};
+pub use rebuild::asked as rebuild_asked;
 
 /// The writes and the action of one reconciliation.
 #[derive(Debug)]

@@ -27,8 +27,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
 use crate::apply::Applied;
+use crate::cluster::Problem;
 use crate::plan::{ClusterView, Plan};
-use crate::validate::Problem;
 pub use conditions::Conditions;
 use conditions::conditions_of;
 pub use numbers::synced;
@@ -115,12 +115,12 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         .collect();
     status.version = versions
         .iter()
-        .min_by_key(|text| crate::plan::version::order(text))
+        .min_by_key(|text| crate::version::order(text))
         .map(|text| (*text).to_owned())
         .or(before.version.clone());
     let is_behind = versions
         .iter()
-        .any(|version| !crate::plan::version::is_same(version, &cluster.version));
+        .any(|version| !crate::version::is_same(version, &cluster.version));
     status.target_version = is_behind.then(|| cluster.version.clone());
     ring(&view, &mut status, observed.now);
     status.storage = storage(observed, before.storage.as_ref());

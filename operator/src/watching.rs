@@ -9,11 +9,12 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use kube::api::{Api, PartialObjectMeta};
 use kube::runtime::controller::{Config, Controller};
-use kube::runtime::reflector::ObjectRef;
-use kube::runtime::{Predicate as _, WatchStreamExt as _, predicates, reflector, watcher};
+use kube::runtime::reflector::{self, ObjectRef};
+use kube::runtime::{Predicate as _, WatchStreamExt as _, predicates, watcher};
 use kube::{Client, ResourceExt as _};
 
-use crate::controller::{Context, on_error, reconcile};
+use crate::context::Context;
+use crate::controller::{on_error, reconcile};
 use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::lookup::depends_on;

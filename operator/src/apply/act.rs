@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::admin::AdminError;
 use crate::apply::ca;
-use crate::controller::Context;
+use crate::context::Context;
 use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::observe::nodes::{Nodes, address};

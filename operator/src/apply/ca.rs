@@ -18,16 +18,14 @@ use rcgen::{
 };
 
 use crate::admin::trust_hash;
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::dns_names;
 use crate::observe::certificates::{
     CertificateSecrets, NOT_AFTER, NOT_BEFORE, RENEWED_FOR, SIGNED_BY, bundle, text, time,
 };
 use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafUpkeep};
-use crate::validate::Cluster;
-
-/// Certificates are good a little before now: clocks differ.
-pub(crate) const EARLY: Duration = Duration::from_secs(300);
+use crate::x509::EARLY;
 
 /// Why certificates could not be made or kept.
 #[derive(Debug, thiserror::Error)]

@@ -10,12 +10,12 @@ use kube::{Client, ResourceExt as _};
 use rcgen::ExtendedKeyUsagePurpose;
 
 use crate::apply::ca::{Authority, CaError, believe, replace};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, CA_KEY};
 use crate::observe::certificates::text;
 use crate::observe::client_tls::{ClientTlsSecrets, NAMES};
 use crate::plan::client_certificates::ClientCertificateStep;
-use crate::validate::Cluster;
 
 /// Takes one step. Nodes take it up without a restart.
 pub async fn step(

@@ -13,8 +13,8 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::admin::trust_hash;
+use crate::cluster::Cluster;
 use crate::objects::grafana::Datasource;
-use crate::validate::Cluster;
 
 /// Key in jsonData that says whose data source it is.
 const OWNER: &str = "vivaceCluster";

@@ -11,9 +11,9 @@ use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PartialObjectMeta, Pa
 use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
-use crate::apply::ownership::{self, Owner};
 use crate::names;
 use crate::observe::state::Observed;
+use crate::ownership::{self, Owner};
 
 /// Selects them among everything with the label of a cluster.
 fn selector(cluster: &str) -> String {
@@ -44,7 +44,7 @@ pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) ->
 }
 
 /// Removes the owner reference from all kept Secrets, before a resource is deleted with its volumes retained.
-pub(super) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error> {
+pub(crate) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error> {
     for secret in list(client, owner).await? {
         release(client, owner, &secret.metadata).await?;
     }
@@ -52,7 +52,7 @@ pub(super) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error
 }
 
 /// Deletes them, where the volumes go.
-pub(super) async fn delete(client: &Client, owner: &Owner) -> Result<(), Error> {
+pub(crate) async fn delete(client: &Client, owner: &Owner) -> Result<(), Error> {
     for secret in list(client, owner).await? {
         // A tenant's that goes with its spans is left to the garbage collector.
         if !owner.owns(&secret.metadata) {

@@ -8,21 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::{
-    Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Preconditions,
-};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions};
 use kube::core::{Status, TypeMeta};
 use kube::{Client, ResourceExt as _};
-use serde::Serialize;
 use serde_json::Value;
 
-use crate::apply::ownership::{CLAIM, NameConflict, Owner, advice};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::grafana::IMMUTABLE;
+use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type};
 use crate::objects::{DiscoveredKinds, Objects};
+use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity::millis;
 use crate::refusal::message;
-use crate::validate::Cluster;
 
 /// Kinds that we may have made and that are taken away when they are not wanted any more.
 const OURS: [&str; 7] = [
@@ -34,7 +32,6 @@ const OURS: [&str; 7] = [
     "networking.k8s.io/v1/NetworkPolicy",
     INGRESS,
 ];
-const INGRESS: &str = "networking.k8s.io/v1/Ingress";
 /// Applied too, and never taken away here.
 const SET: &str = "apps/v1/StatefulSet";
 
@@ -48,58 +45,12 @@ pub(super) struct Outcome {
     pub(super) taken: Vec<NameConflict>,
 }
 
-fn plain<K: Serialize>(object: &K) -> Result<DynamicObject, serde_json::Error> {
-    serde_json::from_value(serde_json::to_value(object)?)
-}
-
-pub(crate) fn kind_of(object: &DynamicObject) -> String {
-    let types = object.types.clone().unwrap_or_default();
-    format!("{}/{}", types.api_version, types.kind)
-}
-
 fn types(kind: &str) -> TypeMeta {
     let (api_version, kind) = kind.rsplit_once('/').unwrap_or(("v1", kind));
     TypeMeta {
         api_version: api_version.to_owned(),
         kind: kind.to_owned(),
     }
-}
-
-pub(crate) fn resource_type(kind: &str) -> ApiResource {
-    let (api_version, kind) = kind.rsplit_once('/').unwrap_or(("v1", kind));
-    let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
-    ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
-}
-
-/// Every object that is wanted, services and settings before the pods that need them.
-pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::Error> {
-    let mut all = Vec::new();
-    if let Some(account) = &objects.service_account {
-        all.push(plain(account)?);
-    }
-    for map in &objects.config_maps {
-        all.push(plain(map)?);
-    }
-    for secret in &objects.secrets {
-        all.push(plain(secret)?);
-    }
-    for service in &objects.services {
-        all.push(plain(service)?);
-    }
-    if let Some(budget) = &objects.disruption_budget {
-        all.push(plain(budget)?);
-    }
-    if let Some(policy) = &objects.network_policy {
-        all.push(plain(policy)?);
-    }
-    if let Some(ingress) = &objects.ingress {
-        all.push(plain(ingress)?);
-    }
-    for set in &objects.stateful_sets {
-        all.push(plain(set)?);
-    }
-    all.extend(objects.foreign.iter().cloned());
-    Ok(all)
 }
 
 /// Applies the desired objects and prunes the rest.
@@ -220,12 +171,6 @@ async fn claim_taken(
         }
     }
     Ok(None)
-}
-
-/// Whether the nodes can run without the object: third-party kinds, Ingresses (subject to foreign webhooks), objects in
-/// Grafana's namespace.
-pub(crate) fn is_optional(kind: &str, namespace: &str, cluster: &Cluster) -> bool {
-    DiscoveredKinds::ALL.contains(&kind) || kind == INGRESS || namespace != cluster.namespace
 }
 
 async fn delete(api: &Api<DynamicObject>, object: &DynamicObject) -> Result<(), kube::Error> {

@@ -1,6 +1,6 @@
 //! The TracingTenant finalizer: a tenant that is deleted with its spans stays until they are gone.
 //!
-//! Nodes keep such a tenant's spans as short as they can ([`crate::validate::tenants`]); this module holds the resource
+//! Nodes keep such a tenant's spans as short as they can ([`crate::cluster::tenants`]); this module holds the resource
 //! by a finalizer until that has had its time and the tenant has no spans left. **Always holds:** no tenant is held
 //! whose spans stay anyway: another policy, a resource that never counted, a cluster that is gone.
 
@@ -13,10 +13,10 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
+use crate::cluster::adoption::StoredTenants;
+use crate::cluster::tenants::{SHORTEST, Verdict};
 use crate::names;
 use crate::observe::state::Observed;
-use crate::validate::adoption::StoredTenants;
-use crate::validate::tenants::{SHORTEST, Verdict};
 
 /// After the shortest retention blocks leave the catalog with the next round of it; this is more than a few rounds.
 const ROUNDS: Duration = Duration::from_secs(15 * 60);
@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{NodeStatus, Signals, TenantUse, standalone_like};
-    use crate::validate::tenants::Rejection;
+    use crate::cluster::tenants::Rejection;
 
     fn tenant(policy: &str, finalizers: &str, deleted: Option<&str>) -> TracingTenant {
         let deleted = deleted.map_or_else(String::new, |at| format!(", deletionTimestamp: '{at}'"));

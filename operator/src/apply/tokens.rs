@@ -13,12 +13,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt as _};
 
+use crate::cluster::Cluster;
+use crate::ledger::{Ledger, TokenProblem};
 use crate::names;
 use crate::observe::tokens::{LEDGER, TokenSecrets};
 use crate::plan::access::{AccessState, TokenWrites};
-use crate::plan::tokens::{Ledger, TokenProblem};
 use crate::refusal;
-use crate::validate::Cluster;
 
 /// Secrets that are written at once.
 const CALLS_MAX: usize = 8;

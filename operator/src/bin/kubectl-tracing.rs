@@ -14,12 +14,12 @@ use kube::api::{Api, ApiResource, DynamicObject, ListParams, LogParams, Patch, P
 use kube::{Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
+use vivace_operator::cluster::tenants::tenant_id;
 use vivace_operator::names;
 use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
 use vivace_operator::plugin;
 use vivace_operator::plugin::connect::Encryption;
 use vivace_operator::plugin::trial::QueryAccess;
-use vivace_operator::validate::tenants::tenant_id;
 
 /// Lines of each node that are shown where nothing is written.
 const TAIL: i64 = 100;

@@ -6,7 +6,7 @@ use crds::cluster::storage::{CredentialsMode, StorageType};
 use k8s_openapi::api::core::v1::ServiceAccount;
 
 use super::metadata;
-use crate::validate::Cluster;
+use crate::cluster::Cluster;
 
 /// Name of the account: from the spec, or the cluster's.
 pub(super) fn name(cluster: &Cluster) -> String {

@@ -18,8 +18,8 @@ use settings::listen::Plaintext;
 
 use super::policy::{certificate_spec, dns_names};
 use super::{DiscoveredKinds, dynamic, metadata};
+use crate::cluster::Cluster;
 use crate::names;
-use crate::validate::Cluster;
 
 /// The volume with the certificate. By it is seen which pods speak TLS with clients.
 pub(crate) const VOLUME: &str = "client-tls";

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
 use super::{ObjectInputs, metadata};
+use crate::cluster::Cluster;
 use crate::names;
-use crate::validate::Cluster;
 
 /// Key of the settings file.
 pub(crate) const FILE: &str = "node.yaml";

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::validate::Cluster;
+use crate::cluster::Cluster;
 
 /// Title, unit, and query; `$of` stands for the labels that select this cluster's nodes.
 const PANELS: &[(&str, &str, &str)] = &[

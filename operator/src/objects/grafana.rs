@@ -20,11 +20,11 @@ use serde_json::{Map, Value, json};
 use settings::span_metrics::HistogramKind;
 
 use super::client_tls::{self, ClientCa};
-use super::{DiscoveredKinds, ObjectInputs, dashboard, dynamic, metadata, owner, wanted};
+use super::{DiscoveredKinds, ObjectInputs, dashboard, dynamic, metadata, wanted};
+use crate::cluster::{Cluster, owner};
+use crate::ledger::READ;
 use crate::names;
-use crate::plan::tokens::READ;
 use crate::token::Token;
-use crate::validate::Cluster;
 
 /// A change of this annotation means: delete and make anew.
 pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";

@@ -10,9 +10,9 @@ use kube::core::{DynamicObject, ObjectMeta};
 use serde_json::{Value, json};
 
 use super::{DiscoveredKinds, ObjectInputs, client_tls, dynamic, metadata, token, wanted};
+use crate::cluster::Cluster;
+use crate::ledger::METRICS;
 use crate::names;
-use crate::plan::tokens::METRICS;
-use crate::validate::Cluster;
 
 fn labelled(cluster: &Cluster, labels: &BTreeMap<String, String>) -> ObjectMeta {
     let mut metadata = metadata(cluster, &cluster.name);

@@ -27,9 +27,9 @@ use kube::core::ObjectMeta;
 
 use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map};
+use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
+use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, TLS, ports};
 use crate::names;
-use crate::validate::span_metrics::SECRETS as SPAN_METRICS;
-use crate::validate::{CREDENTIALS, Cluster, DATA, Group, TLS, protocols};
 
 /// Group of the node's process in its image, to which its volume and its Secrets are given.
 const GROUP: i64 = 10_001;
@@ -210,8 +210,8 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
         ports.push(port("raft", names::PEER));
         ports.push(port("http-admin", names::ADMIN));
     }
-    ports.extend(protocols::all_ports(cluster).into_iter().map(|other| ContainerPort {
-        protocol: protocols::transport(other),
+    ports.extend(ports::all_ports(cluster).into_iter().map(|other| ContainerPort {
+        protocol: ports::transport(other),
         ..port(other.name(), other.standard().into())
     }));
     Container {

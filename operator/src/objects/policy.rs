@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use settings::receivers::Port;
 
 use super::{DiscoveredKinds, ObjectInputs, dynamic, metadata};
+use crate::cluster::{Cluster, ports};
 use crate::names;
-use crate::observe::store_pods::{StorePods, endpoint};
-use crate::validate::{Cluster, protocols};
+use crate::objects::endpoint::{StorePods, endpoint};
 
 /// Where pods listen that answer for DNS: behind port 53, OpenShift's have 5353.
 const DNS: [i32; 2] = [53, 5353];
@@ -84,7 +84,7 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
     }
     let ports = |own: &[i32], others: Vec<Port>| {
         let others = others.into_iter().map(|other| NetworkPolicyPort {
-            protocol: protocols::transport(other),
+            protocol: ports::transport(other),
             ..port(other.standard().into())
         });
         Some(own.iter().copied().map(port).chain(others).collect())
@@ -92,14 +92,11 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
     let ingress = vec![
         NetworkPolicyIngressRule {
             from: from(&wanted.ingest_from),
-            ports: ports(
-                &[names::OTLP_GRPC, names::OTLP_HTTP],
-                protocols::receiver_ports(cluster),
-            ),
+            ports: ports(&[names::OTLP_GRPC, names::OTLP_HTTP], ports::receiver_ports(cluster)),
         },
         NetworkPolicyIngressRule {
             from: query_from,
-            ports: ports(&[names::QUERY], protocols::query_ports(cluster)),
+            ports: ports(&[names::QUERY], ports::query_ports(cluster)),
         },
         NetworkPolicyIngressRule {
             from: Some(vec![own.clone()]),

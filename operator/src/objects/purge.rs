@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, PodSpec, PodTemplateSpec,
 use kube::core::ObjectMeta;
 
 use super::{ObjectInputs, client_tls, config_map, metadata, pod};
+use crate::cluster::Cluster;
 use crate::names;
-use crate::validate::Cluster;
 
 /// Times that it is tried before a person is told. It goes on from where it was.
 const TRIES: i32 = 6;

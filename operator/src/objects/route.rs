@@ -10,8 +10,8 @@ use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
 use super::{DiscoveredKinds, dynamic, metadata};
+use crate::cluster::Cluster;
 use crate::names;
-use crate::validate::Cluster;
 
 /// Path of OTLP over HTTP.
 const TRACES: &str = "/v1/traces";

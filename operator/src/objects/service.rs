@@ -15,8 +15,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use settings::receivers::Port;
 
 use super::{client_tls, metadata};
+use crate::cluster::{Cluster, ports};
 use crate::names;
-use crate::validate::{Cluster, protocols};
 
 /// Has OpenShift put a certificate for the Service into a Secret.
 const SERVING_CERTIFICATE: &str = "service.beta.openshift.io/serving-cert-secret-name";
@@ -77,7 +77,7 @@ fn with_protocols(cluster: &Cluster, mut ports: Vec<ServicePort>, others: Vec<Po
             Port::Zipkin | Port::JaegerQuery | Port::JaegerCompact | Port::JaegerBinary | Port::XrayUdp => None,
         };
         ports.push(ServicePort {
-            protocol: protocols::transport(other),
+            protocol: ports::transport(other),
             app_protocol: app_protocol.map(|plain| declared(cluster, plain).to_owned()),
             ..port(other.name(), other.standard().into(), "")
         });
@@ -93,7 +93,7 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let queries: Vec<ServicePort> = query_ports(cluster).into_iter().filter(is_free).collect();
     both.extend(queries);
     // This Service may be a load balancer: some refuse mixed protocols, and UDP authenticates nobody.
-    let tcp = protocols::all_ports(cluster).into_iter().filter(|port| !port.is_udp());
+    let tcp = ports::all_ports(cluster).into_iter().filter(|port| !port.is_udp());
     let both = with_protocols(cluster, both, tcp.collect());
     let mut clients = service(cluster, &cluster.name, both);
     let mut annotations = exposed.annotations.clone();
@@ -124,8 +124,8 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
         // A learner must be found before it is ready.
         spec.publish_not_ready_addresses = Some(true);
     }
-    let ingest = with_protocols(cluster, ingest_ports(cluster), protocols::receiver_ports(cluster));
-    let query = with_protocols(cluster, query_ports(cluster).into(), protocols::query_ports(cluster));
+    let ingest = with_protocols(cluster, ingest_ports(cluster), ports::receiver_ports(cluster));
+    let query = with_protocols(cluster, query_ports(cluster).into(), ports::query_ports(cluster));
     vec![
         clients,
         service(cluster, &names::ingest(&cluster.name), ingest),

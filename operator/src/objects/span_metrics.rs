@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use super::client_tls::encrypt;
 use super::monitoring::authorize;
 use super::{DiscoveredKinds, ObjectInputs, dynamic, metadata, wanted};
+use crate::cluster::Cluster;
+use crate::ledger::READ;
 use crate::names;
-use crate::plan::tokens::READ;
-use crate::validate::Cluster;
 
 /// Copies of the remote-write credentials: only those that the settings name, since of several TracingTenants for one
 /// id only one counts.

@@ -11,8 +11,8 @@ use kube::core::ObjectMeta;
 
 use super::overlay::Ignored;
 use super::{ObjectInputs, metadata, pod};
+use crate::cluster::{Cluster, Group};
 use crate::names;
-use crate::validate::{Cluster, Group};
 
 /// The StatefulSet of a group, the hash of its pod template, and the ignored parts of the overlay.
 pub(super) fn build(

@@ -8,10 +8,10 @@ use kube::core::ObjectMeta;
 use settings::Role;
 
 use super::client_tls::{CA_KEY, CLIENT_FOLDER, ClientCa, ca_by_environment, ingest_url};
+use crate::cluster::Cluster;
+use crate::ledger::Grant;
 use crate::names;
-use crate::plan::tokens::Grant;
 use crate::token::Token;
-use crate::validate::Cluster;
 
 /// Key of the token.
 pub const KEY: &str = "token";

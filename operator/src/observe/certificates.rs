@@ -12,12 +12,12 @@ use kube::{Client, ResourceExt as _};
 
 use crate::admin::tls_identity::TlsIdentity;
 use crate::admin::trust_hash;
-use crate::apply::ownership::{NameConflict, Owner};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::tls_secret;
 use crate::observe::ObserveError;
-use crate::plan::certificates::{CertificateState, is_ca_due, not_after};
-use crate::validate::Cluster;
+use crate::ownership::{NameConflict, Owner};
+use crate::x509::{is_ca_due, not_after};
 
 pub(crate) const NOT_BEFORE: &str = "tracing.vivace.dev/not-before";
 pub(crate) const NOT_AFTER: &str = "tracing.vivace.dev/not-after";
@@ -43,6 +43,22 @@ impl std::fmt::Debug for CertificateSecrets {
             .field("has_leaf", &self.leaf.is_some())
             .finish_non_exhaustive()
     }
+}
+
+/// A summary of the CA Secret and the nodes' certificate Secret.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CertificateState {
+    pub ca_not_after: Option<Timestamp>,
+    pub leaf_not_after: Option<Timestamp>,
+    /// The CA is past 80 % of its time, or a person asked for a new one.
+    pub is_ca_due: bool,
+    /// The previous CA is still trusted.
+    pub has_previous: bool,
+    /// The nodes' certificate is of the present CA.
+    pub is_leaf_of_current: bool,
+    /// Hashes of the trust bundle and of the leaf certificate, in the form that nodes report.
+    pub bundle_hash: String,
+    pub leaf_hash: String,
 }
 
 /// Reads both Secrets, as far as the cluster has them.

@@ -7,19 +7,18 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crds::cluster::client_tls::ClientTlsMode;
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::Api;
 use kube::{Client, ResourceExt as _};
 
-use crate::apply::ca::EARLY;
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::SETTINGS_FILE;
 use crate::objects::client_tls::{self, CA_KEY, SERVICE_CA_KEY};
 use crate::observe::ObserveError;
 use crate::observe::certificates::{NOT_AFTER, NOT_BEFORE, bundle, own, text, time};
-use crate::plan::certificates::not_after;
-use crate::plan::client_certificates::{ClientCertificate, ClientCertificates, ClientTlsState, Validity};
-use crate::validate::Cluster;
+use crate::x509::{EARLY, Validity, not_after};
 
 /// Names that a certificate is for, with commas between them.
 pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
@@ -47,6 +46,36 @@ impl fmt::Debug for ClientTlsSecrets {
             .field("has_certificate", &self.certificate.is_some())
             .finish_non_exhaustive()
     }
+}
+
+/// The observed state of client-facing TLS.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClientTlsState {
+    /// Whether the nodes' settings already enable TLS.
+    pub is_in_settings: bool,
+    /// Whether there is a certificate with its key.
+    pub has_certificate: bool,
+    /// PEM of the CA, where clients have to be given it.
+    pub ca: Option<String>,
+    pub ca_not_after: Option<Timestamp>,
+    pub not_after: Option<Timestamp>,
+}
+
+/// The certificate that nodes show to clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientCertificate {
+    pub validity: Validity,
+    /// The certificate's subject alternative names.
+    pub names: Vec<String>,
+    /// Whether the certificate's Secret has the current CA bundle, which is passed on to clients.
+    pub is_with_ca: bool,
+}
+
+/// The existing CA and server certificate.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClientCertificates {
+    pub ca: Option<Validity>,
+    pub certificate: Option<ClientCertificate>,
 }
 
 /// Reads the Secrets, as far as the cluster has them.

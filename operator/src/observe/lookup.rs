@@ -18,14 +18,13 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
+use crate::cluster::span_metrics::{self, SecretFiles, Source};
+use crate::cluster::tenants::{self, Candidate};
+use crate::cluster::{Cluster, Lookups};
 use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::state::ExternalState;
-use crate::observe::store_pods;
-use crate::validate::prefix_conflict;
-use crate::validate::span_metrics::{self, SecretFiles, Source};
-use crate::validate::tenants::{self, Candidate};
-use crate::validate::{Cluster, Lookups};
+use crate::observe::{prefix_conflict, store_pods};
 
 /// Reads the referenced objects that validation needs.
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {

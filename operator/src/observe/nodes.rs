@@ -8,12 +8,12 @@ use std::time::Duration;
 use crate::admin::http::HttpAdmin;
 use crate::admin::standalone::StandaloneAdmin;
 use crate::admin::{AdminError, Command, NodeAddress, NodeAdmin, NodeStatus};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, ClientCa};
 use crate::observe::certificates::CertificateSecrets;
 use crate::observe::state::ObservedPod;
 use crate::observe::tokens::TokenSecrets;
-use crate::validate::Cluster;
 
 /// Whichever way this cluster's nodes are spoken with.
 #[derive(Debug, Clone)]

@@ -21,15 +21,15 @@ use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
 use crate::admin::standalone::query_endpoint;
-use crate::controller::Context;
+use crate::cluster::Cluster;
+use crate::cluster::tenants::oldest_first;
+use crate::context::Context;
+use crate::ledger::READ;
 use crate::names;
 use crate::objects::client_tls::{self, ClientCa};
 use crate::observe::nodes::address;
 use crate::observe::state::Observed;
-use crate::plan::jwt::oldest_first;
-use crate::plan::tokens::READ;
 use crate::token::Token;
-use crate::validate::Cluster;
 
 /// An hour, and time for the pods to start.
 const WATCHED_FOR: SignedDuration = SignedDuration::from_mins(65);

@@ -1,14 +1,38 @@
 //! OIDC discovery of the ServiceAccount token issuer, which the API server offers to every ServiceAccount.
 
 use axum::http::Request;
+use crds::cluster::access;
 use kube::Client;
 use serde::Deserialize;
 
-use crate::plan::jwt::ServiceAccountIssuer;
+use crate::cluster::Cluster;
+use crate::cluster::tenants::Candidate;
 
 /// Where OpenID Connect has issuers describe themselves, and where Kubernetes has its keys.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 const KEYS: &str = "/openid/v1/jwks";
+
+/// The API server's issuer name in grants. It is no entry of `auth.access.issuers`.
+pub(crate) const KUBERNETES: &str = "kubernetes";
+
+/// The issuer of ServiceAccount tokens, and its keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceAccountIssuer {
+    /// The claim `iss`.
+    pub issuer: String,
+    /// A JSON Web Key Set.
+    pub keys: String,
+}
+
+/// Whether any ServiceAccount is let in, so that nodes need the API server's keys.
+pub fn are_keys_needed(cluster: &Cluster, candidates: &[Candidate]) -> bool {
+    let grants = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
+    let mut proofs = grants.filter_map(|grant| grant.jwt.as_ref());
+    let is_kubernetes = |jwt: &access::JwtProof| jwt.issuer == KUBERNETES;
+    let mut tenants = candidates.iter().map(|candidate| &candidate.tenant.spec.access);
+    proofs.any(is_kubernetes)
+        || tenants.any(|access| !access.service_accounts.is_empty() || access.readers.iter().any(is_kubernetes))
+}
 
 #[derive(Deserialize)]
 struct Discovery {

@@ -11,19 +11,17 @@ use crds::cluster::status::{AutoscalingStatus, GroupStatus, Operation, Operation
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::admin::{NodeStatus, RaftId};
+use crate::admin::{AccessView, NodeStatus, RaftId};
+use crate::cluster::Lookups;
+use crate::cluster::adoption::StoredTenants;
 use crate::objects::DiscoveredKinds;
 use crate::objects::client_tls::ClientCa;
-use crate::observe::certificates::CertificateSecrets;
-use crate::observe::client_tls::ClientTlsSecrets;
+use crate::objects::endpoint::StorePods;
+use crate::observe::certificates::{CertificateSecrets, CertificateState};
+use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
 use crate::observe::rollouts::Subscriber;
-use crate::observe::store_pods::StorePods;
+use crate::observe::service_accounts::ServiceAccountIssuer;
 use crate::observe::tokens::TokenSecrets;
-use crate::plan::certificates::CertificateState;
-use crate::plan::client_certificates::ClientTlsState;
-use crate::plan::jwt::ServiceAccountIssuer;
-use crate::validate::Lookups;
-use crate::validate::adoption::StoredTenants;
 
 /// The only state kept between reconciliations. Stored in the status, and written before it is acted on.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -334,4 +332,21 @@ pub(crate) fn nothing_seen() -> Observed {
         lookups: Lookups::default(),
         external_state: ExternalState::default(),
     }
+}
+
+/// Whether every node can read settings with a section `access`; one that is not seen could not.
+pub fn is_understood(observed: &Observed) -> bool {
+    let mut pods = observed.pods.keys();
+    pods.all(|pod| {
+        let node = observed.nodes.get(pod);
+        node.is_some_and(|node| node.access != AccessView::Unknown)
+    })
+}
+
+/// Whether nodes cannot be told yet to speak TLS with clients: without a certificate, or of a version that does not know the
+/// setting, they could not start again. The nodes of a new cluster wait for their certificate.
+pub fn is_too_early(observed: &Observed) -> bool {
+    let state = &observed.client_tls;
+    let can_follow = state.has_certificate && is_understood(observed);
+    !(state.is_in_settings || observed.pods.is_empty() || can_follow)
 }

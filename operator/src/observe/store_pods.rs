@@ -12,46 +12,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Client;
 use kube::api::{Api, ListParams};
 
-use crate::validate::Cluster;
-
-/// The pods behind an endpoint, as far as known.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum StorePods {
-    /// There are none in this Kubernetes.
-    #[default]
-    Elsewhere,
-    /// The pods listen on these ports.
-    Ports(BTreeSet<i32>),
-    /// The pods are in this namespace, and their Service cannot be seen.
-    Unseen { namespace: String },
-}
-
-/// Host and port of a URL that a resource names.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Endpoint {
-    pub(crate) host: String,
-    pub(crate) port: i32,
-}
-
-/// Where the store is reached, where that is written.
-pub(crate) fn endpoint(cluster: &Cluster) -> Option<Endpoint> {
-    let storage = &cluster.spec.storage;
-    let url = (storage.s3.as_ref().and_then(|s3| s3.endpoint.as_ref()))
-        .or_else(|| storage.azure.as_ref().and_then(|azure| azure.endpoint.as_ref()))?;
-    endpoint_of(url)
-}
-
-fn endpoint_of(url: &str) -> Option<Endpoint> {
-    let (scheme, rest) = url.split_once("://")?;
-    let authority = rest.split('/').next()?;
-    let usual = if scheme == "http" { 80 } else { 443 };
-    let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => (host, port.parse().unwrap_or(usual)),
-        _ => (authority, usual),
-    };
-    let host = host.to_owned();
-    Some(Endpoint { host, port })
-}
+use crate::cluster::Cluster;
+use crate::objects::endpoint::{Endpoint, StorePods, endpoint};
 
 /// The Service that a host may be, as name and namespace, and whether it can be nothing else.
 fn service_of(host: &str, namespace: &str) -> Option<(String, String, bool)> {
@@ -174,20 +136,6 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-
-    #[test]
-    fn an_endpoint_has_a_host_and_a_port() {
-        for (url, host, port) in [
-            ("http://minio.store.svc", "minio.store.svc", 80),
-            ("https://minio/", "minio", 443),
-            ("http://minio:9000", "minio", 9000),
-            ("http://[fd00::1]", "[fd00::1]", 80),
-            ("http://[fd00::1]:9000", "[fd00::1]", 9000),
-        ] {
-            let host = host.to_owned();
-            assert_eq!(endpoint_of(url), Some(Endpoint { host, port }), "{url}");
-        }
-    }
 
     #[test]
     fn a_host_of_this_kubernetes_is_a_service() {

@@ -10,13 +10,13 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::apply::ownership::{NameConflict, Owner};
+use crate::cluster::{Cluster, Lookups};
+use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR, grants};
 use crate::names;
 use crate::objects::{SETTINGS_FILE, token};
 use crate::observe::ObserveError;
-use crate::plan::tokens::{ExistingSecret, Grant, Ledger, OPERATOR, grants};
+use crate::ownership::{NameConflict, Owner};
 use crate::token::Token;
-use crate::validate::{Cluster, Lookups};
 
 /// Key of the ledger in its Secret.
 pub(crate) const LEDGER: &str = "tokens.json";

@@ -12,12 +12,12 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::apply::ownership::Owner;
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls;
 use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
+use crate::ownership::Owner;
 use crate::quantity::units;
-use crate::validate::Cluster;
 
 /// A cluster's StatefulSets, pods and claims, by name.
 pub(super) struct Workload {

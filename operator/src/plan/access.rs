@@ -10,14 +10,15 @@ use crds::cluster::access::AccessMode;
 use k8s_openapi::api::core::v1::Secret;
 use settings::AccessSettings;
 
+use crate::admin::AccessView;
+use crate::cluster::Cluster;
+use crate::ledger::{ExistingSecret, Ledger, OPERATOR, TokenProblem, grants};
 use crate::names;
 use crate::objects::token;
-use crate::observe::state::Observed;
+use crate::observe::state::{Observed, is_understood};
 use crate::observe::tokens::TokenSecrets;
 use crate::plan::jwt;
-use crate::plan::tokens::{ExistingSecret, Ledger, OPERATOR, TokenProblem, grants, in_force, is_understood};
 use crate::token::Token;
-use crate::validate::Cluster;
 
 /// The rollout progress of a cluster's access control.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -160,4 +161,11 @@ impl AccessState {
         self.waiting = waiting.len();
         self.issued = issued.into_iter().cloned().collect();
     }
+}
+
+/// Nodes that have a policy in force, of how many.
+fn in_force(policy: &AccessSettings, observed: &Observed) -> (usize, usize) {
+    let wanted = AccessView::Policy(policy.hash());
+    let have = observed.nodes.values().filter(|node| node.access == wanted).count();
+    (have, observed.memory.pods() as usize)
 }

@@ -12,8 +12,8 @@ use crds::cluster::status::{AutoscalingStatus, OperationKind, Recommendation, Si
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use crate::cluster::Cluster;
 use crate::observe::state::Observed;
-use crate::validate::Cluster;
 
 /// Numbers older than this do not count.
 const FRESH_SECONDS: u64 = 45;

@@ -14,48 +14,11 @@ use std::time::Duration;
 use crds::cluster::client_tls::ClientTlsMode;
 use jiff::Timestamp;
 
-use super::certificates::{is_ca_due, is_leaf_due};
-use super::tokens::is_understood;
+use crate::cluster::Cluster;
 use crate::objects::client_tls::host_names;
+use crate::observe::client_tls::{ClientCertificate, ClientCertificates};
 use crate::observe::state::Observed;
-use crate::validate::Cluster;
-
-/// The observed state of client-facing TLS.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ClientTlsState {
-    /// Whether the nodes' settings already enable TLS.
-    pub is_in_settings: bool,
-    /// Whether there is a certificate with its key.
-    pub has_certificate: bool,
-    /// PEM of the CA, where clients have to be given it.
-    pub ca: Option<String>,
-    pub ca_not_after: Option<Timestamp>,
-    pub not_after: Option<Timestamp>,
-}
-
-/// From when to when something is good.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Validity {
-    pub begin: Timestamp,
-    pub end: Timestamp,
-}
-
-/// The certificate that nodes show to clients.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClientCertificate {
-    pub validity: Validity,
-    /// The certificate's subject alternative names.
-    pub names: Vec<String>,
-    /// Whether the certificate's Secret has the current CA bundle, which is passed on to clients.
-    pub is_with_ca: bool,
-}
-
-/// The existing CA and server certificate.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ClientCertificates {
-    pub ca: Option<Validity>,
-    pub certificate: Option<ClientCertificate>,
-}
+use crate::x509::{is_ca_due, is_leaf_due};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientCertificateStep {
@@ -108,14 +71,6 @@ pub fn renewal(cluster: &Cluster, observed: &Observed) -> Option<ClientCertifica
     there_is.next(&host_names(cluster), renew_before, observed.now)
 }
 
-/// Whether nodes cannot be told yet to speak TLS with clients: without a certificate, or of a version that does not know the
-/// setting, they could not start again. The nodes of a new cluster wait for their certificate.
-pub fn is_too_early(observed: &Observed) -> bool {
-    let state = &observed.client_tls;
-    let can_follow = state.has_certificate && is_understood(observed);
-    !(state.is_in_settings || observed.pods.is_empty() || can_follow)
-}
-
 #[cfg(test)]
 mod tests {
     //! Simulates years of renewals and checks that clients keep trusting the nodes.
@@ -124,6 +79,7 @@ mod tests {
     use proptest::prelude::{ProptestConfig, proptest};
 
     use super::*;
+    use crate::x509::Validity;
 
     const DAY: Duration = Duration::from_secs(24 * 3_600);
 

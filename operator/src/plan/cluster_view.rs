@@ -10,10 +10,10 @@ use crds::cluster::status::AutoscalingStatus;
 use jiff::Timestamp;
 
 use crate::admin::{Member, NodeStatus, RaftId, RingView, Role};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
 use crate::plan::autoscale;
-use crate::validate::Cluster;
 
 /// Hash of the pod template by group.
 pub type Hashes = BTreeMap<String, String>;

@@ -2,8 +2,8 @@
 //! which resumes from the observed state on wake-up.
 
 use super::{ClusterView, Decision, PlannedAction, RARELY, SOON, SavedState, acting};
+use crate::cluster::Cluster;
 use crate::names;
-use crate::validate::Cluster;
 
 /// Pods that a StatefulSet is applied with. Sets that sleep are not made to grow; the others never shrink by it, see
 /// [`PlannedAction::ShrinkSet`].

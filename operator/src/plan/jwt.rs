@@ -7,52 +7,29 @@
 //! **Always holds:** a tenant's invalid spec affects only that tenant: grants that nodes would reject are omitted and
 //! reported in the status, and the rest are applied.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 
-use crds::TracingTenant;
 use crds::cluster::access;
 use crds::cluster::security::AuthMode;
 use crds::tenant::TenantAccess;
-use jiff::Timestamp;
-use kube::ResourceExt as _;
 use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role};
 
+use crate::cluster::Cluster;
+use crate::cluster::tenants::{Candidate, Verdict, oldest_first, place};
+use crate::ledger::{role, settings_name};
 use crate::names;
 use crate::objects::{issuer_ca_file, service_account_keys};
-use crate::plan::tokens::{role, settings_name};
-use crate::validate::Cluster;
-use crate::validate::tenants::{Candidate, Verdict};
+use crate::observe::service_accounts::{KUBERNETES, ServiceAccountIssuer};
 
-/// The API server's issuer name in grants. It is no entry of `auth.access.issuers`.
-const KUBERNETES: &str = "kubernetes";
 /// Room for the grants of one tenant and of all together, as JSON. They share one ConfigMap of at most 1 MiB with all
 /// token digests.
 const TENANT_BYTES_MAX: usize = 16 << 10;
 const TENANTS_BYTES_MAX: usize = 256 << 10;
 
-/// The issuer of ServiceAccount tokens, and its keys.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ServiceAccountIssuer {
-    /// The claim `iss`.
-    pub issuer: String,
-    /// A JSON Web Key Set.
-    pub keys: String,
-}
-
 /// The token audience. Unique per cluster, so that a token for one is useless at another.
 pub fn audience(namespace: &str, cluster: &str) -> String {
     format!("{}/{namespace}/{cluster}", crds::GROUP)
-}
-
-/// Whether any ServiceAccount is let in, so that nodes need the API server's keys.
-pub fn are_keys_needed(cluster: &Cluster, candidates: &[Candidate]) -> bool {
-    let grants = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
-    let mut proofs = grants.filter_map(|grant| grant.jwt.as_ref());
-    let is_kubernetes = |jwt: &access::JwtProof| jwt.issuer == KUBERNETES;
-    let mut tenants = candidates.iter().map(|candidate| &candidate.tenant.spec.access);
-    proofs.any(is_kubernetes)
-        || tenants.any(|access| !access.service_accounts.is_empty() || access.readers.iter().any(is_kubernetes))
 }
 
 /// Why a configured identity cannot authenticate.
@@ -242,31 +219,6 @@ fn kubernetes(
         jwks_file: Some(service_account_keys()),
         ..IssuerSettings::default()
     })
-}
-
-/// Tenants that count. The oldest come first, so that nobody loses his room to one that comes later.
-pub(crate) fn oldest_first<'a>(
-    cluster: &'a Cluster,
-    candidates: &'a [Candidate],
-) -> Vec<(&'a Verdict, &'a TracingTenant)> {
-    let verdicts = cluster.tenants.verdicts.iter();
-    let counting = verdicts.filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving);
-    let by_uid: HashMap<&str, &Verdict> = counting.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
-    let found = candidates.iter().filter_map(|candidate| {
-        let uid = candidate.tenant.metadata.uid.as_deref()?;
-        Some((*by_uid.get(uid)?, &candidate.tenant))
-    });
-    let mut tenants: Vec<(&Verdict, &TracingTenant)> = found.collect();
-    tenants.sort_by_cached_key(|(verdict, tenant)| {
-        let created = tenant.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
-        (created, place(verdict))
-    });
-    tenants
-}
-
-/// A TracingTenant by namespace and name.
-pub fn place(verdict: &Verdict) -> String {
-    format!("{}/{}", verdict.namespace, verdict.name)
 }
 
 /// The identities that a tenant names, each with a name for the grant: ServiceAccounts of its own namespace to write,

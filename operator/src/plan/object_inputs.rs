@@ -6,11 +6,11 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::access::AccessPlan;
 use super::{applied_pods, rebuild_asked};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::ObjectInputs;
 use crate::observe::state::Observed;
 use crate::quantity::written;
-use crate::validate::Cluster;
 
 pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &AccessPlan) -> ObjectInputs {
     let memory = &observed.memory;

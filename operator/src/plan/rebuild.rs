@@ -7,9 +7,10 @@
 use crds::cluster::status::OperationKind;
 
 use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
+use crate::cluster::Cluster;
 use crate::names;
+use crate::objects::Rebuild;
 use crate::observe::state::Observed;
-use crate::validate::Cluster;
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
 /// (`server::node::membership::bootstrap_mode`).
@@ -17,13 +18,6 @@ const WAY_OUT: &str = "vivace catalog rebuild";
 
 /// The advice in a node's error when the catalog checkpoint in the bucket is unusable.
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
-
-/// A rebuild requested by annotation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rebuild {
-    /// Do without the copy of the catalog in the bucket.
-    pub without_root: bool,
-}
 
 /// Whether the founder may make the cluster again: a person has written the uid of its claim, and no node knows of a cluster.
 pub fn asked(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {

@@ -5,8 +5,9 @@ use crds::cluster::status::OperationKind;
 
 use super::{ClusterView, Due, Next, PlannedAction};
 use crate::admin::MemberState;
+use crate::observe::certificates::CertificateState;
 use crate::observe::state::SavedState;
-use crate::plan::certificates::{CertificateState, CertificateStep};
+use crate::plan::certificates::CertificateStep;
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
     let state = &view.observed.certificates;

@@ -12,10 +12,11 @@ use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 use jiff::Timestamp;
 
 use super::cluster_view::Slot;
-use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, asked, gate, version, window};
+use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, asked, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role};
 use crate::names;
 use crate::observe::state::SavedState;
+use crate::version;
 
 /// How long a node may take to give its leaderships away before it is restarted anyway; its log has everything.
 const HAND_OVER_MAX: Duration = Duration::from_secs(60);

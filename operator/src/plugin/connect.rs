@@ -3,9 +3,9 @@
 
 use clap::ValueEnum;
 
+use crate::ledger::{METRICS, READ, WRITE};
 use crate::names;
 use crate::objects::client_tls::{CA_KEY, CLIENT_FOLDER, Hosts};
-use crate::plan::tokens::{METRICS, READ, WRITE};
 
 /// A kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

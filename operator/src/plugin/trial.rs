@@ -13,8 +13,8 @@ use settings::retention_rules::RetentionRules;
 
 use super::connect::Target;
 use super::open;
+use crate::ledger::READ;
 use crate::objects::token;
-use crate::plan::tokens::READ;
 
 /// The parts of a request that a [`Target`] does not name.
 #[derive(Debug)]

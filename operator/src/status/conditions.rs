@@ -3,22 +3,23 @@
 //! Owns [`Conditions`], which keeps the rules of conditions, and the meaning of each of ours: always observed state,
 //! never desired state.
 
+use access::access_condition;
+use client_tls::client_tls_condition;
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::security::TlsMode;
 use crds::cluster::status::OperationKind;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use storage::{NOT_LOOKED, storage_condition};
 
 use super::{datasources, erasure, hibernation, span_metrics, synced};
 use crate::admin::{Member, MemberState, RingView};
-use crate::apply::{Applied, ownership};
+use crate::apply::Applied;
+use crate::cluster::Cluster;
 use crate::objects::{DiscoveredKinds, Objects, tls_secret};
 use crate::observe::state::Observed;
+use crate::ownership;
 use crate::plan::{ClusterView, Decision, Stall};
-use crate::validate::Cluster;
-use access::access_condition;
-use client_tls::client_tls_condition;
-use storage::{NOT_LOOKED, storage_condition};
 
 pub(super) mod access;
 mod client_tls;

@@ -5,8 +5,8 @@
 
 use super::conditions::UNSEEN;
 use super::{Conditions, synced};
+use crate::cluster::Cluster;
 use crate::observe::state::Observed;
-use crate::validate::Cluster;
 
 pub(super) const ERASED: &str = "Erased";
 

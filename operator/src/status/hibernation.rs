@@ -1,9 +1,9 @@
 //! The status of a hibernated cluster: no faults, and unknown for everything that only nodes report. Pure.
 
 use super::Conditions;
+use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 use crate::plan::Decision;
-use crate::validate::Cluster;
 
 /// Whether a cluster sleeps or is about to.
 pub(super) fn is_due(cluster: &Cluster, observed: &Observed) -> bool {

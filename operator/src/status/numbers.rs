@@ -9,13 +9,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::admin::{self, StorageView, limits_hash};
 use crate::apply::Applied;
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Objects;
 use crate::objects::client_tls::{self, ClientCa};
+use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
-use crate::plan::client_certificates::ClientTlsState;
 use crate::plan::{ClusterView, Decision};
-use crate::validate::Cluster;
 
 /// Bytes of log are told in steps of this.
 const WAL_STEP: u64 = 64 << 20;

@@ -11,8 +11,8 @@ use settings::span_metrics::remote_write::RemoteWriteSettings;
 use super::conditions::Conditions;
 use super::numbers::whole;
 use crate::admin::ReceiverView;
+use crate::cluster::Cluster;
 use crate::observe::state::Observed;
-use crate::validate::Cluster;
 
 const CONDITION: &str = "SpanMetricsWritten";
 /// The time of the last write is told in steps, so that a settled cluster's status does not change.

@@ -14,14 +14,12 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::apply::{Applied, tenant_finalizer};
-use crate::controller::Context;
+use crate::context::Context;
 use crate::names;
 use crate::plan::Plan;
-use crate::status::events;
-use crate::status::events::NewEvent;
+use crate::status::events::{self, NewEvent};
 use crate::status::rollouts::publish_failures;
-use crate::status::tenant_status;
-use crate::status::{is_news, refused_by_api};
+use crate::status::{is_news, refused_by_api, tenant_status};
 
 /// Writes a changed status, conditional on the version that was read; returns false on a conflict.
 pub(crate) async fn write_status(

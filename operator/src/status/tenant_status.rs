@@ -10,15 +10,14 @@ use kube::ResourceExt as _;
 
 use crate::admin::TenantUse;
 use crate::apply::Applied;
+use crate::cluster::adoption::accepted_at;
+use crate::cluster::tenants::{self, Rejection, Verdict};
+use crate::cluster::{Cluster, retention_rules};
+use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
-use crate::plan::jwt;
-use crate::plan::tokens::{READ, WRITE};
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
-use crate::validate::adoption::accepted_at;
-use crate::validate::tenants::{Rejection, Verdict};
-use crate::validate::{Cluster, retention_rules};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
@@ -26,7 +25,7 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     if mode == AccessMode::Open {
         return None;
     }
-    let by_jwt = access.jwt.tenants.get(&jwt::place(verdict)).map(|problem| {
+    let by_jwt = access.jwt.tenants.get(&tenants::place(verdict)).map(|problem| {
         let said = format!("spec.access does not let in everybody whom it names: {problem}");
         (false, problem.reason(), said)
     });

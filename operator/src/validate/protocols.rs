@@ -1,45 +1,12 @@
-//! The ports of Jaeger, Zipkin and X-Ray. Settings, container, Services and NetworkPolicy all derive from [`receiver_ports`] and
-//! [`query_ports`], so they cannot disagree.
+//! The nodes' settings for the ports of Jaeger, Zipkin and X-Ray, and their validation.
 
 use crds::cluster::access::AccessMode;
 use settings::NodeSettings;
 use settings::receivers::{ListenAddress, Port};
 
 use super::settings_of::EVERY_ADDRESS;
-use super::{Cluster, Problem};
-
-pub(crate) fn receiver_ports(cluster: &Cluster) -> Vec<Port> {
-    let (receivers, mut ports) = (&cluster.spec.receivers, Vec::new());
-    if receivers.jaeger.enabled {
-        ports.extend([Port::JaegerGrpc, Port::JaegerHttp, Port::JaegerSampling]);
-        if receivers.jaeger.udp {
-            ports.extend([Port::JaegerCompact, Port::JaegerBinary]);
-        }
-    }
-    if receivers.zipkin.enabled {
-        ports.push(Port::Zipkin);
-    }
-    if receivers.xray.enabled {
-        ports.extend([Port::XrayTcp, Port::XrayUdp]);
-    }
-    ports
-}
-
-pub(crate) fn query_ports(cluster: &Cluster) -> Vec<Port> {
-    match cluster.spec.query.jaeger.enabled {
-        true => vec![Port::JaegerQuery, Port::JaegerQueryGrpc],
-        false => Vec::new(),
-    }
-}
-
-pub(crate) fn all_ports(cluster: &Cluster) -> Vec<Port> {
-    [receiver_ports(cluster), query_ports(cluster)].concat()
-}
-
-/// The transport protocol as Kubernetes spells it.
-pub(crate) fn transport(port: Port) -> Option<String> {
-    Some(if port.is_udp() { "UDP" } else { "TCP" }.to_owned())
-}
+use crate::cluster::ports::all_ports;
+use crate::cluster::{Cluster, Problem};
 
 fn address(port: Port) -> ListenAddress {
     ListenAddress((EVERY_ADDRESS, port.standard()).into())

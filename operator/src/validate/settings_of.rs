@@ -15,17 +15,11 @@ use settings::memory::Budgets;
 use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
 use settings::{ByteSize, NodeSettings};
 
-use super::{Cluster, Problem, period, protocols};
+use super::protocols;
+use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, TLS, period};
 use crate::names;
 use crate::objects::client_tls;
 
-/// Folder of the node's volume.
-pub(crate) const DATA: &str = "/var/lib/vivace";
-/// Folder of the Secret with the store's credentials.
-pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
-
-/// Folder of the Secret with the nodes' certificate.
-pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// Every address of both families; a node without IPv6 takes those of IPv4.
 pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 /// Nodes that an empty one asks, at least: one more than may be away.
@@ -171,7 +165,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
         pods.collect::<Vec<_>>()
     });
     settings.cluster.join = seeds.map(|pod| with_port(host(&pod))).collect();
-    settings.cluster.founder = Some(crate::plan::founder(cluster));
+    settings.cluster.founder = Some(names::founder(&cluster.name, &cluster.spec.topology.zones));
     // Stands in for the pod's own, so that the settings can be checked as a whole.
     settings.cluster.advertise = Some(with_port(host("peers")));
     settings.cluster.replicas = cluster.replication_factor;

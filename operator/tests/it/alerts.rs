@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crds::TracingCluster;
 use serde_json::Value;
-use vivace_operator::controller::Counters;
+use vivace_operator::context::Counters;
 use vivace_operator::metrics;
 use vivace_operator::objects::build;
 

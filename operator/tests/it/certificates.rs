@@ -15,11 +15,10 @@ use serde_json::json;
 use vivace_operator::admin::trust_hash;
 use vivace_operator::api;
 use vivace_operator::apply::ca;
+use vivace_operator::cluster::Cluster;
 use vivace_operator::names;
-use vivace_operator::observe::certificates;
-use vivace_operator::plan::certificates::{self as certificates_plan, CertificateState};
-use vivace_operator::plan::{PlannedAction, decide};
-use vivace_operator::validate::Cluster;
+use vivace_operator::observe::certificates::{self, CertificateState};
+use vivace_operator::plan::{PlannedAction, certificates as certificates_plan, decide};
 
 use crate::sim::at_rest;
 

@@ -14,13 +14,13 @@ use vivace_operator::admin::{
     AccessView, Command, Drain, DrainMode, LAG_MAX, Member, MemberState, NodeStatus, RaftId, RingView, Role, Shards,
     StorageView,
 };
+use vivace_operator::cluster::Lookups;
 use vivace_operator::names;
-use vivace_operator::observe::certificates::CertificateSecrets;
+use vivace_operator::observe::certificates::{CertificateSecrets, CertificateState};
+use vivace_operator::observe::client_tls::ClientTlsState;
 use vivace_operator::observe::state::{ExternalState, Observed, ObservedClaim, ObservedPod, ObservedSet, SavedState};
 use vivace_operator::plan::PlannedAction;
-use vivace_operator::plan::certificates::{CertificateState, CertificateStep};
-use vivace_operator::plan::client_certificates::ClientTlsState;
-use vivace_operator::validate::Lookups;
+use vivace_operator::plan::certificates::CertificateStep;
 
 /// A violated invariant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

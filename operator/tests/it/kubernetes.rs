@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::RwLock;
 use vivace_operator::admin::{TIMEOUT, standalone};
 use vivace_operator::api;
-use vivace_operator::controller::{Context, Counters, reconcile};
+use vivace_operator::context::{Context, Counters};
+use vivace_operator::controller::reconcile;
 
 use crate::objects::environment;
 

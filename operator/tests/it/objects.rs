@@ -11,12 +11,13 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
 use serde_json::Value;
+use vivace_operator::cluster::span_metrics::{self, SecretFiles};
+use vivace_operator::cluster::tenants::Candidate;
+use vivace_operator::cluster::{Cluster, Environment, Lookups};
 use vivace_operator::objects::client_tls::ClientCa;
+use vivace_operator::objects::endpoint::StorePods;
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
-use vivace_operator::observe::store_pods::StorePods;
-use vivace_operator::validate::span_metrics::{self, SecretFiles};
-use vivace_operator::validate::tenants::Candidate;
-use vivace_operator::validate::{Cluster, Environment, Lookups, validate};
+use vivace_operator::validate::validate;
 
 use crate::golden::{check, testdata};
 

@@ -6,9 +6,10 @@ use crds::TracingCluster;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
+use vivace_operator::cluster::{Environment, Lookups};
+use vivace_operator::objects::endpoint::StorePods;
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
-use vivace_operator::observe::store_pods::StorePods;
-use vivace_operator::validate::{Environment, Lookups, validate};
+use vivace_operator::validate::validate;
 
 use crate::kubernetes::Kubernetes;
 use crate::objects::environment;

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use crds::TracingCluster;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
-use vivace_operator::controller::Counters;
+use vivace_operator::context::Counters;
 use vivace_operator::metrics;
 use vivace_operator::observe::rollouts::{Endpoint, Subscriber, update};
 use vivace_operator::status::Conditions;

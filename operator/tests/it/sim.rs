@@ -14,10 +14,11 @@ use crds::TracingCluster;
 use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::{Operation, OperationKind};
 use vivace_operator::admin::MemberState;
+use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
 use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::{Decision, applied_pods, decide, rebuild_asked};
-use vivace_operator::validate::{Cluster, Lookups, validate};
+use vivace_operator::validate::validate;
 
 use crate::fake_cluster::{FakeCluster, Violation};
 use crate::objects::environment;

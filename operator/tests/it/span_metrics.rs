@@ -1,9 +1,9 @@
 //! Metrics from the spans of several tenants: how Prometheus fetches them, and whose Secrets receivers are shown.
 
 use serde_json::{Value, json};
+use vivace_operator::cluster::span_metrics::{Source, sources};
 use vivace_operator::objects::{Objects, build};
 use vivace_operator::token::Token;
-use vivace_operator::validate::span_metrics::{Source, sources};
 
 use crate::objects::{input, validated};
 

@@ -10,8 +10,11 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::*;
-use crate::plan::certificates::{CertificateState, not_after, renewal};
-use crate::validate::{Environment, Lookups, validate};
+use crate::cluster::{Environment, Lookups};
+use crate::observe::certificates::CertificateState;
+use crate::plan::certificates::renewal;
+use crate::validate::validate;
+use crate::x509::not_after;
 
 const START: &str = "2026-11-22T00:00:00Z";
 const HOST: &str = "main-node-0.main-peers.tracing.svc";

@@ -4,8 +4,9 @@ use crds::TracingCluster;
 
 use super::*;
 use crate::admin::{Signals, standalone_like};
+use crate::cluster::{Environment, Lookups};
 use crate::observe::state::{SavedState, nothing_seen};
-use crate::validate::{Environment, Lookups, validate};
+use crate::validate::validate;
 
 fn cluster() -> Cluster {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {autoscaling: {mode: Operator, \

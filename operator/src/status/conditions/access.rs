@@ -4,8 +4,8 @@ use crds::cluster::access::AccessMode;
 use crds::cluster::exposure::ServiceType;
 
 use super::Conditions;
+use crate::cluster::Cluster;
 use crate::plan::access::AccessState;
-use crate::validate::Cluster;
 
 /// Reason where everybody outside Kubernetes may read and write; it is told as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";

@@ -4,11 +4,11 @@ use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::{ClientPlaintext, ClientTlsMode};
 
 use super::Conditions;
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::{DiscoveredKinds, client_tls};
+use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
-use crate::plan::client_certificates::ClientTlsState;
-use crate::validate::Cluster;
 
 /// This condition does not affect Ready: nodes serve clients by plain text meanwhile. Absent where TLS is not
 /// configured and nothing is to be kept secret.

@@ -10,20 +10,20 @@ use crate::quantity::units;
 
 /// The defaults of one size.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sizes {
-    pub(super) replicas: u32,
-    pub(super) replication_factor: u32,
-    pub(super) voters: u32,
-    pub(super) cpu: &'static str,
-    pub(super) memory: &'static str,
-    pub(super) memory_limit: &'static str,
-    pub(super) volume: &'static str,
+pub(crate) struct Sizes {
+    pub(crate) replicas: u32,
+    pub(crate) replication_factor: u32,
+    pub(crate) voters: u32,
+    pub(crate) cpu: &'static str,
+    pub(crate) memory: &'static str,
+    pub(crate) memory_limit: &'static str,
+    pub(crate) volume: &'static str,
     /// At least; about two a CPU of the size's own replicas, rounded to a power of two.
-    pub(super) shards: u32,
+    pub(crate) shards: u32,
 }
 
 #[rustfmt::skip]
-pub(super) fn of(size: ClusterSize) -> Sizes {
+pub(crate) fn of(size: ClusterSize) -> Sizes {
     match size {
         ClusterSize::Demo   => Sizes { replicas: 1,  replication_factor: 1, voters: 1, cpu: "250m", memory: "512Mi", memory_limit: "1Gi", volume: "10Gi",  shards: 2 },
         ClusterSize::Small  => Sizes { replicas: 3,  replication_factor: 3, voters: 3, cpu: "1",    memory: "2Gi",   memory_limit: "2Gi", volume: "20Gi",  shards: 8 },
@@ -34,7 +34,7 @@ pub(super) fn of(size: ClusterSize) -> Sizes {
 
 /// The spec's resources, defaulting to the size's CPU and memory. A memory request that is written without a limit is
 /// its own limit: a node takes its budgets from the limit, and one that is below the request would be refused.
-pub(super) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequirements {
+pub(crate) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequirements {
     let quantity = |text: &str| Quantity(text.to_owned());
     let mut requests: BTreeMap<String, Quantity> = written.requests.clone();
     let mut limits: BTreeMap<String, Quantity> = written.limits.clone();

@@ -12,7 +12,7 @@ use crds::{TracingClusterSpec, TracingTenant};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
-use crate::validate::tenants::Rejection;
+use crate::cluster::tenants::Rejection;
 
 /// Which tenants have spans, as far as that is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

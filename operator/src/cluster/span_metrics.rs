@@ -243,7 +243,7 @@ fn count(number: i32) -> u32 {
 }
 
 /// Derives the cluster's span metrics settings.
-pub(super) fn plan(
+pub(crate) fn plan(
     spec: &TracingClusterSpec,
     tenants: &Tenants,
     candidates: &[Candidate],

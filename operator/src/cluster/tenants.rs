@@ -5,7 +5,7 @@
 //! tenant keeps spans longer than the cluster's maximum; a tenant that is being deleted with its data keeps them as short
 //! as a node can, until nothing is left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crds::cluster::policy::Limits as WantedLimits;
 use crds::cluster::security::AuthMode;
@@ -17,8 +17,8 @@ use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use settings::{ByteSize, Limits, LimitsPatch};
 
-use crate::validate::adoption::{self, StoredTenants};
-use crate::validate::{Problem, retention_rules};
+use crate::cluster::adoption::{self, StoredTenants};
+use crate::cluster::{Cluster, Problem, retention_rules};
 
 /// The tenant of everything while there is only one.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
@@ -343,6 +343,31 @@ impl Tenants {
             .filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving);
         counts.map(|verdict| verdict.tenant_id.as_str()).collect()
     }
+}
+
+/// Tenants that count. The oldest come first, so that nobody loses his room to one that comes later.
+pub(crate) fn oldest_first<'a>(
+    cluster: &'a Cluster,
+    candidates: &'a [Candidate],
+) -> Vec<(&'a Verdict, &'a TracingTenant)> {
+    let verdicts = cluster.tenants.verdicts.iter();
+    let counting = verdicts.filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving);
+    let by_uid: HashMap<&str, &Verdict> = counting.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
+    let found = candidates.iter().filter_map(|candidate| {
+        let uid = candidate.tenant.metadata.uid.as_deref()?;
+        Some((*by_uid.get(uid)?, &candidate.tenant))
+    });
+    let mut tenants: Vec<(&Verdict, &TracingTenant)> = found.collect();
+    tenants.sort_by_cached_key(|(verdict, tenant)| {
+        let created = tenant.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
+        (created, place(verdict))
+    });
+    tenants
+}
+
+/// A TracingTenant by namespace and name.
+pub fn place(verdict: &Verdict) -> String {
+    format!("{}/{}", verdict.namespace, verdict.name)
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 
+use crate::cluster::{Cluster, NAME, Problem};
 use crate::names;
-use crate::validate::{Cluster, Problem};
 
 /// Objects that are named in one message.
 const NAMED_MAX: usize = 6;
@@ -21,8 +21,8 @@ const NAMED_MAX: usize = 6;
 /// A cluster as the owner of objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
-    pub(super) name: String,
-    pub(super) namespace: String,
+    pub(crate) name: String,
+    pub(crate) namespace: String,
     uid: String,
 }
 
@@ -51,7 +51,7 @@ fn controller(object: &ObjectMeta) -> Option<&OwnerReference> {
     owners.find(|owner| owner.controller == Some(true))
 }
 
-pub(super) fn is_cluster(owner: &OwnerReference) -> bool {
+pub(crate) fn is_cluster(owner: &OwnerReference) -> bool {
     let group = owner.api_version.split('/').next();
     owner.kind == "TracingCluster" && group == Some(crds::GROUP)
 }
@@ -156,9 +156,6 @@ pub(crate) fn advice(taken: &[NameConflict]) -> String {
         about_account(taken)
     )
 }
-
-/// The field in which a cluster can be in the way of others.
-pub(crate) const NAME: &str = "metadata.name";
 
 pub(crate) const CLAIM: &str = "v1/PersistentVolumeClaim";
 

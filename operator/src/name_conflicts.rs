@@ -1,6 +1,6 @@
 //! Detects object names that are already taken, before any object of the cluster is created.
 //!
-//! Owns [`find`]. Whose an object is, is decided in [`crate::apply::ownership`].
+//! Owns [`find`]. Whose an object is, is decided in [`crate::ownership`].
 
 use std::collections::BTreeSet;
 
@@ -12,13 +12,14 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::apply::objects::{all, is_optional, kind_of, resource_type};
-use crate::apply::ownership::{CLAIM, NameConflict, Owner};
+use crate::cluster::{Cluster, Environment, Lookups};
 use crate::names;
+use crate::objects::kinds::{all, is_optional, kind_of, resource_type};
 use crate::objects::{DiscoveredKinds, ObjectInputs, build};
+use crate::observe::prefix_conflict::rank;
+use crate::ownership::{CLAIM, NameConflict, Owner};
 use crate::refusal;
-use crate::validate::prefix_conflict::rank;
-use crate::validate::{Cluster, Environment, Lookups, validate};
+use crate::validate::validate;
 
 /// Objects that are asked for at once.
 const LOOKUPS_MAX: usize = 8;

@@ -22,13 +22,14 @@ use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
 use crate::apply::kept_secrets;
-use crate::apply::objects::resource_type;
-use crate::apply::ownership::{self, NameConflict, Owner};
+use crate::cluster::{Environment, Lookups};
 use crate::names;
+use crate::objects::kinds::resource_type;
 use crate::objects::purge;
+use crate::ownership::{self, NameConflict, Owner};
 use crate::refusal;
 use crate::status::Conditions;
-use crate::validate::{Environment, Lookups, validate};
+use crate::validate::validate;
 
 /// How often it is looked whether something has ended.
 const SOON: Duration = Duration::from_secs(2);

@@ -31,14 +31,10 @@ use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
 use settings::{AccessSettings, Role, TokenDigest};
 
-use crate::admin::AccessView;
+use crate::cluster::tenants::{Candidate, oldest_first};
+use crate::cluster::{Cluster, owner};
 use crate::names;
-use crate::objects::owner;
-use crate::observe::state::Observed;
-use crate::plan::jwt;
 use crate::token::Token;
-use crate::validate::Cluster;
-use crate::validate::tenants::Candidate;
 
 /// How long a replaced token stays valid: pods read their environment once, when they start.
 const OVERLAP: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -90,7 +86,7 @@ impl Grant {
 }
 
 /// A grant's name in the nodes' settings: its Secret or its holder, shortened to the nodes' limit.
-pub(super) fn settings_name(place: String) -> String {
+pub(crate) fn settings_name(place: String) -> String {
     if place.len() <= NAME_MAX {
         return place;
     }
@@ -123,7 +119,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
         let roles: Vec<Role> = written.roles.iter().copied().map(role).collect();
         grants.push(own(&written.name, &written.tenants, &roles));
     }
-    let tenants = is_multitenant.then(|| jwt::oldest_first(cluster, candidates));
+    let tenants = is_multitenant.then(|| oldest_first(cluster, candidates));
     for (verdict, tenant) in tenants.into_iter().flatten() {
         let notes = tenant.annotations();
         let of_tenant = |name: &str, role: Role| Grant {
@@ -149,7 +145,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     grants
 }
 
-pub(super) fn role(role: AccessRole) -> Role {
+pub(crate) fn role(role: AccessRole) -> Role {
     match role {
         AccessRole::Write => Role::Write,
         AccessRole::Read => Role::Read,
@@ -455,22 +451,6 @@ impl Ledger {
         let entry = self.0.get(place);
         entry.is_some_and(|entry| entry.token.is_some() && entry.next.is_none())
     }
-}
-
-/// Whether every node can read settings with a section `access`; one that is not seen could not.
-pub fn is_understood(observed: &Observed) -> bool {
-    let mut pods = observed.pods.keys();
-    pods.all(|pod| {
-        let node = observed.nodes.get(pod);
-        node.is_some_and(|node| node.access != AccessView::Unknown)
-    })
-}
-
-/// Nodes that have a policy in force, of how many.
-pub fn in_force(policy: &AccessSettings, observed: &Observed) -> (usize, usize) {
-    let wanted = AccessView::Policy(policy.hash());
-    let have = observed.nodes.values().filter(|node| node.access == wanted).count();
-    (have, observed.memory.pods() as usize)
 }
 
 #[cfg(test)]

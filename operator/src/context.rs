@@ -1,0 +1,63 @@
+//! The clients, caches and counters that all reconciliations share.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, PoisonError};
+
+use crds::TracingCluster;
+use kube::Client;
+use kube::runtime::events::Recorder;
+use kube::runtime::reflector::{ObjectRef, Store};
+use tokio::sync::RwLock;
+
+use crate::cluster::Environment;
+use crate::objects::DiscoveredKinds;
+
+/// Counters for /metrics and the tests.
+#[derive(Debug, Default)]
+pub struct Counters {
+    pub runs: AtomicU64,
+    pub failures: AtomicU64,
+    pub writes: AtomicU64,
+}
+
+/// State shared by all reconciliations.
+pub struct Context {
+    pub client: Client,
+    pub environment: Environment,
+    pub recorder: Recorder,
+    /// Kinds of others that are served; looked up now and then.
+    pub served: RwLock<DiscoveredKinds>,
+    pub nodes: reqwest::Client,
+    pub counters: Counters,
+    /// The clusters of each namespace that is watched, as they were seen last: for /metrics.
+    pub stores: std::sync::RwLock<Vec<Store<TracingCluster>>>,
+}
+
+impl Context {
+    /// Lets /metrics tell of the clusters in here too.
+    pub(crate) fn show(&self, clusters: Store<TracingCluster>) {
+        let mut stores = self.stores.write().unwrap_or_else(PoisonError::into_inner);
+        stores.push(clusters);
+    }
+
+    /// Whether the watch cache holds this cluster.
+    pub(crate) fn has_cluster(&self, name: &str, namespace: &str) -> bool {
+        let cluster = ObjectRef::<TracingCluster>::new(name).within(namespace);
+        let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
+        stores.iter().any(|store| store.get(&cluster).is_some())
+    }
+
+    /// Every cluster that is looked after, as it was seen last.
+    pub fn clusters(&self) -> Vec<Arc<TracingCluster>> {
+        let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
+        stores.iter().flat_map(Store::state).collect()
+    }
+}
+
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context")
+            .field("environment", &self.environment)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,139 @@
+//! Validity periods of X.509 certificates: when one expires, and when it is due for renewal. Pure.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use yasna::Tag;
+
+/// Certificates are good a little before now: clocks differ.
+pub(crate) const EARLY: Duration = Duration::from_secs(300);
+
+/// Part of its time after which a CA is renewed.
+const CA_RENEW_PER_CENT: i32 = 80;
+
+/// From when to when something is good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Validity {
+    pub begin: Timestamp,
+    pub end: Timestamp,
+}
+
+/// Whether a CA that is good from one time to another is to be renewed.
+pub fn is_ca_due(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> bool {
+    let whole = not_after.duration_since(not_before);
+    now.duration_since(not_before) >= whole / 100 * CA_RENEW_PER_CENT
+}
+
+/// Whether a certificate that ends then is to be renewed.
+pub fn is_leaf_due(not_after: Timestamp, renew_before: Duration, now: Timestamp) -> bool {
+    let left = Duration::try_from(not_after.duration_since(now)).unwrap_or_default();
+    left <= renew_before
+}
+
+/// When the first certificate of a PEM chain expires (RFC 5280, 4.1.2.5); `None` if there is no valid certificate.
+pub fn not_after(pem: &str) -> Option<Timestamp> {
+    end_of(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?)
+}
+
+fn end_of(certificate: &[u8]) -> Option<Timestamp> {
+    let end = yasna::parse_der(certificate, |reader| {
+        reader.read_sequence(|parts| {
+            let end = parts.next().read_sequence(|body| {
+                // Version, which may be absent; then serial number, algorithm and issuer.
+                let version = Tag::context(0);
+                body.read_optional(|reader| reader.read_tagged(version, |reader| reader.read_der()))?;
+                for _ in 0..3 {
+                    body.next().read_der()?;
+                }
+                let end = body.next().read_sequence(|validity| {
+                    validity.next().read_der()?;
+                    validity.next().read_der()
+                });
+                while body.read_optional(|reader| reader.read_der())?.is_some() {}
+                end
+            });
+            while parts.read_optional(|reader| reader.read_der())?.is_some() {}
+            end
+        })
+    });
+    time_of(&end.ok()?)
+}
+
+/// UTCTime, whose years are of 1950 to 2049, or GeneralizedTime.
+fn time_of(der: &[u8]) -> Option<Timestamp> {
+    const UTC_TIME: u8 = 0x17;
+    const GENERALIZED_TIME: u8 = 0x18;
+    let [tag, _, text @ ..] = der else { return None };
+    let text = std::str::from_utf8(text).ok()?;
+    let text = match *tag {
+        UTC_TIME if text.get(..2)? < "50" => format!("20{text}"),
+        UTC_TIME => format!("19{text}"),
+        GENERALIZED_TIME => text.to_owned(),
+        _ => return None,
+    };
+    let time = jiff::civil::DateTime::strptime("%Y%m%d%H%M%SZ", text).ok()?;
+    Some(time.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp())
+}
+
+#[cfg(test)]
+mod tests {
+    //! Times in, due or not out.
+
+    use super::*;
+
+    fn at(text: &str) -> Timestamp {
+        format!("2026-{text}T00:00:00Z").parse().unwrap()
+    }
+
+    #[test]
+    fn times_of_certificates_are_read_in_both_forms() {
+        for (tag, text, wanted) in [
+            (0x17, "270222000000Z", Some("2027-02-22T00:00:00Z")),
+            (0x17, "991231235959Z", Some("1999-12-31T23:59:59Z")),
+            (0x18, "20550101000000Z", Some("2055-01-01T00:00:00Z")),
+            (0x18, "2055", None),
+            (0x02, "270222000000Z", None),
+        ] {
+            let der = [&[tag, u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
+            assert_eq!(time_of(&der), wanted.map(|wanted| wanted.parse().unwrap()), "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn whatever_is_in_a_secret_is_read_without_harm(bytes: Vec<u8>) {
+            end_of(&bytes);
+            time_of(&bytes);
+        }
+    }
+
+    #[test]
+    fn an_authority_is_due_after_four_fifths_of_its_time() {
+        let (begin, end) = (at("01-01"), at("01-11"));
+        for (now, wanted) in [
+            ("01-01", false),
+            ("01-08", false),
+            ("01-09", true),
+            ("01-11", true),
+            ("02-01", true),
+        ] {
+            assert_eq!(is_ca_due(begin, end, at(now)), wanted, "{now}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_due_so_long_before_its_end() {
+        let ten_days = Duration::from_secs(10 * 24 * 3_600);
+        for (now, wanted) in [
+            ("01-01", false),
+            ("01-20", false),
+            ("01-21", true),
+            ("01-31", true),
+            ("02-05", true),
+        ] {
+            assert_eq!(is_leaf_due(at("01-31"), ten_days, at(now)), wanted, "{now}");
+        }
+    }
+}
