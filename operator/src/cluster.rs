@@ -88,6 +88,13 @@ pub struct Problem {
 }
 
 impl Problem {
+    pub(crate) fn new(field: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            field: field.into(),
+            message: message.into(),
+        }
+    }
+
     /// The condition's reason.
     pub fn reason(&self) -> &'static str {
         match self.field.as_str() {
@@ -194,10 +201,8 @@ impl Cluster {
         };
         settings.validate().map_err(|error| {
             let problems = error.problems().iter();
-            let problem = problems.map(|problem| Problem {
-                field: "spec.auth.access".to_owned(),
-                message: format!("{}: {}", problem.field, problem.message),
-            });
+            let problem = problems
+                .map(|problem| Problem::new("spec.auth.access", format!("{}: {}", problem.field, problem.message)));
             problem.collect()
         })
     }
@@ -229,10 +234,7 @@ pub(crate) fn period(field: &str, period: &Period, problems: &mut Vec<Problem>) 
 
 pub(crate) fn checked<T: Default>(field: &str, value: Result<T, QuantityError>, problems: &mut Vec<Problem>) -> T {
     value.unwrap_or_else(|error| {
-        problems.push(Problem {
-            field: field.to_owned(),
-            message: error.to_string(),
-        });
+        problems.push(Problem::new(field, error.to_string()));
         T::default()
     })
 }

@@ -1,8 +1,10 @@
-//! The defaults of each size preset, as one table.
+//! The defaults of each size preset, and the node counts, resources and volume size that follow from them and the spec.
 
 use std::collections::BTreeMap;
 
+use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::placement::{ClusterSize, Resources};
+use crds::{Size, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
@@ -54,5 +56,60 @@ pub(crate) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequireme
         requests: Some(requests),
         limits: Some(limits),
         claims: None,
+    }
+}
+
+/// The spec's volume size, defaulting to the preset's.
+pub(crate) fn volume(spec: &TracingClusterSpec) -> Size {
+    let written = spec.persistence.size.clone();
+    written.unwrap_or_else(|| Size::new(of(spec.size).volume))
+}
+
+/// The desired numbers of nodes, copies and voters, before they are checked against each other.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NodeCounts {
+    pub(crate) replicas: u32,
+    pub(crate) replication_factor: u32,
+    pub(crate) voters: u32,
+    /// A standalone node. A cluster that still has more pods stays clustered.
+    pub(crate) is_single: bool,
+}
+
+impl NodeCounts {
+    pub(crate) fn of(resource: &TracingCluster) -> Self {
+        let (spec, status) = (&resource.spec, resource.status.as_ref());
+        let sizes = of(spec.size);
+        let recommended = status
+            .and_then(|status| u32::try_from(status.autoscaling.as_ref()?.desired_replicas).ok())
+            .filter(|desired| *desired > 0);
+        let replicas = replicas(spec, recommended, sizes.replicas);
+        let count = |number: i32| u32::try_from(number).unwrap_or(1);
+        let replication_factor = spec.replication_factor.map_or(sizes.replication_factor, count);
+        // An even number of voters tolerates no more failures than one voter less.
+        let odd_replicas = replicas - u32::from(replicas.is_multiple_of(2));
+        let voters = spec.raft.voters.map_or(sizes.voters.min(odd_replicas), count);
+        let pods: i32 = status
+            .iter()
+            .flat_map(|status| &status.groups)
+            .map(|group| group.pods)
+            .sum();
+        Self {
+            replicas,
+            replication_factor,
+            voters,
+            is_single: replicas == 1 && replication_factor == 1 && voters == 1 && pods <= 1,
+        }
+    }
+}
+
+/// The desired node count, at least 1. `desired` is the autoscaler's last recommendation.
+fn replicas(spec: &TracingClusterSpec, desired: Option<u32>, by_size: u32) -> u32 {
+    let at_least = |number: i32| u32::try_from(number).unwrap_or(1).max(1);
+    let scaling = &spec.autoscaling;
+    let (least, most) = (at_least(scaling.min_replicas), at_least(scaling.max_replicas));
+    match scaling.mode {
+        AutoscalingMode::Disabled => spec.replicas.map_or(by_size, at_least),
+        AutoscalingMode::External => spec.replicas.map_or(least, at_least),
+        AutoscalingMode::Operator => desired.unwrap_or(least).clamp(least, most.max(least)),
     }
 }

@@ -113,17 +113,11 @@ pub(crate) fn resolve(
     };
     match read(&spec.retention.default) {
         Ok(retention) => defaults.retention = retention,
-        Err(message) => problems.push(Problem {
-            field: "spec.retention.default".to_owned(),
-            message,
-        }),
+        Err(message) => problems.push(Problem::new("spec.retention.default", message)),
     }
     match spec.retention.thin_after.as_ref().map(read).transpose() {
         Ok(after) => defaults.thin_after = after,
-        Err(message) => problems.push(Problem {
-            field: "spec.retention.thinAfter".to_owned(),
-            message,
-        }),
+        Err(message) => problems.push(Problem::new("spec.retention.thinAfter", message)),
     }
     defaults.keep = spec.retention.keep.clone().unwrap_or_default();
     defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
@@ -194,10 +188,7 @@ fn allowed_namespaces(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) ->
     match Selector::try_from(selector) {
         Ok(selector) => Some(selector),
         Err(error) => {
-            problems.push(Problem {
-                field: "spec.auth.tenancy.namespaceSelector".to_owned(),
-                message: error.to_string(),
-            });
+            problems.push(Problem::new("spec.auth.tenancy.namespaceSelector", error.to_string()));
             None
         }
     }

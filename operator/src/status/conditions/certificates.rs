@@ -1,0 +1,60 @@
+//! The condition `CertificatesReady`: the certificate for TLS between nodes. Pure.
+
+use crds::cluster::security::TlsMode;
+
+use super::Conditions;
+use crate::apply::Applied;
+use crate::cluster::Cluster;
+use crate::objects::{DiscoveredKinds, tls_secret};
+use crate::observe::state::Observed;
+
+pub(super) fn certificates_condition(
+    conditions: &mut Conditions<'_>,
+    cluster: &Cluster,
+    observed: &Observed,
+    applied: &Applied<'_>,
+) {
+    if let Some((is_ready, reason, message)) = evaluate(cluster, observed, applied) {
+        conditions.set("CertificatesReady", is_ready, reason, message);
+    }
+}
+
+/// Whether nodes have certificates, why not, and the remedy; nothing where they need none.
+pub(super) fn evaluate(
+    cluster: &Cluster,
+    observed: &Observed,
+    applied: &Applied<'_>,
+) -> Option<(bool, &'static str, String)> {
+    if !cluster.has_certificates() {
+        return None;
+    }
+    let is_by_issuer = cluster.spec.tls.mode == TlsMode::CertManager;
+    let has_no_maker = is_by_issuer && !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE);
+    Some(match (cluster.spec.tls.mode, applied.certificates().leaf_not_after) {
+        (TlsMode::SelfSigned, Some(end)) if end > observed.now => {
+            (true, "Valid", format!("until {end}, renewed before"))
+        }
+        (TlsMode::SelfSigned, _) => {
+            let message = "the nodes' certificate is missing or has ended; look at the operator's log";
+            (false, "Missing", message.to_owned())
+        }
+        (_, _) if has_no_maker => {
+            let message = "there is no cert-manager that would make the nodes' certificate: install it, or write spec.tls.mode: SelfSigned";
+            (false, "KindNotServed", message.to_owned())
+        }
+        (_, _) if !applied.has_certificate() => {
+            let message = format!(
+                "there is no Secret {} with tls.crt, tls.key and ca.crt in {}, and nodes do not start without: make it, or look at why \
+                 the issuer does not",
+                tls_secret(cluster),
+                cluster.namespace
+            );
+            (false, "SecretNotFound", message)
+        }
+        _ => (
+            true,
+            "External",
+            "somebody else keeps the nodes' certificate".to_owned(),
+        ),
+    })
+}

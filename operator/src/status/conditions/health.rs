@@ -1,0 +1,169 @@
+//! The overall health of a cluster: the conditions `Ready`, `Available`, `Stalled`, `Reconciling`, `Bootstrapped` and
+//! `StorageReady`, and the phase. Pure.
+
+use crds::cluster::status::OperationKind;
+
+use super::storage::{NOT_LOOKED, storage_condition};
+use super::{Conditions, UNSEEN, certificates};
+use crate::apply::Applied;
+use crate::ownership;
+use crate::plan::{ClusterView, Decision, Stall};
+
+/// The facts from which these conditions follow, computed once so that they cannot contradict each other.
+pub(super) struct Health<'a> {
+    view: &'a ClusterView<'a>,
+    decision: &'a Decision,
+    ready_pods: usize,
+    /// No operation runs or is due. Updates that the spec holds back do not count.
+    is_settled: bool,
+    is_available: bool,
+    /// Why availability is unknown: a leader that the operator cannot reach may still serve clients.
+    unseen: Option<String>,
+    stall: Option<Stall>,
+    /// Status, reason and message of `StorageReady`.
+    storage: (bool, &'static str, String),
+    /// Status, reason and message of `CertificatesReady`.
+    certificates: Option<(bool, &'static str, String)>,
+    /// The first pod that does not run, with the cause.
+    pod_failure: Option<String>,
+}
+
+impl<'a> Health<'a> {
+    pub(super) fn new(view: &'a ClusterView<'a>, decision: &'a Decision, applied: &Applied<'_>) -> Self {
+        let slots = || view.slots().iter();
+        let ready_pods = slots()
+            .filter(|slot| view.pod(&slot.pod).is_some_and(|pod| pod.is_ready))
+            .count();
+        let has_all_shards = view.cluster.is_single || view.ring().is_some_and(|ring| ring.shards.unavailable == 0);
+        let is_available = has_all_shards && ready_pods > 0;
+        let is_current = view.is_settled() || (decision.held.is_some() && view.unsettled().is_none());
+        let failed = slots().find_map(|slot| Some((&slot.pod, view.not_running_reason(slot)?)));
+        // A name conflict takes precedence: clients that use the name reach a foreign object.
+        let name_conflict = (!applied.taken().is_empty()).then(|| Stall {
+            reason: "NameTaken",
+            message: ownership::advice(applied.taken()),
+        });
+        Self {
+            view,
+            decision,
+            ready_pods,
+            is_settled: is_current && decision.memory.operation.kind == OperationKind::None && !decision.is_due,
+            is_available,
+            unseen: view.ring_unknown_reason().filter(|_| !is_available),
+            stall: name_conflict.or_else(|| decision.stalled.clone()),
+            storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
+            certificates: certificates::evaluate(view.cluster, view.observed, applied),
+            pod_failure: failed.map(|(pod, cause)| format!("{pod}: {cause}")),
+        }
+    }
+
+    /// A stalled cluster is not ready even if it serves.
+    fn is_ready(&self) -> bool {
+        self.stall.is_none() && self.is_settled && self.is_available && self.storage.0
+    }
+
+    /// The current step, and the error of its last action.
+    fn progress(&self) -> String {
+        match &self.decision.memory.operation.trouble {
+            Some(error) => format!("{}: {error}", self.decision.message),
+            None => self.decision.message.clone(),
+        }
+    }
+
+    fn waiting_for(&self) -> String {
+        self.pod_failure.clone().unwrap_or_else(|| self.progress())
+    }
+
+    pub(super) fn set_ready(&self, conditions: &mut Conditions<'_>) {
+        let (has_storage, storage_reason, storage_message) = &self.storage;
+        if let Some(stall) = &self.stall {
+            conditions.set("Ready", false, stall.reason, &stall.message);
+        } else if self.is_ready() {
+            let held = self.decision.held.as_ref();
+            let held = held.map_or_else(String::new, |held| format!("; {held}"));
+            let message = format!("{} of {} nodes serve{held}", self.ready_pods, self.view.slots().len());
+            conditions.set("Ready", true, "Running", message);
+        } else if let Some(message) = &self.unseen {
+            conditions.set_unknown("Ready", UNSEEN, message);
+        } else if !has_storage && (self.is_settled || *storage_reason != NOT_LOOKED) {
+            conditions.set("Ready", false, storage_reason, storage_message);
+        } else if let Some((false, reason, message)) = self.certificates.as_ref().filter(|_| !self.is_available) {
+            conditions.set("Ready", false, reason, message);
+        } else if !self.decision.memory.bootstrapped {
+            conditions.set("Ready", false, "Bootstrapping", self.waiting_for());
+        } else if self.is_available && self.view.cluster.is_paused() && self.pod_failure.is_none() {
+            let message = "changes of the resource wait for the end of the pause";
+            conditions.set("Ready", false, "Paused", message);
+        } else if self.is_available {
+            conditions.set("Ready", false, "Progressing", self.waiting_for());
+        } else {
+            conditions.set("Ready", false, "Unavailable", self.waiting_for());
+        }
+    }
+
+    pub(super) fn set_available(&self, conditions: &mut Conditions<'_>) {
+        if self.is_available {
+            conditions.set("Available", true, "Serving", "spans are taken and queries answered");
+        } else if let Some(message) = &self.unseen {
+            conditions.set_unknown("Available", UNSEEN, message);
+        } else {
+            conditions.set("Available", false, "NotServing", self.waiting_for());
+        }
+    }
+
+    /// Never sets both: kstatus reads the first of the two, and would wait for a step that needs manual intervention.
+    pub(super) fn set_stalled_or_reconciling(&self, conditions: &mut Conditions<'_>) {
+        let kind = self.decision.memory.operation.kind;
+        // Unreachable nodes alone are no sign of work in progress.
+        let is_unseen = self.unseen.is_some() && kind == OperationKind::None;
+        if let Some(stall) = &self.stall {
+            conditions.set("Stalled", true, stall.reason, &stall.message);
+        } else if !self.is_settled && !self.view.cluster.is_paused() && !is_unseen {
+            let reason = match kind {
+                OperationKind::None => "Progressing".to_owned(),
+                kind => format!("{kind:?}"),
+            };
+            conditions.set("Reconciling", true, &reason, self.progress());
+        }
+    }
+
+    pub(super) fn set_bootstrapped(&self, conditions: &mut Conditions<'_>) {
+        let memory = &self.decision.memory;
+        if memory.bootstrapped {
+            let id = memory.cluster_id.as_deref().unwrap_or_default();
+            conditions.set("Bootstrapped", true, "RingMade", format!("cluster {id}"));
+        } else {
+            conditions.set("Bootstrapped", false, "WaitingForNodes", self.waiting_for());
+        }
+    }
+
+    pub(super) fn set_storage_ready(&self, conditions: &mut Conditions<'_>) {
+        let (is_usable, reason, message) = &self.storage;
+        if self.view.observed.nodes.is_empty() && self.unseen.is_some() && *reason == NOT_LOOKED {
+            let message = "the nodes look at the bucket, and none answers the operator";
+            conditions.set_unknown("StorageReady", UNSEEN, message);
+        } else {
+            conditions.set("StorageReady", *is_usable, reason, message);
+        }
+    }
+
+    pub(super) fn phase(&self) -> &'static str {
+        match self.decision.memory.operation.kind {
+            _ if self.view.cluster.is_paused() => "Paused",
+            _ if self.stall.is_some() => "Stalled",
+            OperationKind::Bootstrap => "Bootstrapping",
+            OperationKind::ScaleUp => "ScalingUp",
+            OperationKind::ScaleDown => "ScalingDown",
+            OperationKind::Upgrade => "Upgrading",
+            OperationKind::Restart => "Restarting",
+            OperationKind::Replace => "Replacing",
+            OperationKind::Resize => "Resizing",
+            OperationKind::RotateCA => "RotatingCA",
+            OperationKind::None if self.is_ready() => "Running",
+            OperationKind::None if self.is_settled && self.is_available => "Degraded",
+            OperationKind::None if self.is_available => "Progressing",
+            OperationKind::None if self.unseen.is_some() => "Unknown",
+            OperationKind::None => "Pending",
+        }
+    }
+}

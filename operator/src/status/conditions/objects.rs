@@ -1,0 +1,80 @@
+//! The conditions about applied objects: `GrafanaReady`, `ObjectsRefused` and `PodTemplateIgnored`. Pure.
+
+use super::Conditions;
+use crate::apply::Applied;
+use crate::objects::{DiscoveredKinds, Objects};
+use crate::status::numbers::datasources;
+
+/// Whether Grafana has its data sources; nothing where no Grafana was found or named.
+pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+    let Some(objects) = applied.objects() else {
+        return conditions.keep("GrafanaReady");
+    };
+    let refused = applied
+        .failed()
+        .iter()
+        .map(String::as_str)
+        .find(|said| is_of_grafana(said));
+    let has_grafana = !datasources(objects, applied.grafana()).is_empty();
+    let unsynced = applied.grafana().iter().find_map(|source| source.message.as_deref());
+    if let Some(kind) = objects.missing.iter().find(|kind| is_of_grafana(kind)) {
+        conditions.set("GrafanaReady", false, "KindNotServed", not_served(kind));
+    } else if let Some(message) = refused.or(unsynced) {
+        conditions.set("GrafanaReady", false, "NotSynced", message);
+    } else if datasources_are_public(objects) {
+        let message = "Grafana's sidecar reads ConfigMaps, which are no place for a token, so queries are refused: write \
+                       spec.grafana.sidecar.kind: Secret";
+        conditions.set("GrafanaReady", false, "NoToken", message);
+    } else if has_grafana {
+        let count = objects.datasources.len();
+        let message = format!("Grafana is given {count} data sources");
+        conditions.set("GrafanaReady", true, "Synced", message);
+    }
+}
+
+/// Whether a kind, or a message about one, is Grafana's.
+fn is_of_grafana(said: &str) -> bool {
+    said.starts_with("grafana.")
+}
+
+/// Whether data sources lack the token that they need, because they are written to objects that are not secret.
+fn datasources_are_public(objects: &Objects) -> bool {
+    let needs_token = objects.datasources.iter().any(|source| source.token.is_some());
+    let names = objects.config_maps.iter().filter_map(|map| map.metadata.name.as_ref());
+    needs_token && names.into_iter().any(|name| name.ends_with("-datasources"))
+}
+
+fn not_served(kind: &str) -> String {
+    format!("{kind} was asked for and is not served here: install it, or write Auto or take it back")
+}
+
+/// Reports requested optional objects that were not applied: routes, an Ingress, scrape objects.
+pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+    let Some(objects) = applied.objects() else {
+        return conditions.keep("ObjectsRefused");
+    };
+    let missing = objects.missing.iter().find(|kind| !is_of_grafana(kind));
+    if let Some(said) = applied.failed().iter().find(|said| !is_of_grafana(said)) {
+        conditions.set(
+            "ObjectsRefused",
+            true,
+            "Refused",
+            format!("{said}; correct what it names"),
+        );
+    } else if let Some(kind) = missing.filter(|kind| **kind != DiscoveredKinds::CERTIFICATE) {
+        conditions.set("ObjectsRefused", true, "KindNotServed", not_served(kind));
+    }
+}
+
+pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+    let Some(objects) = applied.objects() else {
+        return conditions.keep("PodTemplateIgnored");
+    };
+    if !objects.ignored.0.is_empty() {
+        let message = format!(
+            "of spec.podTemplate {} is the operator's and was left out",
+            objects.ignored.0.join(", ")
+        );
+        conditions.set("PodTemplateIgnored", true, "OwnedFields", message);
+    }
+}
