@@ -121,7 +121,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
         tokens::write(client, cluster, read, writes, &mut applied.access, observed.now).await?;
     }
     // Last of the Secrets: those before are written in the version that was read.
-    kept_secrets::keep(client, &Owner::from(cluster), observed).await?;
+    kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state.served).await?;
     for written in &outcome.written {
         tracing::info!(

@@ -5,6 +5,7 @@
 //! [`crate::validate`] constructs a `Cluster`.
 
 pub mod adoption;
+pub mod locator;
 pub(crate) mod ports;
 pub mod retention_rules;
 pub(crate) mod sizes;
@@ -14,7 +15,6 @@ pub mod tenants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use crds::cluster::security::TlsMode;
 use crds::cluster::storage::ConfigMapKey;
 use crds::{Period, QuantityError, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -175,9 +175,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Whether nodes have certificates. A single node has no peers to show one to.
     pub fn has_certificates(&self) -> bool {
-        self.spec.tls.mode != TlsMode::Disabled && !self.is_single
+        self.locator().has_certificates()
     }
 
     /// PromQL matchers for the pods of this cluster.

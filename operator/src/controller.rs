@@ -1,18 +1,19 @@
 //! The reconcile loop: observe, validate, plan, apply, status. The status is the only state kept between runs.
 //!
-//! Owns [`reconcile`]; `reconcile_cluster` is the five steps, each a function of its own folder:
+//! Owns [`reconcile`]; `reconcile_cluster` calls the five steps, each of which has its own module:
 //!
 //! | step | reads | writes |
 //! |---|---|---|
-//! | [`observe`], which also runs [`validate`] to know where to look | the API server, the nodes | |
+//! | [`observe()`] | the API server, the nodes | |
 //! | [`validate`] | | |
+//! | `name_conflicts` for a new cluster, and [`observe::complete`] | objects that the validated cluster names | |
 //! | [`plan`] | | |
 //! | [`apply`] | the live objects | Secrets, objects, Grafana |
 //! | [`status::after_apply`], `write_status` | | the status |
 //!
-//! Last comes the planned action, if any ([`act`]). **Always holds:** a decision is saved, with the version that was
-//! read, before its act is done; non-disruptive objects are applied before that; while the cluster is paused nothing is
-//! written but its status, and certificates that would expire.
+//! Last comes the planned action, if any ([`act`]). **Always holds:** a decision is saved, conditional on the version that
+//! was read, before its action runs; non-disruptive objects are applied before that; a paused cluster gets no writes but
+//! its status and the renewal of expiring certificates.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,9 +33,11 @@ use crate::apply::{Applied, ApplyError, apply};
 use crate::cluster::{Cluster, Problem};
 use crate::context::Context;
 use crate::deletion;
+use crate::name_conflicts;
 use crate::names;
-use crate::observe::{ObserveError, observe, rollouts};
+use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
+use crate::ownership::{self, NameConflict};
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
@@ -138,7 +141,7 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
         return Ok(Action::requeue(AT_ONCE));
     }
     match Box::pin(reconcile_cluster(&context, &api, &resource)).await {
-        Err(ReconcileError::Invalid(problems) | ReconcileError::Observe(ObserveError::Invalid(problems))) => {
+        Err(ReconcileError::Invalid(problems)) => {
             let status = refused(&resource, &problems, Timestamp::now());
             write_status(&context, &api, &resource, status).await?;
             Ok(Action::requeue(WRONG))
@@ -153,10 +156,23 @@ async fn reconcile_cluster(
     api: &Api<TracingCluster>,
     resource: &TracingCluster,
 ) -> Result<Action, ReconcileError> {
-    let mut observed = Box::pin(observe(context, resource, Timestamp::now())).await?;
+    let name_conflict = |taken: &[NameConflict]| ReconcileError::Invalid(vec![ownership::problem(taken)]);
+    // The groups are saved in the status before the first object is created.
+    let is_new = resource.status.as_ref().is_none_or(|status| status.groups.is_empty());
+
+    let mut observed = match Box::pin(observe(context, resource, Timestamp::now())).await {
+        Err(ObserveError::Taken(secret)) if is_new => return Err(name_conflict(&[secret])),
+        observed => observed?,
+    };
     let cluster = validate(resource, &observed.lookups, &context.environment).map_err(ReconcileError::Invalid)?;
-    // Only now is it known which tenants are accepted, and may learn about their spans.
-    observed.rollouts = Box::pin(rollouts::read(context, resource, &cluster, &observed)).await;
+    if is_new {
+        let served = context.served.read().await.clone();
+        let taken = name_conflicts::find(&context.client, resource, &cluster, &served, &context.environment).await?;
+        if !taken.is_empty() {
+            return Err(name_conflict(&taken));
+        }
+    }
+    Box::pin(observe::complete(context, resource, &cluster, &mut observed)).await?;
     let plan = plan(&cluster, &observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
     let applied = apply(context, &plan).await?;
     let status = status::after_apply(resource, &plan, &applied);

@@ -22,6 +22,7 @@ use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
 use crate::apply::kept_secrets;
+use crate::cluster::locator::Locator;
 use crate::cluster::{Environment, Lookups};
 use crate::names;
 use crate::objects::kinds::resource_type;
@@ -175,7 +176,7 @@ async fn left(client: &Client, resource: &TracingCluster, environment: &Environm
     let namespace = resource.namespace().unwrap_or_default();
     let policy = resource.spec.deletion_policy;
     beyond(client, resource).await?;
-    let owner = Owner::from(resource);
+    let owner = Owner::from(Locator::of(resource));
     if policy == DeletionPolicy::Retain {
         kept_secrets::keep_all(client, &owner).await?;
         return Ok(Blocker::Nothing);
@@ -224,7 +225,10 @@ async fn left(client: &Client, resource: &TracingCluster, environment: &Environm
 
 /// Deletes the objects for Grafana's sidecar in another namespace, where the garbage collector does not come.
 async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
-    let (own, owner) = (resource.namespace().unwrap_or_default(), Owner::from(resource));
+    let (own, owner) = (
+        resource.namespace().unwrap_or_default(),
+        Owner::from(Locator::of(resource)),
+    );
     let sidecar = &resource.spec.grafana.sidecar;
     let Some(namespace) = sidecar.namespace.as_ref().filter(|namespace| **namespace != own) else {
         return Ok(());
@@ -300,7 +304,7 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
             cluster.prefix
         ))
     };
-    let owner = Owner::from(resource);
+    let owner = Owner::from(Locator::of(resource));
     let found = (maps.get_opt(&settings.name_any()).await?, jobs.get_opt(&name).await?);
     let others = [
         found.0.as_ref().map(|map| ("ConfigMap", &map.metadata)),

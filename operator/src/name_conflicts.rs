@@ -89,7 +89,7 @@ pub(crate) async fn find(
     if !taken.is_empty() {
         return Ok(taken);
     }
-    let owner = Owner::from(cluster);
+    let owner = Owner::from(cluster.locator());
     // Owned, or the future could not be sent to where the loop runs.
     let looks = wanted.into_iter().map(|(kind, namespace, name)| {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));

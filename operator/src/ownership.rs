@@ -9,10 +9,10 @@ use std::fmt;
 
 use crds::TracingCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 
-use crate::cluster::{Cluster, NAME, Problem};
+use crate::cluster::locator::Locator;
+use crate::cluster::{NAME, Problem};
 use crate::names;
 
 /// Objects that are named in one message.
@@ -26,22 +26,12 @@ pub struct Owner {
     uid: String,
 }
 
-impl From<&Cluster> for Owner {
-    fn from(cluster: &Cluster) -> Self {
+impl From<Locator<'_>> for Owner {
+    fn from(cluster: Locator<'_>) -> Self {
         Self {
-            name: cluster.name.clone(),
-            namespace: cluster.namespace.clone(),
-            uid: cluster.uid.clone(),
-        }
-    }
-}
-
-impl From<&TracingCluster> for Owner {
-    fn from(resource: &TracingCluster) -> Self {
-        Self {
-            name: resource.name_any(),
-            namespace: resource.namespace().unwrap_or_default(),
-            uid: resource.uid().unwrap_or_default(),
+            name: cluster.name.to_owned(),
+            namespace: cluster.namespace.to_owned(),
+            uid: cluster.uid.to_owned(),
         }
     }
 }

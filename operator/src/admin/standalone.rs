@@ -25,8 +25,6 @@ pub struct StandaloneAdmin {
     http: reqwest::Client,
     /// The resource's uid: a single node has no identity of its own.
     cluster: String,
-    /// The desired tenant limits.
-    limits: LimitSettings,
     /// For nodes that ask for one.
     token: Option<Token>,
     /// The CA to trust if the node serves clients over TLS.
@@ -35,17 +33,10 @@ pub struct StandaloneAdmin {
 }
 
 impl StandaloneAdmin {
-    pub fn new(
-        http: reqwest::Client,
-        cluster: String,
-        limits: LimitSettings,
-        token: Option<Token>,
-        ca: ClientCa,
-    ) -> Self {
+    pub fn new(http: reqwest::Client, cluster: String, token: Option<Token>, ca: ClientCa) -> Self {
         Self {
             http,
             cluster,
-            limits,
             token,
             ca,
             port: names::QUERY,
@@ -68,17 +59,31 @@ impl StandaloneAdmin {
         Ok((status.is_success(), body))
     }
 
+    /// Completes a status with the hash of `limits`, if the node has loaded them, and with its erasure report.
+    pub(crate) async fn add_limits(
+        &self,
+        node: &NodeAddress,
+        limits: &LimitSettings,
+        status: &mut NodeStatus,
+    ) -> Result<(), AdminError> {
+        let has_limits = status.ready && self.has_limits(node, limits).await?;
+        status.limits = has_limits.then(|| limits_hash(limits));
+        // Read after the limits: an earlier report may be about the previous `erase` queries.
+        status.erasure = serde_json::from_str(&self.get(node, "/status/erasure").await?.1).ok();
+        Ok(())
+    }
+
     /// Whether the retention of the first tenants, and of one that is none, is as wanted: limits come as a whole.
-    async fn has_limits(&self, node: &NodeAddress) -> Result<bool, AdminError> {
-        let tenants = self.limits.tenants.keys().take(LOOKED_AT_MAX).map(String::as_str);
+    async fn has_limits(&self, node: &NodeAddress, limits: &LimitSettings) -> Result<bool, AdminError> {
+        let tenants = limits.tenants.keys().take(LOOKED_AT_MAX).map(String::as_str);
         // A new query of `erase` must not be reported as done by a node that has not read it.
-        let erasing = self.limits.tenants.iter().skip(LOOKED_AT_MAX);
+        let erasing = limits.tenants.iter().skip(LOOKED_AT_MAX);
         let erasing = erasing.filter_map(|(tenant, patch)| patch.erase.as_ref().map(|_| tenant.as_str()));
         let tenants: Vec<&str> = tenants.chain(erasing).chain(["any-other-tenant"]).collect();
         for tenant in tenants {
             let (_, said) = self.get(node, &format!("/status/overrides/{tenant}")).await?;
-            let wanted = format!("retention: {}", self.limits.of(tenant).retention);
-            if !said.lines().any(|line| line == wanted) || erase_in(&said) != self.limits.erase_of(tenant) {
+            let wanted = format!("retention: {}", limits.of(tenant).retention);
+            if !said.lines().any(|line| line == wanted) || erase_in(&said) != limits.erase_of(tenant) {
                 return Ok(false);
             }
         }
@@ -205,11 +210,7 @@ impl NodeAdmin for StandaloneAdmin {
         let (ready, _) = self.get(node, "/ready").await?;
         let (_, overview) = self.get(node, "/status").await?;
         let (access, page) = self.ask(node, "/status/access").await?;
-        let limits = if ready && self.has_limits(node).await? {
-            Some(limits_hash(&self.limits))
-        } else {
-            None
-        };
+
         Ok(NodeStatus {
             version: version_in(&version).unwrap_or_default(),
             incarnation: self.cluster.clone(),
@@ -222,8 +223,9 @@ impl NodeAdmin for StandaloneAdmin {
             view: None,
             signals: None,
             span_metrics: Some(span_metrics_in(&overview)),
-            limits,
-            erasure: serde_json::from_str(&self.get(node, "/status/erasure").await?.1).ok(),
+            // Both are set by `add_limits`.
+            limits: None,
+            erasure: None,
             access: access_in(access, &page),
             trust: None,
             certificate: None,
@@ -273,7 +275,7 @@ mod tests {
             let http = client(TIMEOUT).unwrap();
             let admin = StandaloneAdmin {
                 port: port.into(),
-                ..StandaloneAdmin::new(http, String::new(), LimitSettings::default(), None, ClientCa(None))
+                ..StandaloneAdmin::new(http, String::new(), None, ClientCa(None))
             };
             let node = NodeAddress {
                 pod: "main-node-0".to_owned(),

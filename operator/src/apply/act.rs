@@ -13,7 +13,6 @@ use crate::admin::AdminError;
 use crate::apply::ca;
 use crate::context::Context;
 use crate::names;
-use crate::objects::client_tls::ClientCa;
 use crate::observe::nodes::{Nodes, address};
 use crate::plan::{Plan, PlannedAction};
 use crate::quantity;
@@ -74,10 +73,8 @@ pub async fn act(context: &Context, plan: &Plan<'_>, act: &PlannedAction) -> Res
         PlannedAction::Tell { pod, command } => {
             let ip = observed.pods.get(pod).and_then(|pod| pod.ip.clone());
             let ip = ip.ok_or_else(|| ActionError::Unseen(pod.clone()))?;
-            let (http, certificates) = (context.nodes.clone(), &observed.certificate_secrets);
-            let ca = ClientCa(observed.client_tls.ca.clone());
-            let nodes = Nodes::of(cluster, http, certificates, observed.token_secrets.as_ref(), ca);
-            nodes.tell(&address(cluster, pod, &ip), command).await?;
+            let nodes = Nodes::of(cluster.locator(), context.nodes.clone(), observed);
+            nodes.tell(&address(cluster.locator(), pod, &ip), command).await?;
             return Ok(Outcome::Done);
         }
         PlannedAction::Certificates(step) => {

@@ -40,7 +40,10 @@ pub async fn step(
         }
         (ClientCertificateStep::Certificate, Some(ca), _) => {
             let hosts = client_tls::host_names(cluster);
-            let (name, usages) = (client_tls::secret(cluster), vec![ExtendedKeyUsagePurpose::ServerAuth]);
+            let (name, usages) = (
+                client_tls::secret(cluster.locator()),
+                vec![ExtendedKeyUsagePurpose::ServerAuth],
+            );
             let mut new = authority.sign(cluster, ca, name, hosts.clone(), usages, now)?;
             new.annotations_mut().insert(NAMES.to_owned(), hosts.join(","));
             put(&api, certificate.as_ref(), new).await

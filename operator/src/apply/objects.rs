@@ -61,7 +61,7 @@ pub(super) async fn apply(
     served: &DiscoveredKinds,
 ) -> Result<Outcome, kube::Error> {
     let wanted = all(objects).map_err(kube::Error::SerdeError)?;
-    let owner = Owner::from(cluster);
+    let owner = Owner::from(cluster.locator());
     let mut applied = Outcome::default();
     let mut places: BTreeSet<(String, String)> = BTreeSet::new();
     for kind in OURS.iter().copied().chain([SET]).chain(served.0.iter().copied()) {

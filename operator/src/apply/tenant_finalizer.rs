@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn it_goes_when_its_spans_have_had_time_to_be_forgotten() {
-        let observed = crate::observe::state::nothing_seen();
+        let observed = Observed::default();
         let deleted = Some("2026-11-22T00:00:00Z");
         let held = tenant("Delete", names::FINALIZER, deleted);
         let at = |text: &str| text.parse::<Timestamp>().unwrap();

@@ -19,6 +19,7 @@ use settings::listen::Plaintext;
 use super::policy::{certificate_spec, dns_names};
 use super::{DiscoveredKinds, dynamic, metadata};
 use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
 use crate::names;
 
 /// The volume with the certificate. By it is seen which pods speak TLS with clients.
@@ -81,9 +82,9 @@ pub(crate) fn refuses_plaintext(cluster: &Cluster) -> bool {
 }
 
 /// Name of the Secret with the certificate.
-pub(crate) fn secret(cluster: &Cluster) -> String {
+pub(crate) fn secret(cluster: Locator<'_>) -> String {
     let written = cluster.spec.client_tls.secret_ref.as_ref();
-    written.map_or_else(|| names::client_tls(&cluster.name), |secret| secret.name.clone())
+    written.map_or_else(|| names::client_tls(cluster.name), |secret| secret.name.clone())
 }
 
 /// Host names of Services, as clients in any namespace use them.

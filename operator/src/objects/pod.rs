@@ -27,6 +27,7 @@ use kube::core::ObjectMeta;
 
 use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map};
+use crate::cluster::locator::Locator;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, TLS, ports};
 use crate::names;
@@ -359,10 +360,10 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
 }
 
 /// Name of the Secret with the nodes' certificate.
-pub(crate) fn tls_secret(cluster: &Cluster) -> String {
+pub(crate) fn tls_secret(cluster: Locator<'_>) -> String {
     match (&cluster.spec.tls.mode, &cluster.spec.tls.secret_ref) {
         (TlsMode::Secret, Some(secret)) => secret.name.clone(),
-        _ => names::peer_tls(&cluster.name),
+        _ => names::peer_tls(cluster.name),
     }
 }
 
@@ -396,10 +397,10 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         volumes.push(secret("credentials", reference.name.clone()));
     }
     if cluster.has_certificates() {
-        volumes.push(secret(PEER_TLS, tls_secret(cluster)));
+        volumes.push(secret(PEER_TLS, tls_secret(cluster.locator())));
     }
     if cluster.settings.listen.tls.is_some() {
-        volumes.push(secret(client_tls::VOLUME, client_tls::secret(cluster)));
+        volumes.push(secret(client_tls::VOLUME, client_tls::secret(cluster.locator())));
     }
     if let Some(reference) = client_tls::mounted_client_ca(cluster) {
         let item = KeyToPath {

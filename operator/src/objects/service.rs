@@ -98,7 +98,7 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let mut clients = service(cluster, &cluster.name, both);
     let mut annotations = exposed.annotations.clone();
     if cluster.spec.client_tls.mode == ClientTlsMode::OpenShift {
-        annotations.insert(SERVING_CERTIFICATE.to_owned(), client_tls::secret(cluster));
+        annotations.insert(SERVING_CERTIFICATE.to_owned(), client_tls::secret(cluster.locator()));
     }
     if !annotations.is_empty() {
         clients.metadata.annotations = Some(annotations);

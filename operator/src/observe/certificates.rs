@@ -13,6 +13,7 @@ use kube::{Client, ResourceExt as _};
 use crate::admin::tls_identity::TlsIdentity;
 use crate::admin::trust_hash;
 use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::tls_secret;
 use crate::observe::ObserveError;
@@ -62,11 +63,11 @@ pub struct CertificateState {
 }
 
 /// Reads both Secrets, as far as the cluster has them.
-pub async fn read(client: &Client, cluster: &Cluster) -> Result<CertificateSecrets, ObserveError> {
+pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<CertificateSecrets, ObserveError> {
     if !cluster.has_certificates() {
         return Ok(CertificateSecrets::default());
     }
-    let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
+    let api = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
     if cluster.spec.tls.mode != TlsMode::SelfSigned {
         return Ok(CertificateSecrets {
             ca: None,
@@ -74,13 +75,13 @@ pub async fn read(client: &Client, cluster: &Cluster) -> Result<CertificateSecre
         });
     }
     Ok(CertificateSecrets {
-        leaf: own(&api, cluster, &names::peer_tls(&cluster.name)).await?,
-        ca: own(&api, cluster, &names::ca(&cluster.name)).await?,
+        leaf: own(&api, cluster, &names::peer_tls(cluster.name)).await?,
+        ca: own(&api, cluster, &names::ca(cluster.name)).await?,
     })
 }
 
 /// A Secret of this cluster; an error where the one of that name has another owner.
-pub(super) async fn own(api: &Api<Secret>, cluster: &Cluster, name: &str) -> Result<Option<Secret>, ObserveError> {
+pub(super) async fn own(api: &Api<Secret>, cluster: Locator<'_>, name: &str) -> Result<Option<Secret>, ObserveError> {
     match api.get_opt(name).await? {
         Some(secret) if !Owner::from(cluster).owns(&secret.metadata) => {
             Err(ObserveError::Taken(NameConflict::new("Secret", name, &secret.metadata)))

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::Api;
 use kube::{Client, ResourceExt as _};
 
-use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::SETTINGS_FILE;
 use crate::objects::client_tls::{self, CA_KEY, SERVICE_CA_KEY};
@@ -79,14 +79,14 @@ pub struct ClientCertificates {
 }
 
 /// Reads the Secrets, as far as the cluster has them.
-pub async fn read(client: &Client, cluster: &Cluster) -> Result<ClientTlsSecrets, ObserveError> {
+pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecrets, ObserveError> {
     let mode = cluster.spec.client_tls.mode;
     if mode == ClientTlsMode::Disabled {
         return Ok(ClientTlsSecrets::default());
     }
-    let secrets = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
-    let maps = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
-    let settings = maps.get_opt(&names::config(&cluster.name)).await?;
+    let secrets = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
+    let maps = Api::<ConfigMap>::namespaced(client.clone(), cluster.namespace);
+    let settings = maps.get_opt(&names::config(cluster.name)).await?;
     let settings = settings.and_then(|map| map.data?.remove(SETTINGS_FILE));
     let settings = settings.and_then(|file| settings::parse(&file).ok()?.listen.tls);
     let mut found = ClientTlsSecrets {
@@ -96,13 +96,13 @@ pub async fn read(client: &Client, cluster: &Cluster) -> Result<ClientTlsSecrets
     };
     let name = client_tls::secret(cluster);
     if mode == ClientTlsMode::SelfSigned {
-        found.ca = own(&secrets, cluster, &names::client_ca(&cluster.name)).await?;
+        found.ca = own(&secrets, cluster, &names::client_ca(cluster.name)).await?;
         found.certificate = own(&secrets, cluster, &name).await?;
         return Ok(found);
     }
     found.certificate = secrets.get_opt(&name).await?;
     if mode == ClientTlsMode::OpenShift {
-        let map = maps.get_opt(&names::service_ca(&cluster.name)).await?;
+        let map = maps.get_opt(&names::service_ca(cluster.name)).await?;
         found.service_ca = map.and_then(|map| map.data?.remove(SERVICE_CA_KEY));
     }
     Ok(found)

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use crate::admin::http::HttpAdmin;
 use crate::admin::standalone::StandaloneAdmin;
-use crate::admin::{AdminError, Command, NodeAddress, NodeAdmin, NodeStatus};
+use crate::admin::{AdminError, Command, NodeAddress, NodeStatus};
 use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
 use crate::names;
-use crate::objects::client_tls::{self, ClientCa};
-use crate::observe::certificates::CertificateSecrets;
-use crate::observe::state::ObservedPod;
-use crate::observe::tokens::TokenSecrets;
+use crate::objects::client_tls::{ClientCa, Hosts};
+use crate::observe::state::{Observed, ObservedPod};
 
 /// Whichever way this cluster's nodes are spoken with.
 #[derive(Debug, Clone)]
@@ -23,23 +22,15 @@ pub enum Nodes {
 }
 
 impl Nodes {
-    /// With the certificates that nodes have, and the token that they ask for, where they do; `ca` is that of the certificate for
-    /// clients.
-    pub fn of(
-        cluster: &Cluster,
-        http: reqwest::Client,
-        certificates: &CertificateSecrets,
-        tokens: Option<&TokenSecrets>,
-        ca: ClientCa,
-    ) -> Self {
-        if cluster.is_single {
-            let token = tokens.and_then(|tokens| tokens.of_operator(cluster));
-            let limits = cluster.settings.limits.clone();
-            let admin = StandaloneAdmin::new(http, cluster.uid.clone(), limits, token, ca);
-            Self::Standalone(Box::new(admin))
-        } else {
-            Self::Http(HttpAdmin::new(http, certificates.trust()))
+    /// Authenticates with the peer certificate, or with the operator's token at a standalone node.
+    pub fn of(cluster: Locator<'_>, http: reqwest::Client, observed: &Observed) -> Self {
+        if !cluster.is_single {
+            return Self::Http(HttpAdmin::new(http, observed.certificate_secrets.trust()));
         }
+        let tokens = observed.token_secrets.as_ref();
+        let token = tokens.and_then(|tokens| tokens.of_operator(cluster));
+        let ca = ClientCa(observed.client_tls.ca.clone());
+        Self::Standalone(Box::new(StandaloneAdmin::new(http, cluster.uid.to_owned(), token, ca)))
     }
 
     async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
@@ -58,13 +49,22 @@ impl Nodes {
 }
 
 /// Where a pod's node is reached.
-pub fn address(cluster: &Cluster, pod: &str, ip: &str) -> NodeAddress {
+pub fn address(cluster: Locator<'_>, pod: &str, ip: &str) -> NodeAddress {
     NodeAddress {
         pod: pod.to_owned(),
-        host: names::host(pod, &cluster.name, &cluster.namespace),
+        host: names::host(pod, cluster.name, cluster.namespace),
         ip: ip.to_owned(),
         client_host: None,
     }
+}
+
+/// A node's address, with the name for client TLS if its pod serves that; `None` until the pod has an IP.
+pub(super) fn client_address(cluster: Locator<'_>, name: &str, pod: &ObservedPod) -> Option<NodeAddress> {
+    let host = || Hosts::of(cluster.name, cluster.namespace, cluster.spec.client_tls.mode).query;
+    Some(NodeAddress {
+        client_host: pod.has_client_tls.then(host),
+        ..address(cluster, name, pod.ip.as_ref()?)
+    })
 }
 
 /// Attempts before a node counts as unreachable or the ring as leaderless. Enough to outlast a load spike or an
@@ -74,7 +74,7 @@ const PAUSE: Duration = Duration::from_millis(700);
 
 /// The nodes' status, by pod.
 pub(super) async fn ask(
-    cluster: &Cluster,
+    cluster: Locator<'_>,
     nodes: &Nodes,
     pods: &BTreeMap<String, ObservedPod>,
     has_ring: bool,
@@ -91,9 +91,7 @@ pub(super) async fn ask(
         }
         let asking = asked.iter().filter_map(|name| {
             let pod = &pods[*name];
-            let ip = pod.ip.as_ref().filter(|_| !pod.is_terminating)?;
-            let mut address = address(cluster, name, ip);
-            address.client_host = pod.has_client_tls.then(|| client_tls::hosts(cluster).query);
+            let address = client_address(cluster, name, pod).filter(|_| !pod.is_terminating)?;
             Some(async move { (*name, nodes.status(&address).await) })
         });
         for (pod, answer) in futures::future::join_all(asking).await {
@@ -118,6 +116,31 @@ fn missed<'a>(
     let is_headless = has_ring && !answers.values().any(leads);
     let missed = ready().filter(|(name, _)| is_headless || !answers.contains_key(*name));
     missed.map(|(name, _)| name).collect()
+}
+
+/// Adds the limits and the erasure report to the status of a standalone node. Such a node reports no hash of its limits,
+/// so the operator compares them with the validated ones. As in [`ask`], a node that does not answer is removed.
+pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Client, observed: &mut Observed) {
+    let Nodes::Standalone(admin) = Nodes::of(cluster.locator(), http, observed) else {
+        return;
+    };
+    for (name, mut status) in std::mem::take(&mut observed.nodes) {
+        let Some(address) = client_address(cluster.locator(), &name, &observed.pods[&name]) else {
+            continue;
+        };
+        for attempt in 0..TIMES {
+            if attempt > 0 {
+                tokio::time::sleep(PAUSE).await;
+            }
+            match admin.add_limits(&address, &cluster.settings.limits, &mut status).await {
+                Ok(()) => {
+                    observed.nodes.insert(name, status);
+                    break;
+                }
+                Err(error) => tracing::debug!(%error, pod = name, "no answer"),
+            }
+        }
+    }
 }
 
 #[cfg(test)]

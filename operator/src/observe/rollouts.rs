@@ -26,8 +26,8 @@ use crate::cluster::tenants::oldest_first;
 use crate::context::Context;
 use crate::ledger::READ;
 use crate::names;
-use crate::objects::client_tls::{self, ClientCa};
-use crate::observe::nodes::address;
+use crate::objects::client_tls::ClientCa;
+use crate::observe::nodes::client_address;
 use crate::observe::state::Observed;
 use crate::token::Token;
 
@@ -76,8 +76,7 @@ pub async fn read(
         .iter()
         .filter(|(name, pod)| pod.is_ready && observed.nodes.contains_key(*name));
     let endpoint = serving.find_map(|(name, pod)| {
-        let mut node = address(cluster, name, pod.ip.as_ref()?);
-        node.client_host = pod.has_client_tls.then(|| client_tls::hosts(cluster).query);
+        let node = client_address(cluster.locator(), name, pod)?;
         query_endpoint(
             &context.nodes,
             &ClientCa(observed.client_tls.ca.clone()),

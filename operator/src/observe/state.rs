@@ -130,7 +130,7 @@ impl SavedState {
 }
 
 /// Everything that was seen of one cluster.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     pub now: Timestamp,
     pub memory: SavedState,
@@ -309,29 +309,6 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
     since.map_or(Duration::ZERO, |since| {
         Duration::try_from(now.duration_since(since.0)).unwrap_or_default()
     })
-}
-
-/// An empty observation.
-#[cfg(test)]
-pub(crate) fn nothing_seen() -> Observed {
-    Observed {
-        now: Timestamp::UNIX_EPOCH,
-        rollouts: Vec::new(),
-        memory: SavedState::default(),
-        sets: BTreeMap::new(),
-        pods: BTreeMap::new(),
-        claims: BTreeMap::new(),
-        nodes: BTreeMap::new(),
-        expandable: None,
-        certificates: CertificateState::default(),
-        certificate_secrets: CertificateSecrets::default(),
-        client_tls: ClientTlsState::default(),
-        client_tls_secrets: Box::default(),
-        token_secrets: None,
-        service_accounts: None,
-        lookups: Lookups::default(),
-        external_state: ExternalState::default(),
-    }
 }
 
 /// Whether every node can read settings with a section `access`; one that is not seen could not.

@@ -10,7 +10,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::cluster::{Cluster, Lookups};
+use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
 use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR, grants};
 use crate::names;
 use crate::objects::{SETTINGS_FILE, token};
@@ -44,13 +45,13 @@ impl std::fmt::Debug for TokenSecrets {
     }
 }
 
-/// Reads the ledger and every Secret with a token; nothing where the cluster has no access control.
-pub async fn read(client: &Client, cluster: &Cluster, lookups: &Lookups) -> Result<Option<TokenSecrets>, ObserveError> {
+/// Reads the ledger; `None` without access control. The grants' Secrets follow after validation ([`read_secrets`]).
+pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<Option<TokenSecrets>, ObserveError> {
     if cluster.spec.auth.access.is_none() {
         return Ok(None);
     }
-    let name = names::access(&cluster.name);
-    let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
+    let name = names::access(cluster.name);
+    let api = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
     let stored = api.get_opt(&name).await?;
     let ledger = match &stored {
         None => Ledger::default(),
@@ -67,11 +68,11 @@ pub async fn read(client: &Client, cluster: &Cluster, lookups: &Lookups) -> Resu
             ledger.ok_or(ObserveError::DamagedLedger(name))?
         }
     };
-    let config = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
-    let config = config.get_opt(&names::config(&cluster.name)).await?;
+    let config = Api::<ConfigMap>::namespaced(client.clone(), cluster.namespace);
+    let config = config.get_opt(&names::config(cluster.name)).await?;
     let settings = config.and_then(|config| config.data?.remove(SETTINGS_FILE));
     Ok(Some(TokenSecrets {
-        secrets: secrets(client, cluster, &grants(cluster, &lookups.candidates)).await?,
+        secrets: BTreeMap::new(),
         ledger,
         stored,
         is_in_settings: settings.is_some_and(|file| file.lines().any(|line| line.starts_with("access:"))),
@@ -79,7 +80,7 @@ pub async fn read(client: &Client, cluster: &Cluster, lookups: &Lookups) -> Resu
 }
 
 /// Reads the grants' Secrets: ours with one list call, the rest one by one.
-async fn secrets(
+pub(super) async fn read_secrets(
     client: &Client,
     cluster: &Cluster,
     grants: &[Grant],
@@ -146,12 +147,8 @@ fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
 
 impl TokenSecrets {
     /// The token with which the operator asks single nodes.
-    pub fn of_operator(&self, cluster: &Cluster) -> Option<Token> {
-        let place = format!(
-            "{}/{}",
-            cluster.namespace,
-            names::cluster_token(&cluster.name, OPERATOR)
-        );
+    pub fn of_operator(&self, cluster: Locator<'_>) -> Option<Token> {
+        let place = format!("{}/{}", cluster.namespace, names::cluster_token(cluster.name, OPERATOR));
         self.ledger.usable(&place).cloned()
     }
 

@@ -12,7 +12,8 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::cluster::Cluster;
+use crate::cluster::locator::Locator;
+use crate::cluster::sizes;
 use crate::names;
 use crate::objects::client_tls;
 use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
@@ -28,9 +29,9 @@ pub(super) struct Workload {
     pub(super) expandable: Option<bool>,
 }
 
-pub(super) async fn read(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<Workload, kube::Error> {
-    let namespace = &cluster.namespace;
-    let selector = ListParams::default().labels(&names::list_selector(&cluster.name));
+pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) -> Result<Workload, kube::Error> {
+    let namespace = cluster.namespace;
+    let selector = ListParams::default().labels(&names::list_selector(cluster.name));
     let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
     let pods = Api::<Pod>::namespaced(client.clone(), namespace);
     let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
@@ -39,8 +40,9 @@ pub(super) async fn read(client: &Client, cluster: &Cluster, now: Timestamp) -> 
     let owner = Owner::from(cluster);
     found_sets.items.retain(|set| owner.owns(&set.metadata));
     found_claims.items.retain(|claim| owner.owns(&claim.metadata));
+    let volume_bytes = sizes::volume(cluster.spec).bytes().unwrap_or_default();
     let is_small = |claim: &&PersistentVolumeClaim| {
-        has_volume(claim) && requested(claim).is_some_and(|bytes| bytes < cluster.volume_bytes)
+        has_volume(claim) && requested(claim).is_some_and(|bytes| bytes < volume_bytes)
     };
     let expandable = match found_claims.items.iter().find(is_small) {
         Some(claim) => expandable(client, claim).await,

@@ -88,7 +88,7 @@ fn believes(one: &Secret, other: &Secret) -> bool {
 
 /// Creates missing certificates, as a reconciliation does first.
 async fn keep(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<CertificateState, Box<dyn Error>> {
-    let secrets = certificates::read(client, cluster).await?;
+    let secrets = certificates::read(client, cluster.locator()).await?;
     let renewal = certificates_plan::renewal(cluster, &secrets, now);
     let secrets = ca::maintain(client, cluster, &secrets, renewal, now).await?;
     Ok(secrets.state(cluster, now))

@@ -59,7 +59,7 @@ fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
 /// Repeats the operator's runs until there is nothing to do or one of them is killed.
 async fn keep(client: &Client, cluster: &Cluster, observed: &mut Observed) -> Result<(), Box<dyn Error>> {
     loop {
-        *observed.client_tls_secrets = client_tls::read(client, cluster).await?;
+        *observed.client_tls_secrets = client_tls::read(client, cluster.locator()).await?;
         observed.client_tls = observed.client_tls_secrets.state();
         let Some(step) = renewal(cluster, observed) else {
             return Ok(());

@@ -5,7 +5,7 @@ use crds::TracingCluster;
 use super::*;
 use crate::admin::{Signals, standalone_like};
 use crate::cluster::{Environment, Lookups};
-use crate::observe::state::{SavedState, nothing_seen};
+use crate::observe::state::SavedState;
 use crate::validate::validate;
 
 fn cluster() -> Cluster {
@@ -71,7 +71,7 @@ impl Scenario {
                 ..SavedState::default()
             },
             nodes: (0..nodes).map(status).collect(),
-            ..nothing_seen()
+            ..Observed::default()
         }
     }
 }

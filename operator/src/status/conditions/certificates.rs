@@ -46,7 +46,7 @@ pub(super) fn evaluate(
             let message = format!(
                 "there is no Secret {} with tls.crt, tls.key and ca.crt in {}, and nodes do not start without: make it, or look at why \
                  the issuer does not",
-                tls_secret(cluster),
+                tls_secret(cluster.locator()),
                 cluster.namespace
             );
             (false, "SecretNotFound", message)

@@ -29,7 +29,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
     }
     let ClientTlsState { has_certificate, .. } = &observed.client_tls;
     if !has_certificate {
-        let secret = client_tls::secret(cluster);
+        let secret = client_tls::secret(cluster.locator());
         let who = match mode {
             ClientTlsMode::CertManager if !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE) => {
                 let message = "there is no cert-manager that would make the certificate for clients: install it, or write \

@@ -59,11 +59,10 @@ mod tests {
     //! Tests the reason and remedy for object store errors.
 
     use super::*;
-    use crate::observe::state::nothing_seen;
 
     #[test]
     fn advice_fits_what_went_wrong_and_is_given_once() {
-        let said = |words: &str| storage_condition(&nothing_seen(), Some(words)).2;
+        let said = |words: &str| storage_condition(&Observed::default(), Some(words)).2;
         let refused = said("error sending request: Connection refused");
         assert!(refused.contains("endpoint") && !refused.contains("Secret"), "{refused}");
         assert!(said("403 Forbidden").contains("Secret"));
@@ -74,7 +73,7 @@ mod tests {
     #[test]
     fn a_store_that_says_whose_the_prefix_is_can_be_used() {
         let words = "the prefix \"a/b\" of the object store belongs to cluster 0f, and this data directory is new";
-        let (is_usable, reason, _) = storage_condition(&nothing_seen(), Some(words));
+        let (is_usable, reason, _) = storage_condition(&Observed::default(), Some(words));
         assert_eq!((is_usable, reason), (true, "Usable"));
     }
 }
