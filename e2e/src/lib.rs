@@ -11,13 +11,12 @@
 //! | [`client`] | OTLP and Tempo clients |
 //! | [`strict`] | answers of the query API, read as the strictest clients read them |
 //! | [`storm`] | tenants at ten times their limits, and a neighbour |
-//! | [`image`] | images of our programs, without a registry |
 //! | [`kube`] | a real Kubernetes whose pods are our binaries as processes, or containers on a real node |
 //! | [`accounts`] | a process's resource usage |
 //! | [`scratch`] | folders of tests, emptied at their start |
 //! | [`skip`] | saying loudly that a test did not run |
 //!
-//! Nothing here links our own crates: the binaries are met through their sockets and files, as users meet them. All
+//! The node and the operator are not linked here: tests reach them through their sockets and files, as users do. All
 //! traffic stays on loopback.
 
 pub mod accounts;
@@ -25,7 +24,6 @@ pub mod base64;
 pub mod browser;
 pub mod client;
 mod google;
-pub mod image;
 pub mod kube;
 pub mod ledger;
 pub mod process;

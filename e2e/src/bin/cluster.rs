@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
-use vivace_e2e::image::Image;
 use vivace_e2e::kube::control::ControlPlane;
 use vivace_e2e::kube::kubelet::Kubelet;
 use vivace_e2e::kube::machine::{Machine, unavailable};
 use vivace_e2e::kube::{Kube, condition, operator_bin};
 use vivace_e2e::process::{Scratch, vivace_bin};
+use vivace_image::Image;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CLUSTERS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters";

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde_json::json;
+use vivace_image::Image;
 
 use super::control::{ControlPlane, TOKENS};
 use super::volumes::Folders;
 use super::{Kube, condition, kubelet_client};
-use crate::image::Image;
 use crate::process::{Process, Scratch};
 use crate::skip::Unavailable;
 use crate::tools::{Tool, cache_root};

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::image::Image;
 use vivace_e2e::kube::machine::{Machine, unavailable};
 use vivace_e2e::kube::{charts, condition, documents, operator_bin};
 use vivace_e2e::ledger::Ledger;
@@ -19,6 +18,7 @@ use vivace_e2e::skip::{Unavailable, skipped};
 use vivace_e2e::spans::Workload;
 use vivace_e2e::stores::create_bucket;
 use vivace_e2e::tools::Tool;
+use vivace_image::Image;
 
 use super::several::{Load, Scene, TENANT};
 

@@ -91,8 +91,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
     ("vivace-operator", &["crds", "query", "settings"]),
-    // The end-to-end tests run binaries only.
-    ("vivace-e2e", &[]),
+    ("vivace-image", &[]),
+    // The end-to-end tests run binaries only, some of them as containers.
+    ("vivace-e2e", &["image"]),
 ];
 
 /// Names that gather what belongs elsewhere.

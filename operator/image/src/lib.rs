@@ -1,15 +1,15 @@
-//! Images without a registry or a builder: a program, the libraries it is linked with and the authorities it trusts, as an
-//! OCI layout in a tar, which `ctr image import`, `docker load`, `podman load` and `skopeo` take.
+//! Container images without Docker or a Dockerfile: a program, its shared libraries and the CA bundle, as an OCI layout in a
+//! tar, which `ctr image import`, `docker load`, `podman load` and `skopeo` accept.
 //!
-//! **Always holds:** an image holds only the files that the program needs, and its files belong to root; equal files
-//! give an equal image.
+//! **Always holds:** an image holds only the files that the program needs, and they belong to root; the same files give
+//! the same image, byte for byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context as _;
-use s3s::crypto::{Checksum as _, Sha256};
+use aws_lc_rs::digest::SHA256;
 use serde_json::json;
 
 /// Where programs look for the authorities they trust, in the image and on most machines.
@@ -124,7 +124,7 @@ fn architecture() -> &'static str {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    let hash = Sha256::checksum(bytes);
+    let hash = aws_lc_rs::digest::digest(&SHA256, bytes);
     let hex: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{hex}")
 }
