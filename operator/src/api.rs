@@ -1,13 +1,17 @@
 //! The Kubernetes API client: every answer comes back to the loop as it is.
 
+use std::fmt::Debug;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::http::Request;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use k8s_openapi::NamespaceResourceScope;
+use kube::api::{Api, ListParams};
 use kube::client::{Body, ClientBuilder};
-use kube::{Client, Config, Error};
+use kube::{Client, Config, Error, Resource};
+use serde::de::DeserializeOwned;
 use tower::{BoxError, Service};
 
 /// The longest wait for an answer to begin. A busy server may take seconds; one that says nothing is asked again in another run.
@@ -47,6 +51,18 @@ where
         let late = || BoxError::from(format!("the API server did not answer within {ANSWER_WITHIN:?}"));
         within.map(move |answer| answer.unwrap_or_else(|_| Err(late()))).boxed()
     }
+}
+
+/// Lists objects in all namespaces, or in `namespace` alone if RBAC forbids that.
+pub async fn list_visible<K>(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<K>, Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+{
+    let list = match Api::<K>::all(client.clone()).list(params).await {
+        Err(Error::Api(status)) if status.code == 403 => Api::namespaced(client.clone(), namespace).list(params).await,
+        other => other,
+    };
+    Ok(list?.items)
 }
 
 #[cfg(test)]

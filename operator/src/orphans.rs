@@ -11,14 +11,14 @@ use std::time::Duration;
 use crds::TracingTenant;
 use crds::tenant::TenantDeletionPolicy;
 use jiff::Timestamp;
-use kube::api::{Api, ListParams};
+use kube::api::Api;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Event, EventType};
 use kube::{Error, Resource as _, ResourceExt as _};
 
 use crate::apply::tenant_finalizer::{self, FinalizerStep};
-use crate::cluster::tenants;
 use crate::context::Context;
+use crate::observe::lookup::tenants_of;
 use crate::status::status_writer::write_tenant_status;
 use crate::status::tenant_status::{self, ClusterAbsence};
 
@@ -62,21 +62,7 @@ pub(crate) async fn release_all(
     namespace: &str,
     absence: ClusterAbsence,
 ) -> Result<(), Error> {
-    let client = &context.client;
-    let params = ListParams::default().fields(&format!("spec.clusterRef.name={cluster}"));
-    let found = match Api::<TracingTenant>::all(client.clone()).list(&params).await {
-        Err(Error::Api(status)) if status.code == 403 => {
-            Api::<TracingTenant>::namespaced(client.clone(), namespace)
-                .list(&params)
-                .await?
-        }
-        other => other?,
-    };
-    let theirs = found
-        .items
-        .iter()
-        .filter(|tenant| tenants::names(tenant, cluster, namespace));
-    for tenant in theirs {
+    for tenant in &tenants_of(&context.client, cluster, namespace).await? {
         release(context, tenant, absence).await?;
     }
     Ok(())

@@ -69,7 +69,6 @@ use crate::plan::object_inputs::object_inputs;
 use crate::token::Token;
 
 pub use cluster_view::{ClusterView, Hashes, Slot};
-pub use gate::closed as gate_closed;
 pub use hibernate::applied_pods;
 pub use rebuild::asked as rebuild_asked;
 
@@ -189,6 +188,21 @@ pub struct Decision {
     pub requeue_after: Duration,
 }
 
+impl Decision {
+    /// A decision without an action.
+    fn new(memory: SavedState, message: impl Into<String>, requeue_after: Duration) -> Self {
+        Self {
+            memory,
+            act: None,
+            message: message.into(),
+            stalled: None,
+            is_due: false,
+            held: None,
+            requeue_after,
+        }
+    }
+}
+
 /// A problem that blocks progress until a user intervenes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stall {
@@ -214,6 +228,22 @@ enum Next {
 }
 
 impl Next {
+    fn send(pod: &str, step: &'static str, command: Command) -> Self {
+        let pod = pod.to_owned();
+        Self::Do(step, PlannedAction::Tell { pod, command })
+    }
+
+    fn wait_for_leader() -> Self {
+        Self::Wait(
+            "WaitingForLeader",
+            "the ring has no leader that hears a majority".to_owned(),
+        )
+    }
+
+    fn done(memory: &SavedState) -> Self {
+        Self::Done(Box::new(memory.clone()))
+    }
+
     fn stall(reason: &'static str, message: impl Into<String>) -> Self {
         Self::Stall(Stall {
             reason,
@@ -239,18 +269,12 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
     let now = observed.now;
     let mut memory = view.updated_state();
     if cluster.is_paused() {
-        return Decision {
-            memory: SavedState {
-                autoscaling: memory.autoscaling,
-                ..observed.memory.clone()
-            },
-            act: None,
-            message: "paused: nothing is changed until spec.paused or the annotation is taken back".to_owned(),
-            stalled: None,
-            is_due: false,
-            held: None,
-            requeue_after: RARELY,
+        let unchanged = SavedState {
+            autoscaling: memory.autoscaling,
+            ..observed.memory.clone()
         };
+        let message = "paused: nothing is changed until spec.paused or the annotation is taken back";
+        return Decision::new(unchanged, message, RARELY);
     }
     if memory.groups.is_empty() {
         memory.groups = bootstrap::groups(&view);
@@ -280,23 +304,10 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
     };
     match yield_to_replacement(&view, &memory, next) {
         Next::Do(step, act) => acting(memory, step, act, observed),
-        Next::Wait(step, message) => Decision {
-            memory: at_step(memory, step, observed),
-            act: None,
-            message,
-            stalled: None,
-            is_due: false,
-            held: None,
-            requeue_after: look_again(observed),
-        },
+        Next::Wait(step, message) => Decision::new(at_step(memory, step, observed), message, look_again(observed)),
         Next::Stall(stalled) => Decision {
-            memory,
-            act: None,
-            message: stalled.message.clone(),
-            stalled: Some(stalled),
-            is_due: false,
-            held: None,
-            requeue_after: SOON * 6,
+            stalled: Some(stalled.clone()),
+            ..Decision::new(memory, stalled.message, RARELY)
         },
         Next::Remember(step, remembered_memory) => {
             let message = messages::describe_operation(&remembered_memory.operation);
@@ -319,7 +330,7 @@ fn yield_to_replacement(view: &ClusterView<'_>, memory: &SavedState, next: Next)
         return next;
     }
     match replace::due(view) {
-        Due::Begin { target, .. } if target.pod != operation.target => Next::Done(Box::new(memory.clone())),
+        Due::Begin { target, .. } if target.pod != operation.target => Next::done(memory),
         Due::Blocked(stall) => Next::Stall(stall),
         _ => next,
     }
@@ -445,14 +456,9 @@ impl Due {
 
 fn remembered(memory: SavedState, message: String) -> Decision {
     Decision {
-        memory,
-        act: None,
-        message,
-        stalled: None,
         // The next reconciliation shows whether work remains; until then the cluster must not appear ready.
         is_due: true,
-        held: None,
-        requeue_after: Duration::ZERO,
+        ..Decision::new(memory, message, Duration::ZERO)
     }
 }
 
@@ -461,14 +467,10 @@ fn remembered(memory: SavedState, message: String) -> Decision {
 fn acting(memory: SavedState, step: &'static str, act: PlannedAction, observed: &Observed) -> Decision {
     let mut memory = at_step(memory, step, observed);
     memory.operation.attempts += 1;
+    let message = messages::doing(&act);
     Decision {
-        message: messages::doing(&act),
-        memory,
         act: Some(act),
-        stalled: None,
-        is_due: false,
-        held: None,
-        requeue_after: SOON,
+        ..Decision::new(memory, message, SOON)
     }
 }
 

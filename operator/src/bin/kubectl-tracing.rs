@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use vivace_operator::cluster::tenants::tenant_id;
 use vivace_operator::names;
 use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
+use vivace_operator::observe::lookup::tenants_of;
 use vivace_operator::plugin;
 use vivace_operator::plugin::connect::Encryption;
 use vivace_operator::plugin::trial::QueryAccess;
@@ -182,7 +183,7 @@ impl Session {
                 self.shown(&told, || plugin::ring(&cluster))?
             }
             Command::Tenants { cluster } => {
-                let found = self.tenants(&cluster).await?;
+                let found = tenants_of(&self.client, &cluster, &self.namespace).await?;
                 self.shown(&found, || plugin::tenants(&found))?
             }
             Command::Retention {
@@ -287,24 +288,6 @@ impl Session {
     async fn get(&self, name: &str) -> anyhow::Result<TracingCluster> {
         let found = self.clusters.get_opt(name).await?;
         found.with_context(|| format!("there is no TracingCluster {name} in {}: try -n", self.namespace))
-    }
-
-    async fn tenants(&self, cluster: &str) -> anyhow::Result<Vec<TracingTenant>> {
-        let params = ListParams::default().fields(&format!("spec.clusterRef.name={cluster}"));
-        let all = Api::<TracingTenant>::all(self.client.clone()).list(&params).await;
-        let found = match all {
-            Err(kube::Error::Api(status)) if status.code == 403 => {
-                Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace)
-                    .list(&params)
-                    .await?
-            }
-            other => other?,
-        };
-        let is_ours = |tenant: &TracingTenant| {
-            let namespace = tenant.spec.cluster_ref.namespace.clone().or_else(|| tenant.namespace());
-            namespace.as_deref() == Some(&self.namespace)
-        };
-        Ok(found.items.into_iter().filter(is_ours).collect())
     }
 
     /// Whom a client is for: a tenant by the name of its resource, or a cluster that has only one.

@@ -18,6 +18,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
+use crate::api::list_visible;
 use crate::cluster::span_metrics::{self, SecretFiles, Source};
 use crate::cluster::tenants::{self, Candidate};
 use crate::cluster::{Cluster, Lookups};
@@ -29,19 +30,8 @@ use crate::observe::{prefix_conflict, store_pods};
 /// Reads the referenced objects that validation needs.
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
-    let tenants = Api::<TracingTenant>::all(client.clone());
-    let own = Api::<TracingTenant>::namespaced(client.clone(), &namespace);
-    let params = ListParams::default().fields(&format!("spec.clusterRef.name={}", resource.name_any()));
-    // Where only some namespaces may be read, tenants of the others cannot count.
-    let found = match tenants.list(&params).await {
-        Err(kube::Error::Api(status)) if status.code == 403 => own.list(&params).await?,
-        other => other?,
-    };
     let mut candidates = Vec::new();
-    for tenant in found.items {
-        if !tenants::names(&tenant, &resource.name_any(), &namespace) {
-            continue;
-        }
+    for tenant in tenants_of(client, &resource.name_any(), &namespace).await? {
         let of = tenant.namespace().unwrap_or_default();
         let namespace_labels = if of == namespace {
             Default::default()
@@ -54,9 +44,10 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
             namespace_labels,
         });
     }
+    let clusters = list_visible(client, &namespace, &ListParams::default()).await?;
     let mut lookups = Lookups {
         candidates,
-        conflicting_cluster: prefix_conflict::conflicting_cluster(resource, &clusters(client, &namespace).await?),
+        conflicting_cluster: prefix_conflict::conflicting_cluster(resource, &clusters),
         ..Lookups::default()
     };
     let storage = &resource.spec.storage;
@@ -168,16 +159,12 @@ async fn copies(
     Ok((SecretFiles(files), missing))
 }
 
-/// Every TracingCluster that can be seen.
-async fn clusters(client: &Client, namespace: &str) -> Result<Vec<TracingCluster>, kube::Error> {
-    let params = ListParams::default();
-    let found = match Api::<TracingCluster>::all(client.clone()).list(&params).await {
-        Err(kube::Error::Api(status)) if status.code == 403 => {
-            Api::namespaced(client.clone(), namespace).list(&params).await?
-        }
-        other => other?,
-    };
-    Ok(found.items)
+/// The TracingTenants that refer to a cluster, in the namespaces that the caller may read.
+pub async fn tenants_of(client: &Client, cluster: &str, namespace: &str) -> Result<Vec<TracingTenant>, kube::Error> {
+    let params = ListParams::default().fields(&format!("spec.clusterRef.name={cluster}"));
+    let mut found: Vec<TracingTenant> = list_visible(client, namespace, &params).await?;
+    found.retain(|tenant| tenants::names(tenant, cluster, namespace));
+    Ok(found)
 }
 
 fn hash(data: &BTreeMap<String, ByteString>) -> String {

@@ -96,10 +96,7 @@ fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
         ),
         known if known.as_ref() != Some(id) || !memory.bootstrapped => {
             if !view.cluster.is_single && view.ring().is_none() {
-                return Next::Wait(
-                    "WaitingForLeader",
-                    "the ring has no leader that hears a majority".to_owned(),
-                );
+                return Next::wait_for_leader();
             }
             let mut memory = memory.clone();
             memory.cluster_id = Some(id.clone());
@@ -107,7 +104,7 @@ fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
             Next::Remember("Adopt", Box::new(memory))
         }
         // A node that has not joined by now joins later; waiting for it here would hold up its replacement.
-        _ => Next::Done(Box::new(memory.clone())),
+        _ => Next::done(memory),
     }
 }
 

@@ -160,7 +160,7 @@ fn without_volume<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Mem
 pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     let operation = &memory.operation;
     let Some(pod) = operation.target.as_deref() else {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     };
     let id = operation.target_id.as_deref().and_then(|id| id.parse().ok());
     let Some(id) = id.map(RaftId) else {
@@ -169,49 +169,36 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         let is_old = claim.is_some() && claim == operation.target_uid.as_deref();
         let is_left_behind = super::bootstrap::stale_claim(view) == Some(pod);
         let Some(ring) = view.ring() else {
-            return Next::Wait(
-                "WaitingForLeader",
-                "the ring has no leader that hears a majority".to_owned(),
-            );
+            return Next::wait_for_leader();
         };
         let is_member = ring.members.iter().any(|member| member.pod == pod);
         if is_old && is_left_behind {
             return give_up(view, pod);
         }
         if view.node(pod).is_some() || !is_old || is_member {
-            return Next::Done(Box::new(memory.clone()));
+            return Next::done(memory);
         }
         return delete_lost_claim(view, memory, pod);
     };
     let (Some(ring), Some(leader)) = (view.ring(), view.leader()) else {
-        return Next::Wait(
-            "WaitingForLeader",
-            "the ring has no leader that hears a majority".to_owned(),
-        );
+        return Next::wait_for_leader();
     };
     let Some(old) = view.member(id) else {
         let mut memory = memory.clone();
         memory.retire(id);
         return Next::Done(Box::new(memory));
     };
-    let tell = |step, command| {
-        let pod = leader.to_owned();
-        Next::Do(step, PlannedAction::Tell { pod, command })
-    };
     let node = view.node(pod);
     if node.is_some_and(|node| node.incarnation == old.incarnation) {
         // The volume has come back by itself.
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     let new = ring
         .members
         .iter()
         .filter(|member| member.pod == pod && member.raft_id != id)
         .find(|member| node.is_some_and(|node| node.incarnation == member.incarnation));
-    let lost = |step| {
-        let command = Command::Remove { member: id, lost: true };
-        tell(step, command)
-    };
+
     if old.state == MemberState::Lost {
         // The lost node's shards are re-replicated elsewhere; the lock is held meanwhile.
         return match node {
@@ -242,7 +229,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
                     format!("{caught_up} of {others} other voters are caught up"),
                 );
             }
-            lost("Remove")
+            Next::send(leader, "Remove", Command::Remove { member: id, lost: true })
         }
         (Some(node), None) => Next::stall(
             "ForeignVolume",

@@ -71,13 +71,13 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     let bytes = view.cluster.volume_bytes;
     if let Some((claim, seen)) = small(view).next() {
         if view.observed.expandable == Some(false) {
-            return Next::Done(Box::new(memory.clone()));
+            return Next::done(memory);
         }
         let uid = seen.uid.clone();
         return Next::Do("GrowClaim", PlannedAction::GrowClaim { claim, uid, bytes });
     }
     if growing(view).is_some() {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if let Some((set, seen)) = old_templates(view).next() {
         if seen.is_terminating {
@@ -95,5 +95,5 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     if !missing.is_empty() {
         return Next::Wait("OrphanSet", format!("{missing:?} are made anew"));
     }
-    Next::Done(Box::new(memory.clone()))
+    Next::done(memory)
 }

@@ -40,19 +40,16 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         ..
     } = &view.observed.certificates;
     if !view.cluster.has_certificates() {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if *is_ca_due && !has_previous {
         return Next::Do("NewCA", PlannedAction::Certificates(CertificateStep::NewCa));
     }
     if !has_previous {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     let Some(ring) = view.ring() else {
-        return Next::Wait(
-            "WaitingForLeader",
-            "the ring has no leader that hears a majority".to_owned(),
-        );
+        return Next::wait_for_leader();
     };
     // A member that does not answer holds this up: it would come back trusting only the old CA. A recreated or
     // never-started pod begins with the current Secret.

@@ -45,10 +45,7 @@ pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
 
 pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     if view.ring().is_none() {
-        return Next::Wait(
-            "WaitingForLeader",
-            "the ring has no leader that hears a majority".to_owned(),
-        );
+        return Next::wait_for_leader();
     }
     // Manually added pods whose nodes are not members are removed first.
     if let Some(act) = surplus_pods(view, memory) {
@@ -60,7 +57,7 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         .max(1);
     let missing = view.replicas.saturating_sub(memory.pods()).min(step);
     if missing == 0 {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     let mut grown = memory.clone();
     for _ in 0..missing {
@@ -161,23 +158,20 @@ fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
 
 pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     let Some(pod) = memory.operation.target.as_deref() else {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     };
     let Some(slot) = view.slot(pod) else {
         // The group has shrunk already; the pod is on its way out.
         return match (surplus_pods(view, memory), view.pod(pod)) {
             (Some(act), _) => Next::Do("ShrinkSet", act),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
-            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::Done(Box::new(memory.clone())),
+            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(memory),
             (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} ends")),
-            (None, None) => Next::Done(Box::new(memory.clone())),
+            (None, None) => Next::done(memory),
         };
     };
     let Some(leader) = view.leader() else {
-        return Next::Wait(
-            "WaitingForLeader",
-            "the ring has no leader that hears a majority".to_owned(),
-        );
+        return Next::wait_for_leader();
     };
     let id = memory
         .operation
@@ -191,18 +185,14 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             .ring()
             .is_some_and(|ring| ring.members.iter().any(|member| member.pod == pod))
         {
-            return Next::Done(Box::new(memory.clone()));
+            return Next::done(memory);
         }
         return shrink(view, memory, slot, id);
     };
-    let tell = |pod: &str, step, command| {
-        let pod = pod.to_owned();
-        Next::Do(step, PlannedAction::Tell { pod, command })
-    };
     if memory.pods() <= view.replicas && member.state != MemberState::Lost {
         return match member.state {
-            MemberState::Leaving => tell(leader, "Undrain", Command::Undrain { member: member.raft_id }),
-            _ => Next::Done(Box::new(memory.clone())),
+            MemberState::Leaving => Next::send(leader, "Undrain", Command::Undrain { member: member.raft_id }),
+            _ => Next::done(memory),
         };
     }
     if member.state == MemberState::Lost {
@@ -217,10 +207,10 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             member: member.raft_id,
             lost: true,
         };
-        return tell(leader, "Remove", command);
+        return Next::send(leader, "Remove", command);
     }
     if member.state != MemberState::Leaving {
-        return tell(
+        return Next::send(
             leader,
             "Drain",
             Command::Drain {
@@ -257,16 +247,16 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         member: member.raft_id,
         lost: false,
     };
-    tell(leader, "Remove", command)
+    Next::send(leader, "Remove", command)
 }
 
 /// The node is no member any more: that is noted on its claim, and its group shrinks.
 fn shrink(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, id: Option<RaftId>) -> Next {
     if memory.groups.get(&slot.group).copied().unwrap_or_default() != slot.ordinal + 1 {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if memory.pods() <= view.replicas && id.is_none() {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if let Some(claim) = view.claim(&slot.pod).filter(|claim| claim.retired.is_none()) {
         let act = PlannedAction::RetireClaim {

@@ -179,7 +179,7 @@ fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
 
 pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     let Some(slot) = memory.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     };
     let deadline = view
         .cluster
@@ -216,24 +216,20 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
 fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) -> Next {
     let node = view.node(&slot.pod);
     let member = view.member_in(&slot.pod);
-    let tell = |pod: &str, step, command| {
-        let pod = pod.to_owned();
-        Next::Do(step, PlannedAction::Tell { pod, command })
-    };
     if !is_broken(view, slot) && !view.cluster.is_single {
         // Things may have changed since this began; the last moment to leave the node alone.
         if gate::closed(view, Some(&slot.pod)).is_some() || blocked(view).is_some() {
             return match (node.map(|node| node.drain), member) {
                 (Some(Drain::Restart | Drain::RestartReady), Some(member)) => {
-                    tell(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
+                    Next::send(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
                 }
-                _ => Next::Done(Box::new(memory.clone())),
+                _ => Next::done(memory),
             };
         }
         if let Some(member) = member {
             match node.map(|node| node.drain) {
                 Some(Drain::None) => {
-                    return tell(
+                    return Next::send(
                         &slot.pod,
                         "Drain",
                         Command::Drain {
@@ -271,11 +267,11 @@ fn wait_until_ready(
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
         // The node has not joined, or has another disk now, and so cannot become ready: that is for other operations to
         // mend.
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if !view.cluster.is_single && super::replace::is_long_gone(view, &slot.pod) {
         // The pod waits for a volume that does not come, which is for its replacement to mend.
-        return Next::Done(Box::new(memory.clone()));
+        return Next::done(memory);
     }
     if !is_ready {
         return late(format!("{} is not ready", slot.pod));
@@ -300,7 +296,7 @@ fn wait_until_ready(
     if well.is_none_or(|well| well < soak) {
         return Next::Wait("Soak", format!("{} is watched for {} s", slot.pod, soak.as_secs()));
     }
-    Next::Done(Box::new(memory.clone()))
+    Next::done(memory)
 }
 
 /// The leader and the level of formats to switch on: every node knows it, runs the version that is wanted, and

@@ -135,54 +135,26 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
             continue;
         }
         let is_true = condition.status == "True";
-        match *kind {
-            "Stalled" if is_true => told.push(event(
-                true,
-                &condition.reason,
-                "Plan",
-                text_of(&after.conditions, condition),
-            )),
-            "ObjectsRefused" if is_true => told.push(event(
-                true,
-                &condition.reason,
-                "Apply",
-                text_of(&after.conditions, condition),
-            )),
-            "Hibernated" if is_true => told.push(event(
-                false,
-                "Hibernated",
-                "Plan",
-                text_of(&after.conditions, condition),
-            )),
-            "Paused" if is_true => told.push(event(false, "Paused", "Plan", text_of(&after.conditions, condition))),
-            "StorageReady" if condition.status == "False" && condition.reason != "WaitingForNodes" => {
-                told.push(event(
-                    true,
-                    &condition.reason,
-                    "Probe",
-                    text_of(&after.conditions, condition),
-                ));
-            }
-            // Not to have seen the leader is no news of the quorum, also not where that comes in between.
-            "QuorumHealthy" if condition.status == "False" && former.is_some_and(|former| former.status != "False") => {
-                let reason = if condition.reason == "NoLeader" {
+        let (is_false, reason) = (condition.status == "False", condition.reason.as_str());
+        let (is_warning, reason, action) = match *kind {
+            "Stalled" if is_true => (true, reason, "Plan"),
+            "ObjectsRefused" if is_true => (true, reason, "Apply"),
+            "Hibernated" | "Paused" if is_true => (false, *kind, "Plan"),
+            "StorageReady" if is_false && reason != "WaitingForNodes" => (true, reason, "Probe"),
+            // Status Unknown (the leader was not reached) is no loss of quorum.
+            "QuorumHealthy" if is_false && former.is_some_and(|former| former.status != "False") => {
+                let reason = if reason == "NoLeader" {
                     "QuorumLost"
                 } else {
                     "QuorumAtRisk"
                 };
-                told.push(event(true, reason, "Observe", text_of(&after.conditions, condition)));
+                (true, reason, "Observe")
             }
-            "AccessProtected" if condition.reason == OPEN_TO_OUTSIDE => {
-                told.push(event(
-                    true,
-                    &condition.reason,
-                    "Observe",
-                    text_of(&after.conditions, condition),
-                ));
-            }
-            "Ready" if is_true => told.push(event(false, "Ready", "Observe", text_of(&after.conditions, condition))),
-            _ => {}
-        }
+            "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
+            "Ready" if is_true => (false, "Ready", "Observe"),
+            _ => continue,
+        };
+        told.push(event(is_warning, reason, action, text_of(&after.conditions, condition)));
     }
     told
 }
