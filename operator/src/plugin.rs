@@ -2,6 +2,7 @@
 
 pub mod connect;
 pub mod copy;
+pub mod flush_wait;
 pub mod logs;
 pub mod open;
 pub mod report;

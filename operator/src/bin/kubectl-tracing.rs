@@ -18,9 +18,9 @@ use vivace_operator::cluster::tenants::tenant_id;
 use vivace_operator::names;
 use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
 use vivace_operator::observe::lookup::tenants_of;
-use vivace_operator::plugin;
 use vivace_operator::plugin::connect::Encryption;
 use vivace_operator::plugin::trial::QueryAccess;
+use vivace_operator::plugin::{self, flush_wait};
 
 /// Lines of each node that are shown where nothing is written.
 const TAIL: i64 = 100;
@@ -99,6 +99,9 @@ enum Command {
         /// The other cluster is for a drill: what it has, copies in the bucket included, goes when it is deleted
         #[arg(long, requires = "beside")]
         drill: bool,
+        /// Copy at once, without waiting for the cluster to flush its recent spans to the bucket
+        #[arg(long, requires = "beside")]
+        no_wait: bool,
         /// Do without the copy of the catalog in the bucket, where condition Stalled says that it is damaged
         #[arg(long, conflicts_with = "beside")]
         without_root: bool,
@@ -231,20 +234,9 @@ impl Session {
                 cluster,
                 beside: Some(name),
                 drill,
+                no_wait,
                 ..
-            } => {
-                let cluster = self.get(&cluster).await?;
-                let beside = plugin::copy::restored_copy(&cluster, &name, drill).map_err(anyhow::Error::msg)?;
-                let kind = ApiResource::erase::<TracingCluster>(&());
-                let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
-                let beside = serde_json::from_value(plugin::copy::written(&beside))?;
-                clusters.create(&PostParams::default(), &beside).await?;
-                format!(
-                    "{name} copies the blocks of {old} and starts: kubectl wait trc/{name} --for=condition=Ready --timeout=1h\n\
-                     It lacks what came in the last ten minutes or so: those spans are on the nodes of {old} and not in its bucket yet\n",
-                    old = cluster.name_any()
-                )
-            }
+            } => self.restore_as(&cluster, &name, drill, no_wait).await?,
             Command::Restore {
                 cluster,
                 beside: None,
@@ -376,6 +368,36 @@ impl Session {
     async fn annotate(&self, name: &str, key: &str, value: Option<String>) -> anyhow::Result<()> {
         self.patch(name, json!({"metadata": {"annotations": {key: value}}}))
             .await
+    }
+
+    /// Creates a cluster that starts with copies of the blocks of `source`.
+    async fn restore_as(&self, source: &str, name: &str, is_drill: bool, no_wait: bool) -> anyhow::Result<String> {
+        let cluster = self.get(source).await?;
+        let copy = plugin::copy::restored_copy(&cluster, name, is_drill).map_err(anyhow::Error::msg)?;
+        let copy = serde_json::from_value(plugin::copy::written(&copy))?;
+        let kind = ApiResource::erase::<TracingCluster>(&());
+        let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
+        // A taken name or a missing permission should fail before the wait.
+        let dry_run = PostParams {
+            dry_run: true,
+            ..PostParams::default()
+        };
+        clusters.create(&dry_run, &copy).await?;
+
+        let skipped = no_wait.then(|| "--no-wait was given".to_owned());
+        let mut problem = flush_wait::obstacle(&cluster).or(skipped);
+        if problem.is_none() {
+            let seconds = flush_wait::duration(&cluster).as_secs();
+            eprintln!(
+                "waiting {seconds} s for {source} to flush its recent spans to the bucket (--no-wait skips this)"
+            );
+            problem = flush_wait::wait(&cluster, async || self.get(source).await).await?;
+        }
+        clusters.create(&PostParams::default(), &copy).await?;
+        Ok(format!(
+            "{name} copies the blocks of {source} and starts: kubectl wait trc/{name} --for=condition=Ready --timeout=1h\n{}",
+            flush_wait::summary(source, problem.as_deref())
+        ))
     }
 
     /// Approves a rebuild from the bucket, if the cluster is waiting for that.
