@@ -139,3 +139,16 @@ fn every_metric_that_is_asked_for_exists() {
         .collect();
     assert!(of_nodes.len() > 5 && missing.is_empty(), "{missing:?}");
 }
+
+#[test]
+fn a_paused_or_hibernated_cluster_raises_no_alert() {
+    let input = input(include_str!("../../testdata/objects/zones.yaml"));
+    let objects = build(&validated(&input), &input.given).foreign;
+    let mut rules = objects
+        .iter()
+        .filter_map(|object| object.data["spec"]["groups"][0]["rules"].as_array())
+        .flatten();
+    let rule = rules.find(|rule| rule["alert"] == "VivaceClusterNotReady").unwrap();
+    let expression = rule["expr"].as_str().unwrap();
+    assert!(expression.contains(r#"reason!~"Hibernat.*|Paused""#), "{expression}");
+}

@@ -171,3 +171,20 @@ fn routes_of_openshift_lead_to_ports_that_speak_tls() {
     let elsewhere = built(more, &ObjectInputs::default(), &environment());
     assert_eq!(elsewhere.missing, [DiscoveredKinds::ROUTE]);
 }
+
+/// nginx refuses more than 1 MiB by default, and exporters drop a batch that is answered with 413.
+#[test]
+fn an_ingress_admits_requests_as_large_as_nodes_accept() {
+    const LIMIT: &str = "nginx.ingress.kubernetes.io/proxy-body-size";
+    for (annotations, config, expected) in [
+        ("", "", "67108864"),
+        ("", "listen: {request_wire_bytes_max: 8MiB}", "8388608"),
+        ("nginx.ingress.kubernetes.io/proxy-body-size: 2m", "", "2m"),
+    ] {
+        let more = format!(
+            ", config: {{{config}}}, exposure: {{ingress: {{enabled: true, host: a.example, annotations: {{{annotations}}}}}}}"
+        );
+        let ingress = built(&more, &ObjectInputs::default(), &environment()).ingress.unwrap();
+        assert_eq!(ingress.metadata.annotations.unwrap()[LIMIT], expected, "{more}");
+    }
+}
