@@ -3,8 +3,8 @@
 //! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]) and the narrow trait [`NodeAdmin`], of which there
 //! are three: [`http`] for nodes with an admin API, [`standalone`] for a node that is a whole cluster, and the
 //! simulated nodes of the tests. Always holds: a command names its exact target (a raft id, never only a pod), so that
-//! a late command is harmless; a node refuses commands that would lose data. Not here: when which command is given (the
-//! plan).
+//! a late command is harmless; a node refuses commands that would lose data. The plan decides which command is sent
+//! when.
 
 pub mod http;
 pub mod standalone;
@@ -43,19 +43,17 @@ pub struct NodeStatus {
     /// The node's id in the ring; absent on an empty disk.
     #[serde(default)]
     pub raft_id: Option<RaftId>,
-    /// Whether it takes spans and queries.
+    /// Whether the node serves writes and queries.
     #[serde(default)]
     pub ready: bool,
-    /// Whether it is handing over.
     #[serde(default)]
     pub drain: Drain,
-    /// Highest level of formats it knows.
+    /// Highest format level that the node supports.
     #[serde(default)]
     pub formats: u32,
-    /// Whether it can use the bucket.
     #[serde(default)]
     pub storage: StorageView,
-    /// The ring as it knows it; absent on an empty disk.
+    /// The node's view of the ring; absent on an empty disk.
     #[serde(default)]
     pub view: Option<RingView>,
     #[serde(default)]
@@ -66,19 +64,18 @@ pub struct NodeStatus {
     /// Hash of the limits in effect, see [`limits_hash`].
     #[serde(default)]
     pub limits: Option<String>,
-    /// Its part of the condition `Erased`; absent in versions that cannot erase.
+    /// The node's input to the condition `Erased`; absent in versions that cannot erase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<ErasureView>,
-    /// Its access control.
     #[serde(default, skip_serializing_if = "AccessView::is_unknown")]
     pub access: AccessView,
     /// Hash of the certificates that the node trusts, see [`trust_hash`].
     #[serde(default)]
     pub trust: Option<String>,
-    /// Hash of the certificate it shows, see [`trust_hash`].
+    /// Hash of the certificate that the node presents, see [`trust_hash`].
     #[serde(default)]
     pub certificate: Option<String>,
-    /// Tenants that have spans, of a single node; others say it in their view.
+    /// Tenants that have spans, on a standalone node; clustered nodes report them in their view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
@@ -87,19 +84,19 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErasureView {
-    /// Whether it covers the bucket, as the leader's does.
+    /// Whether the report covers the bucket; only the leader's does.
     pub checks_bucket: bool,
     /// Tenants that are not done, with the reason.
     pub pending: BTreeMap<String, String>,
 }
 
 impl NodeStatus {
-    /// Tenants that have spans, as far as it knows them; none where it does not say.
+    /// Tenants that have spans; `None` if the node does not report them.
     pub fn stored_tenants(&self) -> Option<&BTreeMap<String, TenantUse>> {
         self.view.as_ref().map_or(&self.tenants, |view| &view.tenants).as_ref()
     }
 
-    /// Whether this is the member of that id, or was before it left: a disk is called by its node's id.
+    /// Whether this node is, or was, that member: a disk's incarnation is its node id in hexadecimal.
     pub fn is(&self, member: RaftId) -> bool {
         self.raft_id == Some(member) || self.incarnation == format!("{:016x}", member.0)
     }
@@ -138,16 +135,16 @@ impl From<AccessView> for Option<String> {
     }
 }
 
-/// Whether a node is handing over.
+/// The drain state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Drain {
     #[default]
     None,
-    /// Leadership goes elsewhere; the node comes back.
+    /// The node is transferring its leaderships before a restart.
     Restart,
     /// The node can now restart without disruption.
     RestartReady,
-    /// Everything goes elsewhere; the node does not come back.
+    /// The node is moving all its shards away before its removal.
     Remove,
 }
 
@@ -201,7 +198,7 @@ impl StorageProblem {
     }
 }
 
-/// Whether a node has read in the bucket that its prefix belongs to another cluster: then the bucket can be used.
+/// Whether a node's error says that another cluster owns the prefix, which proves that the bucket is readable.
 pub(crate) fn names_prefix_owner(words: &str) -> bool {
     words.contains("of the object store belongs to cluster")
 }
@@ -211,16 +208,16 @@ pub(crate) fn names_prefix_owner(words: &str) -> bool {
 #[serde(rename_all = "camelCase")]
 pub struct RingView {
     pub term: u64,
-    /// Last index agreed on, as far as this node knows.
+    /// The commit index, as far as this node knows.
     pub commit_index: u64,
     /// Last index in this node's own log.
     pub last_index: u64,
     #[serde(default)]
     pub leader: Option<RaftId>,
-    /// Whether the leader has heard of a majority lately. Only the leader's own view says true.
+    /// Whether the leader has recently heard from a majority. True only in the leader's own view.
     #[serde(default)]
     pub has_quorum: bool,
-    /// Level of formats that is switched on.
+    /// The enabled format level.
     #[serde(default)]
     pub format: u32,
     pub members: Vec<Member>,
@@ -251,10 +248,10 @@ pub struct Member {
     pub zone: Option<String>,
     pub role: Role,
     pub state: MemberState,
-    /// Whether the leader hears of it.
+    /// Whether the leader reaches this member.
     #[serde(default)]
     pub reachable: bool,
-    /// Entries it is behind the leader.
+    /// Replication lag, in log entries.
     #[serde(default)]
     pub lag: u64,
     /// Shards it holds a copy of.
@@ -278,15 +275,14 @@ pub enum Role {
     Voter,
 }
 
-/// Where a member stands in its life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberState {
     /// Catches up; holds no shards yet.
     Joining,
     Active,
-    /// Hands over everything.
+    /// Draining before its removal.
     Leaving,
-    /// Given up with its disk; it goes when nothing names it any more.
+    /// Declared lost with its disk; dropped once no shard refers to it.
     Lost,
 }
 
@@ -294,7 +290,7 @@ pub enum MemberState {
 pub const LAG_MAX: u64 = 100;
 
 impl Member {
-    /// Whether it could take over from a voter this moment.
+    /// Whether the member is active, reachable and within [`LAG_MAX`] of the leader.
     pub fn is_caught_up(&self) -> bool {
         self.reachable && self.state == MemberState::Active && self.lag < LAG_MAX
     }
@@ -316,11 +312,11 @@ pub struct Shards {
     pub under_replicated: u32,
     pub unavailable: u32,
     pub moving: u32,
-    /// The worst off, at most ten.
+    /// The least healthy shards, at most ten.
     pub worst: Vec<Shard>,
 }
 
-/// One shard that is not well.
+/// An unhealthy shard.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Shard {
@@ -365,7 +361,7 @@ pub struct SpanMetricsView {
 pub struct TenantMetricsView {
     pub label_sets: u64,
     pub overflowed: u64,
-    /// When a receiver last took any; absent if none did.
+    /// Time of the last successful remote write, if any.
     pub last_written: Option<Timestamp>,
 }
 
@@ -376,9 +372,9 @@ pub struct ReceiverView {
     pub name: String,
     /// The tenant that owns the receiver; `None` if it serves all tenants.
     pub tenant: Option<String>,
-    /// When it last took any.
+    /// Time of the last successful write.
     pub last_written_ms: Option<u64>,
-    /// Why it takes none, in its own words.
+    /// The receiver's error message.
     pub problem: Option<String>,
 }
 
@@ -386,20 +382,19 @@ pub struct ReceiverView {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Command {
-    /// Take a member out for good; to the leader. Without `lost` it must be drained; with it its shards are made anew elsewhere,
-    /// and it goes when nothing names it.
+    /// Remove a member permanently; sent to the leader. Without `lost` the member must be drained. With it, its shards
+    /// are re-replicated elsewhere, and it is dropped once no shard refers to it.
     Remove { member: RaftId, lost: bool },
-    /// Hand over, to come back or for good.
+    /// Drain a member, for a restart or for removal.
     Drain { member: RaftId, mode: DrainMode },
-    /// Stop handing over.
+    /// Cancel a drain.
     Undrain { member: RaftId },
-    /// Switch on a level of formats; to the leader.
+    /// Enable a format level; sent to the leader.
     Finalize { format: u32 },
     /// Put limits and retention of tenants in effect.
     SetLimits { limits: Box<LimitSettings> },
 }
 
-/// How a node hands over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DrainMode {
@@ -407,7 +402,7 @@ pub enum DrainMode {
     Remove,
 }
 
-/// Why a node did not do as it was told.
+/// Why a request to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// No answer; the command may still have taken effect.
@@ -434,7 +429,7 @@ pub struct NodeAddress {
     /// Name in its certificate.
     pub host: String,
     pub ip: String,
-    /// Name in the certificate that it shows to clients; none where it speaks plain text with them.
+    /// Name in the node's certificate for clients; `None` if it serves only plaintext.
     pub client_host: Option<String>,
 }
 
@@ -443,11 +438,11 @@ pub trait NodeAdmin: Send + Sync {
     /// Fetches the node's status.
     fn status(&self, node: &NodeAddress) -> impl Future<Output = Result<NodeStatus, AdminError>> + Send;
 
-    /// Tells the node something. Every command may be repeated: one that has been done does nothing the second time.
+    /// Sends a command. Every command is idempotent.
     fn tell(&self, node: &NodeAddress, command: &Command) -> impl Future<Output = Result<(), AdminError>> + Send;
 }
 
-/// Hash by which a node says which limits it has: of their YAML, which is written in one way only.
+/// The hash with which nodes report their limits: of the canonical YAML.
 pub fn limits_hash(limits: &LimitSettings) -> String {
     let settings = settings::NodeSettings {
         limits: limits.clone(),
@@ -456,7 +451,7 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
     hash(settings.to_yaml().as_bytes())
 }
 
-/// Hash by which a node says which certificates it trusts or presents: of the PEM file as it is.
+/// The hash with which nodes report the certificates that they trust or present: of the PEM file's bytes.
 pub fn trust_hash(pem: &str) -> String {
     hash(pem.as_bytes())
 }
@@ -465,7 +460,7 @@ fn hash(bytes: &[u8]) -> String {
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes))
 }
 
-/// A node that says how loaded it is and nothing else.
+/// A status with load signals only.
 #[cfg(test)]
 pub(crate) fn standalone_like(signals: Signals) -> NodeStatus {
     NodeStatus {

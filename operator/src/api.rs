@@ -1,4 +1,4 @@
-//! The Kubernetes API client: every answer comes back to the loop as it is.
+//! The Kubernetes API client, with a timeout and without retries.
 
 use std::fmt::Debug;
 use std::task::{Context, Poll};
@@ -14,11 +14,11 @@ use kube::{Client, Config, Error, Resource};
 use serde::de::DeserializeOwned;
 use tower::{BoxError, Service};
 
-/// The longest wait for an answer to begin. A busy server may take seconds; one that says nothing is asked again in another run.
+/// Timeout until the response headers arrive. A busy server may take seconds; the next reconciliation retries.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// A client that asks once. The library's own repetitions take "too many requests" for a server that is busy, but an eviction
-/// that a disruption budget refuses has the same status: asked again later and later, it held the loop up for minutes.
+/// A client without retries. The library retries status 429 with backoff, but an eviction that a disruption budget
+/// refuses has that status too, and would block the reconciliation for minutes.
 pub fn client(mut config: Config) -> Result<Client, Error> {
     config.default_retry = false;
     let limited = tower::layer::layer_fn(AnswerWithin);

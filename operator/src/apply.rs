@@ -1,18 +1,17 @@
-//! The fourth step of reconciliation: writes the plan's objects. Nothing else writes but the status, which has its own
-//! step.
+//! The fourth step of reconciliation: writes the plan's objects. The status is written by the next step.
 //!
-//! Owns [`apply`] and [`Applied`], the status's only source on the result. In this order, so that an operator that is
-//! killed in between leaves nothing that the next run does not finish:
+//! Owns [`apply`] and [`Applied`], from which the status learns the result. The order lets the next run finish whatever
+//! a killed operator left:
 //!
 //! | written | file |
 //! |---|---|
-//! | the Secrets of certificates, where they are missing or end soon; also while the cluster is paused | [`ca`], [`client_ca`] |
-//! | Secrets with tokens, and the ledger, which has a token before the nodes' settings do | [`tokens`] |
+//! | missing or expiring certificates, also while the cluster is paused | [`ca`], [`client_ca`] |
+//! | token Secrets and the ledger, which records a token before the nodes' settings do | [`tokens`] |
 //! | the objects, the nodes' settings before their pods | [`objects`] |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
 //! The disruptive action is not among them: [`act`] does it after the status is written, which records the decision.
-//! Deleting a cluster ([`deletion`]) is a separate path.
+//! Deleting a cluster ([`crate::deletion`]) is a separate path.
 
 pub mod act;
 pub mod ca;
@@ -36,7 +35,6 @@ use crate::plan::Plan;
 use crate::plan::access::AccessState;
 use crate::plan::certificates::CertificateRenewal;
 
-/// Why not everything was written.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     #[error(transparent)]
@@ -58,8 +56,8 @@ pub struct Applied<'a> {
 }
 
 impl Applied<'_> {
-    /// The objects that are there, but for those in [`Self::failed`] and [`Self::taken`]. `None` where none were written, see
-    /// [`Plan::is_idle`].
+    /// The applied objects, including those in [`Self::failed`] and [`Self::taken`]; `None` if the plan was idle
+    /// ([`Plan::is_idle`]).
     pub fn objects(&self) -> Option<&Objects> {
         self.objects
     }
@@ -82,12 +80,12 @@ impl Applied<'_> {
         &self.failed
     }
 
-    /// Objects of others under names that the nodes or their clients need.
+    /// Foreign objects under names that the nodes or their clients need.
     pub fn taken(&self) -> &[NameConflict] {
         &self.taken
     }
 
-    /// How data sources fare that go by Grafana's own API.
+    /// The state of the data sources provisioned through Grafana's HTTP API.
     pub fn grafana(&self) -> &[DatasourceStatus] {
         &self.grafana
     }
@@ -120,7 +118,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     if let (Some(writes), Some(read)) = (&plan.access.writes, &observed.token_secrets) {
         tokens::write(client, cluster, read, writes, &mut applied.access, observed.now).await?;
     }
-    // Last of the Secrets: those before are written in the version that was read.
+    // After the other Secret writes, which are conditional on the resource versions that were read.
     kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state.served).await?;
     for written in &outcome.written {

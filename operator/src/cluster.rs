@@ -39,13 +39,13 @@ pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// The operator's own configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Environment {
-    /// Version of the operator, and of the nodes where nothing is written.
+    /// The operator's version, which is also the default node version.
     pub version: String,
-    /// Image of the nodes where nothing is written; with a tag or a digest it is taken as it is.
+    /// The default node image; with a tag or digest it is used unchanged.
     pub node_image: String,
     /// Namespace the operator runs in, for NetworkPolicies.
     pub namespace: String,
-    /// The platform gives pods their user and group ids, and refuses those that name others: OpenShift.
+    /// The platform assigns user and group ids and rejects pods that set others (OpenShift).
     pub assigns_ids: bool,
 }
 
@@ -60,25 +60,25 @@ pub struct Lookups {
     pub credentials_hash: Option<String>,
     /// A problem with the Secret: the condition's reason and the remedy. It does not keep objects from being applied.
     pub credentials_problem: Option<(&'static str, String)>,
-    /// Files that receivers of metrics need, by their names in our Secret.
+    /// Credentials of remote-write receivers, by their key in the operator's Secret.
     pub span_metrics_files: SecretFiles,
     /// The span metrics files whose source is missing, with a description.
     pub span_metrics_missing: BTreeMap<String, String>,
-    /// An older TracingCluster under the same prefix of the same bucket, or around it.
+    /// An older TracingCluster whose prefix overlaps this one's in the same bucket.
     pub conflicting_cluster: Option<String>,
-    /// Bytes of the smallest volume that a node lives on; none where there is none yet.
+    /// Capacity of the smallest volume in use; `None` if there is none yet.
     pub smallest_volume: Option<u64>,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
-    /// Whether nodes could not start with TLS for clients yet.
+    /// Whether client TLS must be deferred because nodes could not start with it yet.
     pub client_tls_waits: bool,
-    /// ConfigMaps with authorities of clients and issuers that are named and have no certificates.
+    /// Referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
     pub missing_authorities: Vec<ConfigMapKey>,
-    /// Where the nodes' settings say that the authorities of clients are; none where they do not.
+    /// The client CA file in the nodes' current settings, if any.
     pub client_ca_file: Option<PathBuf>,
 }
 
-/// One thing to fix in the resource.
+/// A validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Path of the field.
@@ -105,22 +105,22 @@ impl Problem {
     }
 }
 
-/// The field in which two clusters can be in each other's way.
+/// The field of a prefix conflict.
 pub(crate) const PREFIX: &str = "spec.storage.prefix";
 
-/// The field in which a cluster can be in the way of others.
+/// The field of a name conflict.
 pub(crate) const NAME: &str = "metadata.name";
 
-/// The pods of one zone, or all of them where no zones are written.
+/// The pods of one StatefulSet: one zone, or the whole cluster if the spec lists no zones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
-    /// As it stands in names.
+    /// The group's part of object names.
     pub name: String,
     /// Value of the zone's label; none for the pool.
     pub zone: Option<String>,
 }
 
-/// A cluster as it is wanted: defaults filled in and checked.
+/// The desired cluster, defaulted and validated.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cluster {
     pub name: String,
@@ -132,7 +132,7 @@ pub struct Cluster {
     pub spec: TracingClusterSpec,
     /// Never empty.
     pub groups: Vec<Group>,
-    /// Nodes wanted, over all groups.
+    /// Desired node count over all groups.
     pub replicas: u32,
     pub replication_factor: u32,
     pub voters: u32,
@@ -140,13 +140,13 @@ pub struct Cluster {
     pub version: String,
     pub image: String,
     pub resources: ResourceRequirements,
-    /// Thousandths of a CPU that one node asks for.
+    /// CPU request of one node.
     pub cpu_millis: u64,
     /// Memory limit of one node.
     pub memory_bytes: u64,
     pub volume: Quantity,
     pub volume_bytes: u64,
-    /// Bytes that nodes can count on: of the smallest volume there is, or the desired size where there is none.
+    /// Disk space that every node has: the smallest existing volume, at most the desired size.
     pub room_bytes: u64,
     pub prefix: String,
     /// The nodes' settings, including tenants.
@@ -158,9 +158,9 @@ pub struct Cluster {
     pub span_metrics_files: SecretFiles,
     /// The missing credentials, by file.
     pub span_metrics_missing: BTreeMap<String, String>,
-    /// ConfigMaps with authorities of clients and issuers that have no certificates.
+    /// Referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
     pub missing_authorities: Vec<ConfigMapKey>,
-    /// One node that is a whole cluster.
+    /// A standalone node, without a ring of peers or an admin API.
     pub is_single: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,
@@ -185,7 +185,6 @@ impl Cluster {
         names::promql_matchers(&self.namespace, &self.name, groups)
     }
 
-    /// Whether everything that changes the cluster is to stop.
     pub fn is_paused(&self) -> bool {
         self.spec.paused || self.annotations.get(names::PAUSED).is_some_and(|value| value == "true")
     }
@@ -206,7 +205,7 @@ impl Cluster {
         })
     }
 
-    /// The least number of nodes with which nothing is given up.
+    /// The smallest node count that keeps the replication factor, the voters and one node per zone.
     pub fn floor(&self) -> u32 {
         let zones = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         let zones = if self.groups.iter().any(|group| group.zone.is_some()) {
@@ -217,7 +216,7 @@ impl Cluster {
         self.replication_factor.max(self.voters).max(zones)
     }
 
-    /// How many pods each group has when all have `total`: evenly, the first groups one more.
+    /// Distributes `total` pods evenly over the groups; the first groups get the remainder.
     pub fn spread(&self, total: u32) -> Vec<u32> {
         let groups = u32::try_from(self.groups.len()).unwrap_or(1).max(1);
         (0..groups)
@@ -226,7 +225,7 @@ impl Cluster {
     }
 }
 
-/// A length of time that the schema has checked; an error for one it has not seen.
+/// Parses a duration. Only a resource that bypassed the schema can add a problem here.
 pub(crate) fn period(field: &str, period: &Period, problems: &mut Vec<Problem>) -> std::time::Duration {
     checked(field, period.duration(), problems)
 }

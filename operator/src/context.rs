@@ -25,16 +25,16 @@ pub struct Context {
     pub client: Client,
     pub environment: Environment,
     pub recorder: Recorder,
-    /// Kinds of others that are served; looked up now and then.
+    /// Third-party kinds that the API server serves; refreshed periodically.
     pub served: RwLock<DiscoveredKinds>,
     pub nodes: reqwest::Client,
     pub counters: Counters,
-    /// The clusters of each namespace that is watched, as they were seen last: for /metrics.
+    /// The watch cache of each watched namespace.
     pub stores: std::sync::RwLock<Vec<Store<TracingCluster>>>,
 }
 
 impl Context {
-    /// Lets /metrics tell of the clusters in here too.
+    /// Registers a watch cache.
     pub(crate) fn show(&self, clusters: Store<TracingCluster>) {
         let mut stores = self.stores.write().unwrap_or_else(PoisonError::into_inner);
         stores.push(clusters);
@@ -47,7 +47,7 @@ impl Context {
         stores.iter().any(|store| store.get(&cluster).is_some())
     }
 
-    /// Every cluster that is looked after, as it was seen last.
+    /// All clusters in the watch caches.
     pub fn clusters(&self) -> Vec<Arc<TracingCluster>> {
         let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
         stores.iter().flat_map(Store::state).collect()

@@ -46,7 +46,7 @@ use crate::status::{self, refused, synced};
 use crate::token::Token;
 use crate::validate::validate;
 
-/// Why a run ended early. It is tried again, later each time.
+/// Why a reconciliation failed. It is retried after a delay.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     #[error(transparent)]
@@ -87,18 +87,17 @@ impl ReconcileError {
 const AT_ONCE: Duration = Duration::from_millis(200);
 /// How often nodes are polled until they have loaded pushed settings.
 const PUSHED: Duration = Duration::from_secs(5);
-/// How often the load is looked at where it decides how many nodes there are; as often as Kubernetes' own autoscaler does.
+/// Poll interval of the load in autoscaling mode Operator; the same as the HorizontalPodAutoscaler's.
 const LOAD: Duration = Duration::from_secs(15);
 /// Requeue delay for an invalid resource. Its own changes trigger a run; this covers the objects that it refers to.
 const WRONG: Duration = Duration::from_secs(60);
 
-/// Timeout of one reconciliation. One that never ends would hold its cluster up for ever, as nothing else runs for it.
-/// The limit is long, since a run that is dropped begins anew: with many clusters on a busy API server none would ever get to
-/// its end.
+/// Timeout of one reconciliation, since a hanging one blocks all others of its cluster. It is long because a cancelled
+/// run starts over: with many clusters on a busy API server, a short timeout would let none finish.
 const RUN_WITHIN: Duration = Duration::from_secs(600);
 
-/// One run for one cluster. One that takes too long is dropped where it stands, which is no worse than an operator that is
-/// killed there.
+/// Reconciles one cluster. A run that times out is dropped at any point, which is as safe as killing the operator
+/// there.
 pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let run = Box::pin(reconcile_resource(resource.clone(), context.clone()));
     let ended = tokio::time::timeout(RUN_WITHIN, run).await;
@@ -150,7 +149,7 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
     }
 }
 
-/// The five steps, and then the one thing that was decided.
+/// The five steps, then the planned action.
 async fn reconcile_cluster(
     context: &Context,
     api: &Api<TracingCluster>,
@@ -209,7 +208,7 @@ async fn perform(
     Ok(())
 }
 
-/// When to run again even if nothing is seen to change.
+/// The delay until the next reconciliation without a watch event.
 fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     let mut again = plan.decision.requeue_after;
     if !applied.taken().is_empty() || !applied.failed().is_empty() {
@@ -255,6 +254,6 @@ async fn seed(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bo
 pub(crate) fn on_error(resource: Arc<TracingCluster>, error: &ReconcileError, context: Arc<Context>) -> Action {
     let failures = context.counters.failures.fetch_add(1, Ordering::Relaxed);
     tracing::warn!(cluster = resource.name_any(), namespace = resource.namespace(), %error, "a run failed");
-    // A little spread, so that clusters that failed together do not come back together.
+    // Jitter, so that clusters that failed together do not retry together.
     Action::requeue(Duration::from_secs(5 + failures % 5))
 }

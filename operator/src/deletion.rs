@@ -1,10 +1,10 @@
 //! The finalizer of a TracingCluster. Deletes in order: pods, volumes, the bucket's prefix, then the resource.
 //!
-//! **Always holds:** with Retain nothing but objects that can be made anew goes; volumes go only after the pods that
-//! use them, and Secrets that clients have copies of go with the volumes ([`kept_secrets`]); the prefix is emptied only
-//! after the last pod has ended, and only where this cluster has made its ring, because one that never did may have
-//! been refused a prefix that is another's. A change of `spec.deletionPolicy` meanwhile is honoured. A namespace that
-//! is being deleted takes no Job, and is not held up: the data left in the bucket is reported.
+//! **Always holds:** with Retain only objects that can be recreated are deleted. Volumes are deleted after their pods,
+//! and Secrets that clients have copies of together with the volumes ([`kept_secrets`]). The prefix is purged only
+//! after the last pod has ended, and only if this cluster has formed its ring, because otherwise the prefix may belong
+//! to another cluster. A change of `spec.deletionPolicy` meanwhile is honoured. A terminating namespace admits no Job
+//! and is not blocked: the data left in the bucket is reported.
 
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ use crate::refusal;
 use crate::status::Conditions;
 use crate::validate::validate;
 
-/// How often it is looked whether something has ended.
+/// Poll interval while pods or the purge Job are ending.
 const SOON: Duration = Duration::from_secs(2);
-/// How often it is looked whether a person has done something.
+/// Poll interval while manual intervention is needed.
 const LATER: Duration = Duration::from_secs(30);
 
 /// Adds the finalizer where it is missing; says whether it did.
@@ -60,7 +60,7 @@ async fn set_finalizers(
     resource: &TracingCluster,
     finalizers: Vec<String>,
 ) -> Result<(), Error> {
-    // With the version that was read: others have finalizers too.
+    // Conditional on the resource version, because other controllers edit the finalizers too.
     let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": resource.resource_version()}});
     api.patch(&resource.name_any(), &PatchParams::default(), &Patch::Merge(&patch))
         .await
@@ -73,13 +73,13 @@ enum Blocker {
     Nothing,
     /// Deletion is in progress and needs no intervention.
     Going(String),
-    /// A person has to do something.
+    /// Deletion needs manual intervention.
     Stuck(String),
     /// Cleanup is no longer possible; the described data stays behind.
     Behind(String),
 }
 
-/// One step of deleting.
+/// Advances the deletion, and removes the finalizer when it is complete.
 pub async fn step(
     client: &Client,
     resource: &TracingCluster,
@@ -121,7 +121,7 @@ pub async fn step(
     Ok(Action::await_change())
 }
 
-/// Says it where it can be read when the namespace is gone: in an event about the namespace itself, which is none of its own.
+/// Publishes the warning as an event on the Namespace object, where it outlives the namespace's own events.
 async fn tell_outside(recorder: &Recorder, resource: &TracingCluster, message: &str) {
     let event = Event {
         type_: EventType::Warning,
@@ -223,7 +223,7 @@ async fn left(client: &Client, resource: &TracingCluster, environment: &Environm
     Ok(emptied)
 }
 
-/// Deletes the objects for Grafana's sidecar in another namespace, where the garbage collector does not come.
+/// Deletes the objects for Grafana's sidecar in another namespace, because owner references cannot cross namespaces.
 async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
     let (own, owner) = (
         resource.namespace().unwrap_or_default(),
@@ -237,7 +237,7 @@ async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error>
     for kind in ["v1/ConfigMap", "v1/Secret"] {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource_type(kind));
         let found = match api.list_metadata(&theirs).await {
-            // Then nothing was made there either.
+            // Without this permission the operator created nothing there either.
             Err(error) if refusal::is_lasting(&error) => continue,
             found => found?,
         };
@@ -248,7 +248,7 @@ async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error>
     Ok(())
 }
 
-/// Whether a namespace is being deleted; no where that cannot be read.
+/// Whether a namespace is terminating; false if it cannot be read.
 async fn is_ending(client: &Client, namespace: &str) -> bool {
     let found = Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace).await;
     matches!(found, Ok(Some(found)) if found.metadata.deletion_timestamp.is_some())
@@ -269,7 +269,7 @@ fn what_stays_in_bucket(resource: &TracingCluster) -> String {
     )
 }
 
-/// Empties the prefix: by a Job, because the way to the bucket is the nodes' and not the operator's.
+/// Purges the prefix with a Job, because only the nodes' pods have access to the bucket.
 async fn bucket(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
     let way_out = format!(
         "to leave the bucket as it is: kubectl patch trc {} --type merge -p '{{\"spec\":{{\"deletionPolicy\":\"DeletePVCs\"}}}}'",

@@ -16,7 +16,7 @@ const LEASE: SignedDuration = SignedDuration::from_secs(15);
 const RENEW_WITHIN: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(2);
 
-/// One candidate.
+/// This replica's part in the election.
 #[derive(Clone)]
 pub struct Leader {
     api: Api<Lease>,
@@ -42,7 +42,7 @@ impl Leader {
         }
     }
 
-    /// Returns once this one leads.
+    /// Returns once this replica holds the lease.
     pub async fn acquire(&self) {
         loop {
             match self.try_once(Timestamp::now()).await {
@@ -71,7 +71,7 @@ impl Leader {
         }
     }
 
-    /// Gives the lease back, so that the next one need not wait.
+    /// Releases the lease, so that the next leader need not wait for its expiry.
     pub async fn release(&self) {
         if let Ok(mut lease) = self.api.get(&self.name).await
             && holder(&lease) == Some(&self.holder)

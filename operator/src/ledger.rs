@@ -4,8 +4,8 @@
 //! token exists before it is published:
 //!
 //! ```text
-//! made ─► next ── its digest is in the settings, and every node has them ─► token ── replaced ─► former, for a week
-//!      ─► ended, for a month: refused, and nodes say whose it was
+//! generated ─► next ── every node has its digest ─► token ── replaced ─► former, valid for a week
+//!           ─► ended, for a month: refused, and nodes name its grant
 //! ```
 //!
 //! Invariants:
@@ -14,8 +14,8 @@
 //!   neighbour's token into its own Secret;
 //! - a user-supplied Secret is read but never written.
 //!
-//! Not here: which of it is written in one run ([`super::access`]), reading and writing Secrets ([`crate::observe::tokens`],
-//! [`crate::apply::tokens`]).
+//! Not here: the writes of one reconciliation ([`crate::plan::access`]), reading and writing Secrets
+//! ([`crate::observe::tokens`], [`crate::apply::tokens`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -38,9 +38,9 @@ use crate::token::Token;
 
 /// How long a replaced token stays valid: pods read their environment once, when they start.
 const OVERLAP: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// How long nodes know a token that has ended.
+/// How long nodes recognise an expired token, so that they can name its grant when they refuse it.
 const REMEMBERED: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// A grant may have 16 digests; two are those in use and the next one.
+/// A grant may have 16 digests; two are reserved for the current and the next token.
 const FORMER_MAX: usize = 14;
 /// The most grants that the ledger and the nodes' settings have room for, both being objects of at most 1 MiB.
 const GRANTS_MAX: usize = 2_500;
@@ -63,17 +63,18 @@ pub struct Grant {
     pub name: String,
     /// The resource that the token is for.
     pub owner: OwnerReference,
-    /// Whether the next resource of that name has the same token: where spans stay, clients go on.
+    /// Whether a recreated resource of the same name keeps the token. True if its spans are retained, so that clients
+    /// keep working.
     pub is_kept: bool,
     pub tenants: Vec<String>,
     pub roles: Vec<Role>,
-    /// Values of the annotations by which people renew and revoke tokens.
+    /// Values of the `renew-token` and `revoke-token` annotations.
     pub renew: Option<String>,
     pub revoke: Option<String>,
 }
 
 impl Grant {
-    /// Namespace and name of its Secret, by which it is known everywhere.
+    /// `namespace/name` of the grant's Secret, which identifies the grant.
     pub fn place(&self) -> String {
         format!("{}/{}", self.namespace, self.secret)
     }
@@ -94,8 +95,8 @@ pub(crate) fn settings_name(place: String) -> String {
     format!("{}-{hash:016x}", place.get(..NAME_MAX - 17).unwrap_or_default())
 }
 
-/// All grants: the cluster's own, then two for each tenant that counts. Where there is not room for all, the youngest
-/// tenants go without.
+/// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
+/// get no token.
 pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     let asked = |notes: &BTreeMap<String, String>, key: &str| notes.get(key).filter(|value| !value.is_empty()).cloned();
     let own = |name: &str, tenants: &[String], roles: &[Role]| Grant {
@@ -174,12 +175,12 @@ pub enum TokenProblem {
     Duplicate,
     Taken,
     TooMany,
-    /// The API server does not take the Secret.
+    /// The API server rejected the Secret.
     Refused(String),
 }
 
 impl TokenProblem {
-    /// For a condition.
+    /// The condition's reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unusable => "TokenUnusable",
@@ -214,19 +215,19 @@ struct Entry {
     /// uid of the resource that the tokens are for. Another TracingTenant of the same name inherits no more than the
     /// token in the Secret, if that stayed.
     owner: String,
-    /// In the Secret.
+    /// The published token.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<Token>,
     /// The new token, unpublished until every node accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Token>,
-    /// Taken for a while yet; the newest first.
+    /// Replaced tokens that are still accepted, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     former: Vec<Former>,
-    /// Taken no more; the newest first.
+    /// Expired tokens, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ended: Vec<Former>,
-    /// Values of the annotations that were followed last.
+    /// The annotation values that were last acted on.
     #[serde(skip_serializing_if = "Option::is_none")]
     renewed_for: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -252,7 +253,7 @@ impl Entry {
         self.digests().into_iter().chain(ended).collect()
     }
 
-    /// Puts a token in use; the former one is taken for a while yet.
+    /// Makes a token current; the previous one stays valid for [`OVERLAP`].
     fn put_in_use(&mut self, token: Option<Token>, now: Timestamp) {
         if self.token == token {
             return;
@@ -270,7 +271,7 @@ impl Entry {
         }
     }
 
-    /// Ends former tokens whose time is over, and forgets those that ended long ago.
+    /// Expires replaced tokens after [`OVERLAP`], and forgets them after [`REMEMBERED`].
     fn end_former(&mut self, now: Timestamp) {
         let former = std::mem::take(&mut self.former).into_iter();
         let (former, mut ended): (Vec<_>, Vec<_>) = former.partition(|former| former.until > now);
@@ -323,7 +324,8 @@ impl Ledger {
         for grant in grants.iter().take(GRANTS_MAX) {
             let place = grant.place();
             let entry = self.0.entry(place.clone()).or_default();
-            // A cluster's memory goes with its volumes ([`crate::apply`]); where it is there, this is the cluster that it is of.
+            // The ledger is deleted with the cluster's volumes, so an existing entry belongs to this cluster even if
+            // the resource was recreated.
             if grant.tenant().is_none() && !entry.owner.is_empty() {
                 entry.owner.clone_from(&grant.owner.uid);
             }
@@ -369,7 +371,7 @@ impl Ledger {
         troubles
     }
 
-    /// Forgets ended tokens that there is no room for, the oldest first. Each may take as much of it as a grant.
+    /// Drops the oldest expired tokens beyond `room`. Each can take as much space as a grant.
     fn forget_ended(&mut self, room: usize) {
         let ended = self.0.values().flat_map(|entry| &entry.ended);
         let mut ends: Vec<Timestamp> = ended.map(|ended| ended.until).collect();
@@ -415,13 +417,13 @@ impl Ledger {
         }
     }
 
-    /// The token that shall be in a Secret.
+    /// The token that the Secret should hold.
     pub fn shown(&self, place: &str, is_in_force: bool) -> Option<&Token> {
         let entry = self.0.get(place)?;
         entry.next.as_ref().filter(|_| is_in_force).or(entry.token.as_ref())
     }
 
-    /// Notes that a Secret shows the next token.
+    /// Records that the next token was published.
     pub fn hand_out(&mut self, place: &str, now: Timestamp) {
         if let Some(entry) = self.0.get_mut(place)
             && let Some(next) = entry.next.take()
@@ -430,23 +432,23 @@ impl Ledger {
         }
     }
 
-    /// A token that nodes are most likely to take now.
+    /// The token that nodes most likely accept now.
     pub fn usable(&self, place: &str) -> Option<&Token> {
         let entry = self.0.get(place)?;
         entry.token.as_ref().or(entry.next.as_ref())
     }
 
-    /// Places of the Secrets that it has tokens for.
+    /// `namespace/name` of every Secret in the ledger.
     pub fn places(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
 
-    /// Whether the Secret in this place has shown a token.
+    /// Whether this Secret has a published token.
     pub fn was_handed_out(&self, place: &str) -> bool {
         self.0.get(place).is_some_and(|entry| entry.token.is_some())
     }
 
-    /// Whether the token in use is in its Secret, and no other one waits.
+    /// Whether the current token is published and no rotation is pending.
     pub fn is_settled(&self, place: &str) -> bool {
         let entry = self.0.get(place);
         entry.is_some_and(|entry| entry.token.is_some() && entry.next.is_none())

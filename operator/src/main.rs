@@ -24,18 +24,18 @@ use vivace_operator::names;
 use vivace_operator::net;
 use vivace_operator::watching::{run, served};
 
-/// How often kinds of others are looked for: as often as a settled cluster is looked at, so that alerts come within a minute after
-/// the kinds of Prometheus. It takes a request for each group that is served.
+/// Interval of API discovery for third-party kinds, one request per served group. It equals the idle requeue interval,
+/// so that alerts are created within a minute of the Prometheus CRDs.
 const DISCOVER: Duration = Duration::from_secs(30);
 
-/// Makes TracingClusters into tracing stores that run.
+/// The Kubernetes operator of Vivace: reconciles TracingClusters and TracingTenants.
 #[derive(Debug, Parser)]
 #[command(name = "vivace-operator", version)]
 struct Args {
-    /// Image of the nodes, with or without a tag; without one the operator's own version is taken
+    /// Default image of the nodes; without a tag, the operator's version is the tag
     #[arg(long, env = "VIVACE_NODE_IMAGE", default_value = "vivace")]
     node_image: String,
-    /// Namespaces to look after, separated by commas [default: all]
+    /// Namespaces to watch, separated by commas [default: all]
     #[arg(long, env = "WATCH_NAMESPACES", value_delimiter = ',')]
     watch_namespaces: Vec<String>,
     /// Only TracingClusters with these labels, as in kubectl -l
@@ -44,19 +44,19 @@ struct Args {
     /// Namespace of the operator itself, for its Lease
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     namespace: String,
-    /// Name of the Lease; operators that look after different namespaces have different ones
+    /// Name of the Lease for leader election; operators that watch different namespaces need different names
     #[arg(long, env = "VIVACE_LEASE", default_value = "vivace-operator")]
     lease: String,
-    /// Name of this operator among several
+    /// Identity of this replica in the leader election
     #[arg(long, env = "POD_NAME", default_value = "vivace-operator")]
     identity: String,
-    /// Act without asking whether another operator does
+    /// Disable leader election
     #[arg(long, env = "VIVACE_NO_LEADER_ELECTION")]
     no_leader_election: bool,
     /// Address of /healthz, /readyz and /metrics
     #[arg(long, env = "VIVACE_OPERATOR_LISTEN", default_value = "[::]:8081")]
     listen: SocketAddr,
-    /// Whether the platform gives pods their user and group ids and refuses others; auto: where it is OpenShift
+    /// Whether the platform assigns the pods' user and group ids; auto: on OpenShift
     #[arg(long, env = "VIVACE_ASSIGNED_IDS", value_enum, default_value = "auto")]
     assigned_ids: AssignedIds,
     /// error, warn, info, debug, trace, or directives
@@ -175,7 +175,7 @@ fn log(args: &Args) {
     }
 }
 
-/// Becomes changed at SIGTERM or SIGINT.
+/// A channel that changes on SIGTERM or SIGINT.
 fn signals() -> anyhow::Result<watch::Receiver<bool>> {
     use tokio::signal::unix::{SignalKind, signal};
     let (sender, receiver) = watch::channel(false);
@@ -192,7 +192,7 @@ fn signals() -> anyhow::Result<watch::Receiver<bool>> {
     Ok(receiver)
 }
 
-/// Looks now and then which kinds of others are served.
+/// Refreshes the served third-party kinds periodically.
 async fn discover(context: Arc<Context>) {
     loop {
         match served(&context.client).await {

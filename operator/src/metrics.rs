@@ -1,7 +1,7 @@
 //! The operator's Prometheus metrics: its own counters and each cluster's status. Pure.
 //!
-//! **Always holds:** nothing is counted that a status does not say; a cluster that is gone is gone from here too. Labels are
-//! called cluster_namespace and cluster_name, because a scrape gives the operator's own namespace the name "namespace".
+//! **Always holds:** cluster metrics come from statuses alone, and disappear with their cluster. The labels are called
+//! cluster_namespace and cluster_name, because Prometheus sets `namespace` to the operator's own.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use kube::ResourceExt as _;
 
 use crate::context::Counters;
 
-/// Everything, as Prometheus reads it.
+/// All metrics in the Prometheus text format.
 pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<Item = &'a TracingCluster>) -> String {
     let mut page = Page::default();
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl<'a> LabelledCluster<'a> {
     }
 }
 
-/// Something of every status, with its cluster.
+/// The items that `of` selects from each status, each with its cluster.
 fn each<'a, T>(
     clusters: &'a [LabelledCluster<'_>],
     of: impl Fn(&'a crds::TracingClusterStatus) -> &'a [T],

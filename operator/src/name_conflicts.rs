@@ -1,6 +1,6 @@
 //! Detects object names that are already taken, before any object of the cluster is created.
 //!
-//! Owns [`find`]. Whose an object is, is decided in [`crate::ownership`].
+//! [`crate::ownership`] decides who owns an object.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +21,13 @@ use crate::ownership::{CLAIM, NameConflict, Owner};
 use crate::refusal;
 use crate::validate::validate;
 
-/// Objects that are asked for at once.
+/// Concurrent requests to the API server.
 const LOOKUPS_MAX: usize = 8;
 
 /// An object by kind, namespace and name.
 type ObjectKey = (String, String, String);
 
-/// Every object that a cluster makes in the beginning.
+/// The objects that a new cluster creates.
 fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<ObjectKey>, kube::Error> {
     let given = ObjectInputs {
         pods: cluster.spread(cluster.replicas),
@@ -64,7 +64,7 @@ fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<Object
         }
         ClientTlsMode::Disabled | ClientTlsMode::Secret => {}
     }
-    // A StatefulSet takes whatever claim has the name.
+    // A StatefulSet adopts any claim with the expected name.
     for (group, pods) in cluster.groups.iter().zip(&given.pods) {
         let pods = (0..*pods).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
         places.extend(pods.map(|pod| place(CLAIM, names::claim(&pod))));
@@ -75,8 +75,8 @@ fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<Object
     Ok(places)
 }
 
-/// Names that a cluster wants and others have: objects that are there, and those that an older TracingCluster of the same
-/// namespace makes. Asked while nothing of the cluster is made.
+/// Finds the names that a new cluster needs and that are taken, by existing objects or by an older TracingCluster in
+/// the same namespace.
 pub(crate) async fn find(
     client: &Client,
     resource: &TracingCluster,
@@ -90,7 +90,7 @@ pub(crate) async fn find(
         return Ok(taken);
     }
     let owner = Owner::from(cluster.locator());
-    // Owned, or the future could not be sent to where the loop runs.
+    // The futures own their data, or they would not be `Send`.
     let looks = wanted.into_iter().map(|(kind, namespace, name)| {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));
         let is_optional = is_optional(&kind, &namespace, cluster);
@@ -111,7 +111,7 @@ pub(crate) async fn find(
     Ok(taken)
 }
 
-/// Names that an older cluster wants too: two that begin at once must not each have half of them.
+/// Names that an older cluster needs too. Two clusters created together must not each get half of them.
 async fn by_clusters(
     client: &Client,
     resource: &TracingCluster,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// The name under which we apply: one field manager for everything.
+/// The field manager of all server-side applies.
 pub const MANAGER: &str = "tracing-operator";
 /// Our finalizer.
 pub const FINALIZER: &str = "tracing.vivace.dev/cleanup";
@@ -19,7 +19,7 @@ pub const QUERY: i32 = 3200;
 /// Port of the Services that leads to the same port of the container and is declared as HTTP/2: for gateways, which speak
 /// HTTP/1.1 with [`QUERY`], where gRPC does not pass.
 pub const QUERY_HTTP2: i32 = 3201;
-/// Port on which nodes speak with each other.
+/// Port for traffic between nodes.
 pub const PEER: i32 = 7946;
 /// Port of the admin API.
 pub const ADMIN: i32 = 3300;
@@ -44,7 +44,7 @@ pub const NAMESPACE: &str = "tracing.vivace.dev/namespace";
 /// On Secrets with a token that the operator made.
 pub const TOKEN: &str = "tracing.vivace.dev/token";
 
-/// Annotations that we write.
+/// Annotations that the operator writes.
 pub const POD_HASH: &str = "tracing.vivace.dev/pod-hash";
 pub const APPLIED: &str = "tracing.vivace.dev/applied";
 pub const CREDENTIALS: &str = "tracing.vivace.dev/credentials";
@@ -52,7 +52,7 @@ pub const RESTARTED_AT: &str = "tracing.vivace.dev/restarted-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";
 
-/// Annotations that people write.
+/// Annotations that users write.
 pub const PAUSED: &str = "tracing.vivace.dev/paused";
 pub const RESTART: &str = "tracing.vivace.dev/restart";
 pub const KUBECTL_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
@@ -63,9 +63,9 @@ pub const REBUILD: &str = "tracing.vivace.dev/rebuild-from-bucket";
 /// The suffix after the uid in the value of [`REBUILD`] where the copy of the catalog in the bucket cannot be used.
 pub const REBUILD_WITHOUT_ROOT: &str = ",without-root";
 pub const RENEW_CA: &str = "tracing.vivace.dev/renew-ca";
-/// A new value makes new tokens; the former ones are taken for another week.
+/// A new value rotates the tokens; the previous ones stay valid for a week.
 pub const RENEW_TOKEN: &str = "tracing.vivace.dev/renew-token";
-/// A new value ends former tokens at once.
+/// A new value revokes the previous tokens at once.
 pub const REVOKE_TOKEN: &str = "tracing.vivace.dev/revoke-token";
 
 /// Value of the name label and of "part of".
@@ -76,7 +76,7 @@ pub const STORAGE: &str = "storage";
 pub const PURGE: &str = "purge";
 /// The container the node runs in.
 pub const CONTAINER: &str = "node";
-/// The group of pods where no zones are written.
+/// The only group of a cluster without zones.
 pub const POOL: &str = "node";
 
 /// Labels that select the pods of a cluster.
@@ -138,20 +138,20 @@ const OBJECT_MAX: usize = 253;
 /// Longest value of a label.
 const LABEL_MAX: usize = 63;
 
-/// A name for the object that stands for `text`: the text where it is such a name, else its valid part and a hash, so
-/// that two texts never have one object.
+/// A valid object name for `text`: the text itself if valid, otherwise its valid characters and a hash, so that
+/// different texts get different names.
 pub fn object(text: &str) -> String {
     let is_inner = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     distinct(&text.to_ascii_lowercase(), text, OBJECT_MAX, is_inner)
 }
 
-/// The value of a label that stands for `text`, by the same rule.
+/// A valid label value for `text`, by the same rule.
 pub fn label(text: &str) -> String {
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     distinct(text, text, LABEL_MAX, is_inner)
 }
 
-/// `near` if it is `text` and may stand as it is; else as much of it as may, and a hash of `text`.
+/// `text` if it equals `near` and is valid; otherwise a sanitized prefix of `near` and a hash of `text`.
 fn distinct(near: &str, text: &str, most: usize, is_inner: impl Fn(u8) -> bool) -> String {
     let is_end = |character: char| character.is_ascii_alphanumeric();
     let has_ends = near.starts_with(is_end) && near.ends_with(is_end);

@@ -2,9 +2,10 @@
 //!
 //! Owns [`Objects`] and [`build`]. Pure: a checked cluster and [`ObjectInputs`] in, objects out; golden files show
 //! them. **Always holds:** every object carries our labels and (inside the cluster's namespace) an owner reference, so
-//! that a list by label finds it and the garbage collector takes it; no key is in them, and tokens are in Secrets
-//! alone, as are copies of remote-write credentials; lists that are merged by key have their keys written out, protocol
-//! included. Not here: applying them, secrets of the CA (`certificates`), and anything that depends on how nodes are.
+//! that a list by label finds it and the garbage collector deletes it; no private key is in them, and tokens are in
+//! Secrets alone, as are copies of remote-write credentials; lists that are merged by key have their keys written out,
+//! protocol included. Not here: applying them, the CA's Secrets (`apply::ca`), and anything that depends on the nodes'
+//! state.
 
 mod account;
 pub mod client_tls;
@@ -46,7 +47,7 @@ pub use overlay::Ignored;
 pub(crate) use pod::{issuer_ca_file, service_account_keys, tls_secret};
 pub(crate) use policy::dns_names;
 
-/// Kinds that not every Kubernetes serves, as group/version/Kind.
+/// The optional third-party kinds that the API server serves, as `group/version/Kind`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiscoveredKinds(pub BTreeSet<&'static str>);
 
@@ -61,7 +62,6 @@ impl DiscoveredKinds {
     pub const CERTIFICATE: &'static str = "cert-manager.io/v1/Certificate";
     pub const ROUTE: &'static str = "route.openshift.io/v1/Route";
 
-    /// All that are looked for.
     pub const ALL: [&'static str; 9] = [
         Self::SERVICE_MONITOR,
         Self::POD_MONITOR,
@@ -82,15 +82,15 @@ impl DiscoveredKinds {
 /// A rebuild requested by annotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rebuild {
-    /// Do without the copy of the catalog in the bucket.
+    /// Ignore the catalog checkpoint in the bucket.
     pub without_root: bool,
 }
 
 /// Inputs of the objects besides the resource.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ObjectInputs {
-    /// Pods that each group shall have now, in the order of the cluster's groups. Decided by an operation, so it may
-    /// differ from the spec.
+    /// The replica count of each group, in the order of the cluster's groups. Operations change it, so it may differ
+    /// from the spec.
     pub pods: Vec<u32>,
     /// Size in the claim template of each StatefulSet that exists: a template cannot be changed in place.
     pub templates: BTreeMap<String, Quantity>,
@@ -99,19 +99,19 @@ pub struct ObjectInputs {
     pub served: DiscoveredKinds,
     /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
     pub has_sidecar_label: bool,
-    /// Value of the restart annotation that pods shall carry.
+    /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// Namespace of the operator.
     pub operator_namespace: String,
     /// The object store's own pods, as far as known.
     pub store: StorePods,
-    /// Access control of the nodes; none while one of them could not read it.
+    /// The nodes' access settings; `None` while a node is too old to parse them.
     pub access: Option<AccessSettings>,
-    /// Whether the founder may make the cluster again from its bucket.
+    /// Set if the founder may rebuild the cluster from its bucket.
     pub rebuild: Option<Rebuild>,
-    /// Tokens that nodes take, by namespace and name of their Secrets.
+    /// Published tokens, by `namespace/name` of their Secrets.
     pub tokens: BTreeMap<String, Token>,
-    /// Ports of receivers of metrics and of issuers, with their pods as far as known.
+    /// Ports of remote-write receivers and token issuers, with their pods if known.
     pub receivers: Vec<(i32, StorePods)>,
     /// The CA that clients must trust; none while a pod does not speak TLS with them.
     pub client_ca: Option<ClientCa>,
@@ -119,7 +119,7 @@ pub struct ObjectInputs {
     pub service_account_keys: Option<String>,
 }
 
-/// Every object that is wanted.
+/// The desired objects.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Objects {
     pub service_account: Option<ServiceAccount>,
@@ -133,7 +133,7 @@ pub struct Objects {
     pub network_policy: Option<NetworkPolicy>,
     pub stateful_sets: Vec<StatefulSet>,
     pub ingress: Option<Ingress>,
-    /// Objects of kinds that not every Kubernetes serves.
+    /// Objects of optional third-party kinds.
     pub foreign: Vec<DynamicObject>,
     /// Hash of the pod template of each group; a pod that carries another one is out of date.
     pub pod_hashes: BTreeMap<String, String>,
@@ -141,11 +141,10 @@ pub struct Objects {
     pub ignored: Ignored,
     /// Kinds that were asked for with Always and are not served.
     pub missing: Vec<&'static str>,
-    /// Data sources that Grafana shall have, for the status and for its HTTP API.
+    /// The desired data sources, for the status and for Grafana's HTTP API.
     pub datasources: Vec<grafana::Datasource>,
 }
 
-/// Everything that is wanted of this cluster.
 pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     let mut missing = Vec::new();
     let mut foreign = Vec::new();
@@ -212,7 +211,7 @@ fn dynamic(kind: &str, metadata: ObjectMeta, spec: serde_json::Value) -> Dynamic
     }
 }
 
-/// Whether an object of an optional kind is wanted; notes the ones that are wanted and cannot be had.
+/// Whether to create an object of an optional kind. Adds the kind to `missing` if it is required and not served.
 fn wanted(
     when: crds::cluster::observability::When,
     kind: &'static str,

@@ -33,7 +33,7 @@ use crate::observe::service_accounts::are_keys_needed;
 use crate::observe::state::{Observed, SavedState, is_too_early};
 use crate::ownership::{self, NameConflict};
 
-/// Why a run ends before anything is decided.
+/// Why the observation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ObserveError {
     #[error(transparent)]

@@ -1,9 +1,8 @@
-//! TracingTenants whose TracingCluster is not there: it was deleted, or was never made.
+//! Orphaned TracingTenants, whose TracingCluster was deleted or never created.
 //!
-//! A run for a cluster looks after its tenants, and there are none for a cluster that is gone. So a loop over the
-//! tenants themselves ([`reconcile`]) removes the finalizers of orphans and reports the missing cluster. **Always
-//! holds:** without its cluster a tenant is held by nothing of ours, whatever its policy: nobody could delete its
-//! spans. A tenant whose cluster is there is left to the runs for that cluster.
+//! Tenants are normally reconciled with their cluster. A separate controller ([`reconcile`]) removes the finalizers of
+//! orphans and reports the missing cluster. **Always holds:** an orphan keeps no finalizer of the operator, whatever
+//! its policy, because no node could delete its spans. A tenant whose cluster exists is not touched here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +43,7 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     let clusters = Api::<crds::TracingCluster>::namespaced(context.client.clone(), namespace);
     match clusters.get_metadata_opt(&reference.name).await {
         Ok(None) => {}
-        // A namespace that another operator looks after.
+        // Another operator watches that namespace.
         Err(Error::Api(status)) if status.code == 403 => return Ok(Action::requeue(OTHERS)),
         found => return found.map(|_| Action::requeue(again)),
     }
@@ -55,7 +54,7 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     Ok(Action::requeue(again))
 }
 
-/// Lets go of every tenant of a cluster that is gone or being deleted.
+/// Releases every tenant of a cluster that is gone or being deleted.
 pub(crate) async fn release_all(
     context: &Context,
     cluster: &str,
@@ -76,7 +75,7 @@ async fn release(context: &Context, tenant: &TracingTenant, absence: ClusterAbse
     if is_deleted && goes_with_spans && step == FinalizerStep::Give {
         say_what_stays(context, tenant).await;
     }
-    // First, since it is done for the version that was read.
+    // Before the status write, because this patch is conditional on the resource version that was read.
     tenant_finalizer::apply(&context.client, tenant, step).await?;
     if is_deleted {
         return Ok(());

@@ -15,7 +15,7 @@ use crate::cluster::locator::Locator;
 use crate::cluster::{NAME, Problem};
 use crate::names;
 
-/// Objects that are named in one message.
+/// Most objects listed in one message.
 const NAMED_MAX: usize = 6;
 
 /// A cluster as the owner of objects.
@@ -51,7 +51,7 @@ impl Owner {
     pub fn owns(&self, object: &ObjectMeta) -> bool {
         match controller(object) {
             Some(owner) if owner.uid == self.uid => true,
-            // A resource of the same name that is gone; the garbage collector has not come round yet.
+            // The owner is a deleted resource of the same name, and the garbage collector has not run yet.
             Some(owner) => is_cluster(owner) && owner.name == self.name && self.is_labelled(object),
             None => self.is_labelled(object),
         }
@@ -59,7 +59,7 @@ impl Owner {
 
     fn is_labelled(&self, object: &ObjectMeta) -> bool {
         let label = |key: &str| object.labels.as_ref().and_then(|labels| labels.get(key));
-        // In a namespace of others two clusters of one name may have objects.
+        // In another namespace, clusters of the same name are told apart by the namespace label.
         let is_here = object.namespace.as_ref() == Some(&self.namespace);
         label(names::CLUSTER) == Some(&self.name) && (is_here || label(names::NAMESPACE) == Some(&self.namespace))
     }

@@ -2,28 +2,24 @@
 //! state; random tokens are passed in.
 //!
 //! Owns [`plan`], which gives a [`Plan`]: certificates ([`certificates`], [`client_certificates`]), access control
-//! ([`access`]), the objects that are wanted, and a [`Decision`]. Disruptions are decided in [`decide`]: the state to
-//! save and at most one action. It has the order on one screen; each operation has its file.
+//! ([`access`]), the desired objects, and a [`Decision`]. Disruptions are decided in [`decide`]: the state to save and
+//! at most one action. It sets the priority of the operations; each operation has its own file.
 //!
-//! | the nodes | the operator |
-//! |---|---|
-//! | one founds the ring, where the bucket has no owner (`owner.json`); an empty disk asks the others to let it in |
-//! names the founder and the join addresses, once, in the settings |
-//! | the ring's leader lets nodes follow, gives and takes votes, hands leadership on | waits |
-//! | shards move to nodes that came, and away from nodes that hand over or are lost, one generation after the other | says
-//! which node hands over, to come back or for good; says which is lost |
-//! | a node that is about to be restarted gives its leaderships away; only one at a time may be | says which, evicts its pod,
-//! and says that it is back |
-//! | a member that has handed over, or is lost and not needed, leaves the ring | takes it out, then lets its pod and its
-//! volume go |
+//! | task | the nodes | the operator |
+//! |---|---|---|
+//! | bootstrap | the founder forms the ring, the others join | names founder and seed addresses in the settings |
+//! | membership | the ring's leader admits learners and chooses voters | waits |
+//! | shards | move to new nodes, and away from drained or lost ones | drains a node, or declares it lost |
+//! | restart | one node at a time transfers its leaderships | drains the node, evicts its pod, undrains it |
+//! | removal | a drained or lost member leaves the ring | removes the member, then its pod and its volume |
 //!
 //! **Always holds:**
-//! - One lock. A disruption is done only under an operation that stands in the status already; a new one begins only when
-//!   there is none.
+//! - One lock. A disruption happens only under an operation that is already saved in the status; a new operation begins
+//!   only when none runs.
 //! - One action. A decision has at most one [`PlannedAction`], and every action carries a precondition (a uid, a raft
-//!   id), so that one that comes late does nothing.
-//! - Nothing is concluded from missing observations. Groups shrink only after the ring, with a quorum, has taken the
-//!   node out.
+//!   id), so that a late action has no effect.
+//! - Nothing is concluded from missing observations. A group shrinks only after the ring, with a quorum, has removed
+//!   the node.
 //! - A node is removed only when all its data is elsewhere and the other voters are caught up.
 //! - An operation's next step is derived from observed state, not from the saved step name, so another operator
 //!   instance can resume it. The name is informational.
@@ -77,13 +73,12 @@ pub use rebuild::asked as rebuild_asked;
 pub struct Plan<'a> {
     pub cluster: &'a Cluster,
     pub observed: &'a Observed,
-    /// Nothing is written but the status, and certificates that are missing or end soon: the cluster is paused, or its groups
-    /// do not stand in the status yet.
+    /// The cluster is paused, or its groups are not saved in the status yet. Only the status and missing or expiring
+    /// certificates are written.
     pub is_idle: bool,
     pub certificates: CertificateRenewal,
     pub client_certificates: Option<ClientCertificateStep>,
     pub access: AccessPlan,
-    /// The desired objects.
     pub objects: Objects,
     /// The state to save, and the single action that follows once it is saved.
     pub decision: Decision,
@@ -91,7 +86,7 @@ pub struct Plan<'a> {
 
 /// Plans one reconciliation. `fresh` makes random tokens.
 ///
-/// Errors: access control that nodes would not take.
+/// Errors: access settings that the nodes would reject.
 pub fn plan<'a>(
     cluster: &'a Cluster,
     observed: &'a Observed,
@@ -114,10 +109,10 @@ pub fn plan<'a>(
     })
 }
 
-/// One thing to do.
+/// The single action of a reconciliation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PlannedAction {
-    /// Tell the node in a pod something.
+    /// Send an admin command to the node in a pod.
     Tell {
         pod: String,
         command: Command,
@@ -136,7 +131,7 @@ pub enum PlannedAction {
         claim: String,
         uid: String,
     },
-    /// Delete a claim that never had a volume; one that has got one meanwhile is another version and stays.
+    /// Delete an unbound claim. If it was bound meanwhile, its resource version differs and it stays.
     RemakeClaim {
         claim: String,
         uid: String,
@@ -153,19 +148,19 @@ pub enum PlannedAction {
         uid: String,
         bytes: u64,
     },
-    /// Let a StatefulSet have fewer pods. It is an act and not part of applying objects, which only ever let sets grow:
-    /// an operator with stale state must not take pods away.
+    /// Scale a StatefulSet down. Applying objects only ever scales up, so that an operator with stale state cannot
+    /// remove pods.
     ShrinkSet {
         set: String,
         uid: String,
         pods: u32,
     },
-    /// Delete a StatefulSet and leave its pods; it is made anew at once.
+    /// Delete a StatefulSet and orphan its pods; the next reconciliation recreates it.
     OrphanSet {
         set: String,
         uid: String,
     },
-    /// Take a step in changing certificates.
+    /// Perform one step of a CA rotation.
     Certificates(CertificateStep),
 }
 
@@ -217,9 +212,9 @@ pub struct Stall {
 enum Next {
     /// Perform this action, under this step name.
     Do(&'static str, PlannedAction),
-    /// Nothing can be done now.
+    /// Wait under this step name, with a status message.
     Wait(&'static str, String),
-    /// Nothing can be done until a person has done something.
+    /// The operation needs manual intervention.
     Stall(Stall),
     /// Save this state and reconcile again.
     Remember(&'static str, Box<SavedState>),
@@ -258,7 +253,7 @@ const SOON: Duration = Duration::from_secs(5);
 /// must be reported within a minute.
 const RARELY: Duration = Duration::from_secs(30);
 
-/// The pod whose node founds the cluster if the bucket has no owner: the first of the first group.
+/// The pod whose node founds the cluster if the bucket has no owner: the first pod of the first group.
 pub(crate) fn founder(cluster: &Cluster) -> String {
     names::founder(&cluster.name, &cluster.spec.topology.zones)
 }
@@ -350,8 +345,7 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
         memory.groups.insert(group, pods);
         return remembered(memory, "a node joined in a pod that nobody asked for".to_owned());
     }
-    // In the order of urgency. Each returns an operation to begin, why it cannot begin, or nothing. Volumes grow before
-    // nodes restart with settings that need the room.
+    // In order of urgency. Volumes are expanded before nodes restart with settings that need the space.
     let asked = [
         bootstrap::due(view),
         rebuild::due(view),
@@ -411,8 +405,7 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
     }
 }
 
-/// The requeue interval while waiting. While no pod has an address there is no node to ask, and the watch tells when
-/// one has.
+/// The requeue interval while waiting. Until a pod has an IP there is no node to poll, and the pod watch reports that.
 fn look_again(observed: &Observed) -> Duration {
     if observed.has_nodes_to_ask() { SOON } else { RARELY }
 }
@@ -484,7 +477,7 @@ fn at_step(mut memory: SavedState, step: &'static str, observed: &Observed) -> S
     memory
 }
 
-/// Name of the pod an annotation asks for.
+/// The value of an annotation of the cluster, unless it is empty.
 fn asked<'a>(cluster: &'a Cluster, annotation: &str) -> Option<&'a str> {
     cluster
         .annotations

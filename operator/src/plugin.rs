@@ -14,7 +14,7 @@ use crds::cluster::status::TracingClusterStatus;
 use crds::{TracingCluster, TracingTenant};
 use kube::ResourceExt as _;
 
-/// Rows with columns of one width, the first row being the head.
+/// Aligns rows in columns; the first row is the header.
 pub fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {

@@ -2,8 +2,8 @@
 //! writes them.
 //!
 //! Owns [`after_apply`], which goes by the plan and the result of [`crate::apply::apply`], and [`refused`]. **Always
-//! holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused are there only while
-//! they are true, as kstatus reads them; texts end with the remedy; load-dependent numbers are rounded, so that a quiet
+//! holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused are present only
+//! while true, as kstatus expects; messages end with the remedy; load-dependent numbers are rounded, so that a quiet
 //! cluster's status does not change; unobservable values keep their last value and are marked as stale. Not here: the
 //! saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
 
@@ -44,8 +44,7 @@ pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) 
     stuck(resource, "Invalid", reason, &text.join("; "), now)
 }
 
-/// The status of a resource that cannot be acted upon until something beside it is changed; `words` describe the
-/// obstacle.
+/// The status after the API server refused a request or a Secret was unusable; `words` is the cause.
 pub fn refused_by_api(resource: &TracingCluster, words: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
         "{words}. Nothing else is changed until that is put right, here or in what it names; it is tried again every minute"
@@ -60,8 +59,8 @@ fn stuck(resource: &TracingCluster, phase: &str, reason: &str, text: &str, now: 
     let mut conditions = Conditions::new(&status.conditions, generation, now);
     conditions.set("Ready", false, reason, text);
     conditions.set("Stalled", true, reason, text);
-    // What runs goes on running as it was.
-    // A former `Erased` may be about other queries than the resource's.
+    // Running nodes are unaffected, so their conditions stay. A previous `Erased` may refer to other queries than the
+    // spec's.
     conditions.keep_others(&["Reconciling", erasure::ERASED]);
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
@@ -78,7 +77,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         ..
     } = plan;
     let before = resource.status.clone().unwrap_or_default();
-    // Ready means that pods are as the resource asks, also while a pause keeps them from it.
+    // Pods are compared with the desired template even while the cluster is paused.
     let view = ClusterView::new(cluster, observed, &plan.objects.pod_hashes);
     let ready = view.slots().iter().filter(|slot| {
         view.pod(&slot.pod)
@@ -134,13 +133,12 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status
 }
 
-/// Whether a status says anything that the one before does not, as an API server keeps them: it knows no parts of a second.
+/// Whether a status differs from the stored one when serialized, which drops fractions of a second.
 pub fn is_news<S: Serialize>(before: Option<&S>, after: &S) -> bool {
     let written = |status: &S| serde_json::to_value(status).ok();
     before.and_then(written) != written(after)
 }
 
-/// The conditions of a list, by type: for events.
 pub fn by_type(conditions: &[Condition]) -> BTreeMap<&str, &Condition> {
     conditions
         .iter()

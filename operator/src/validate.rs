@@ -224,7 +224,7 @@ fn hold_back_client_tls(cluster: &mut Cluster, lookups: &Lookups) {
     }
 }
 
-/// repository:tag@digest, or the operator's own image as it is where nothing is written.
+/// `repository:tag@digest`, or the operator's default node image unchanged if the spec sets neither image nor version.
 fn image(spec: &TracingClusterSpec, version: &str, environment: &Environment) -> String {
     let written = &spec.image;
     let is_default = written.repository.is_none() && written.tag.is_none() && written.digest.is_none();

@@ -25,7 +25,8 @@ pub fn can_protect(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= PROTECTED_SINCE)
 }
 
-/// Why `wanted` cannot follow `running`, or nothing if it can. `finalized` is the version whose formats are switched on.
+/// Why the change from `running` to `wanted` is forbidden, if it is. `finalized` is the version whose formats are
+/// enabled.
 pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<String> {
     let (from, to) = (parse(running)?, parse(wanted)?);
     if let Some(last) = finalized.and_then(parse).filter(|last| (to.0, to.1) < (last.0, last.1)) {

@@ -20,7 +20,7 @@ use crate::objects::DiscoveredKinds;
 use crate::observe::lookup::depends_on;
 use crate::orphans;
 
-/// Kinds of others that are served now.
+/// Discovers which optional third-party kinds the API server serves.
 pub async fn served(client: &Client) -> Result<DiscoveredKinds, kube::Error> {
     let groups: std::collections::BTreeSet<String> = client
         .list_api_groups()
@@ -66,7 +66,7 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let client = context.client.clone();
-    // Before the server's own limit, and before load balancers that cut quiet connections.
+    // Watches end before the server's own timeout, and before load balancers cut idle connections.
     let patience = || watcher::Config::default().timeout(200);
     let ours = || patience().labels(names::MANAGED_BY_US);
     let clusters: Api<TracingCluster> = scoped(&client, namespace);
@@ -136,8 +136,8 @@ pub async fn run(
     futures::join!(clusters_loop, tenants_loop);
 }
 
-/// Runs the loop over tenants, for those whose cluster is not there. It begins when clusters are known, or each tenant's would have to
-/// be asked for.
+/// Runs the controller for orphaned tenants. It starts once the cluster cache is filled, or each tenant would cost a
+/// request.
 async fn run_tenants(
     context: Arc<Context>,
     namespace: Option<&str>,

@@ -7,26 +7,23 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use yasna::Tag;
 
-/// Certificates are good a little before now: clocks differ.
+/// Certificates are backdated by this much to tolerate clock skew.
 pub(crate) const EARLY: Duration = Duration::from_secs(300);
 
-/// Part of its time after which a CA is renewed.
+/// Share of its lifetime after which a CA is renewed.
 const CA_RENEW_PER_CENT: i32 = 80;
 
-/// From when to when something is good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
     pub begin: Timestamp,
     pub end: Timestamp,
 }
 
-/// Whether a CA that is good from one time to another is to be renewed.
 pub fn is_ca_due(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> bool {
     let whole = not_after.duration_since(not_before);
     now.duration_since(not_before) >= whole / 100 * CA_RENEW_PER_CENT
 }
 
-/// Whether a certificate that ends then is to be renewed.
 pub fn is_leaf_due(not_after: Timestamp, renew_before: Duration, now: Timestamp) -> bool {
     let left = Duration::try_from(not_after.duration_since(now)).unwrap_or_default();
     left <= renew_before

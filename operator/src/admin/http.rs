@@ -10,7 +10,7 @@ use crate::names;
 /// Longest answer that is read. The leader of a ring names every tenant that has spans: 100,000, of up to 150 bytes each.
 const ANSWER_MAX: usize = 16 << 20;
 
-/// Speaks with nodes over HTTP.
+/// The client for clustered nodes.
 #[derive(Debug, Clone)]
 pub struct HttpAdmin {
     http: reqwest::Client,
@@ -25,7 +25,6 @@ impl HttpAdmin {
         Self { http, trust, port }
     }
 
-    /// Nodes that listen elsewhere.
     #[cfg(test)]
     fn at(self, port: u16) -> Self {
         Self { port, ..self }

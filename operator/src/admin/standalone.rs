@@ -16,16 +16,16 @@ use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::token::Token;
 
-/// Tenants that are looked at to see whether new limits have arrived.
+/// Tenants sampled to check whether new limits are loaded.
 const LOOKED_AT_MAX: usize = 16;
 
-/// Speaks with a single node.
+/// The client for a standalone node.
 #[derive(Debug, Clone)]
 pub struct StandaloneAdmin {
     http: reqwest::Client,
     /// The resource's uid: a single node has no identity of its own.
     cluster: String,
-    /// For nodes that ask for one.
+    /// The operator's token, if access control is on.
     token: Option<Token>,
     /// The CA to trust if the node serves clients over TLS.
     ca: ClientCa,
@@ -73,7 +73,8 @@ impl StandaloneAdmin {
         Ok(())
     }
 
-    /// Whether the retention of the first tenants, and of one that is none, is as wanted: limits come as a whole.
+    /// Whether the node has loaded `limits`. They load atomically, so it suffices to compare the first tenants and the
+    /// default.
     async fn has_limits(&self, node: &NodeAddress, limits: &LimitSettings) -> Result<bool, AdminError> {
         let tenants = limits.tenants.keys().take(LOOKED_AT_MAX).map(String::as_str);
         // A new query of `erase` must not be reported as done by a node that has not read it.
@@ -90,7 +91,7 @@ impl StandaloneAdmin {
         Ok(true)
     }
 
-    /// Tenants that have spans, page by page; none where the node does not say, being of an older version or without our token.
+    /// Lists the tenants that have spans; `None` if the node is too old or does not accept the operator's token.
     async fn tenants(&self, node: &NodeAddress) -> Result<Option<BTreeMap<String, TenantUse>>, AdminError> {
         let mut tenants: BTreeMap<String, TenantUse> = BTreeMap::new();
         loop {
@@ -108,7 +109,8 @@ impl StandaloneAdmin {
     }
 }
 
-/// The client and the address for a node. The address is the pod's; the name is what its certificate is held against.
+/// The client and base URL for a node's query port. It connects to the pod's IP and verifies the certificate against
+/// the Service's name.
 pub(crate) fn query_endpoint(
     http: &reqwest::Client,
     ca: &ClientCa,
@@ -122,7 +124,7 @@ pub(crate) fn query_endpoint(
     let mut builder = reqwest::Client::builder()
         .timeout(TIMEOUT)
         .no_proxy()
-        // Port 0: that of the address.
+        // Port 0 means the port of the URL.
         .resolve(host, SocketAddr::new(ip, 0));
     if let Some(pem) = &ca.0 {
         let certificates = reqwest::Certificate::from_pem_bundle(pem.as_bytes());
@@ -182,7 +184,7 @@ fn storage_in(overview: &str, is_ready: bool) -> StorageView {
     }
 }
 
-/// Receivers of metrics with which something is wrong, by the overview.
+/// The failing remote-write receivers, from the node's `/status` page.
 fn span_metrics_in(overview: &str) -> SpanMetricsView {
     let lines = overview.lines().filter_map(|line| line.strip_prefix("remote write: "));
     let receivers = lines.filter_map(|line| {
@@ -238,7 +240,7 @@ impl NodeAdmin for StandaloneAdmin {
     }
 }
 
-/// The client for nodes: short patience, no proxies of the environment.
+/// The HTTP client for nodes. It ignores the proxy variables of the environment.
 pub fn client(timeout: Duration) -> Result<reqwest::Client, reqwest::Error> {
     reqwest::Client::builder().timeout(timeout).no_proxy().build()
 }

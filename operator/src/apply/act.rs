@@ -1,7 +1,7 @@
 //! Performs the planned action, after the status has recorded it.
 //!
-//! **Always holds:** every write carries a precondition (a uid), so that one that comes late fails and nothing else;
-//! "it is gone already" and "not now" are no errors, the next reconciliation decides anew.
+//! **Always holds:** every write carries a precondition (a uid), so a late action fails without effect. A missing
+//! target and a refused eviction are no errors: the next reconciliation decides again.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -18,7 +18,6 @@ use crate::plan::{Plan, PlannedAction};
 use crate::quantity;
 use crate::refusal;
 
-/// Why an act was not done.
 #[derive(Debug, thiserror::Error)]
 pub enum ActionError {
     #[error(transparent)]
@@ -36,7 +35,7 @@ impl ActionError {
     pub(crate) fn message(&self) -> String {
         match self {
             Self::Api(error) | Self::Authority(ca::CaError::Api(error)) => refusal::message(error),
-            // A node may say more than a status takes.
+            // A node's message may exceed the bound of the status field.
             other => other.to_string().chars().take(1_000).collect(),
         }
     }
@@ -47,11 +46,10 @@ pub enum Outcome {
     Done,
     /// The target no longer exists or has been replaced.
     Late,
-    /// A disruption budget holds it back, in these words.
+    /// A PodDisruptionBudget refused the eviction, with this message.
     NotNow(String),
 }
 
-/// Does it.
 pub async fn act(context: &Context, plan: &Plan<'_>, act: &PlannedAction) -> Result<Outcome, ActionError> {
     let (client, cluster, observed) = (&context.client, plan.cluster, plan.observed);
     let namespace = &cluster.namespace;

@@ -1,8 +1,8 @@
-//! The cluster's self-signed CA and the certificate its nodes show: made, renewed and changed, in two Secrets.
+//! Creates, renews and rotates the cluster's self-signed CA and the nodes' certificate, each in a Secret.
 //!
-//! When is decided in the plan ([`crate::plan::certificates`], `plan::rotate`). **Always holds:** a key never leaves
-//! its Secret; the trust bundle (`ca.crt` beside the nodes' certificate) keeps the previous CA until every node
-//! presents a certificate of the current one. Times stand in annotations, so that no certificate has to be read back.
+//! The plan decides when ([`crate::plan::certificates`], `plan::rotate`). **Always holds:** a key never leaves its
+//! Secret; the trust bundle (`ca.crt` beside the nodes' certificate) keeps the previous CA until every node presents a
+//! certificate of the current one. Validity times are stored in annotations, so that no certificate has to be parsed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,6 @@ use crate::observe::certificates::{
 use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafUpkeep};
 use crate::x509::EARLY;
 
-/// Why certificates could not be made or kept.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
     #[error(transparent)]
@@ -38,8 +37,8 @@ pub enum CaError {
     Incomplete { name: String, key: &'static str },
 }
 
-/// Makes missing Secrets and renews the nodes' certificate, as it was planned; gives the Secrets as they are then. None
-/// of it disturbs a node: certificates are reloaded without a restart.
+/// Creates missing Secrets and renews the nodes' certificate as planned; returns the resulting Secrets. Nodes reload
+/// certificates without a restart.
 pub async fn maintain(
     client: &Client,
     cluster: &Cluster,
@@ -67,7 +66,7 @@ pub async fn maintain(
     Ok(CertificateSecrets { ca, leaf })
 }
 
-/// Takes one step in changing the CA.
+/// Performs one step of a CA rotation.
 pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now: Timestamp) -> Result<(), CaError> {
     let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
     let mut ca = api.get(&names::ca(&cluster.name)).await?;
@@ -140,7 +139,7 @@ fn secret(
     }
 }
 
-/// One of the operator's authorities: the one between nodes, or the one for clients.
+/// One of the operator's two CAs: for peers, or for clients.
 pub(super) struct Authority {
     /// The name of the CA's Secret.
     pub(super) secret: String,
@@ -223,7 +222,6 @@ fn seconds(at: Timestamp) -> Duration {
     Duration::from_secs(u64::try_from(at.as_second()).unwrap_or_default())
 }
 
-/// The authority between nodes.
 fn between_nodes(cluster: &Cluster) -> Authority {
     Authority {
         secret: names::ca(&cluster.name),

@@ -1,7 +1,7 @@
-//! The operator's CA for clients and the certificate that nodes show to them: made and renewed, in two Secrets.
+//! Creates and renews the operator's CA for clients and the nodes' server certificate, each in a Secret.
 //!
-//! When is decided in the plan ([`crate::plan::client_certificates`]). **Always holds:** it is never the CA between nodes, whose
-//! certificates open the admin port; a key never leaves its Secret.
+//! The plan decides when ([`crate::plan::client_certificates`]). **Always holds:** it is never the CA between nodes,
+//! whose certificates open the admin port; a key never leaves its Secret.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -17,7 +17,7 @@ use crate::observe::certificates::text;
 use crate::observe::client_tls::{ClientTlsSecrets, NAMES};
 use crate::plan::client_certificates::ClientCertificateStep;
 
-/// Takes one step. Nodes take it up without a restart.
+/// Performs one renewal step. Nodes reload the result without a restart.
 pub async fn step(
     client: &Client,
     cluster: &Cluster,

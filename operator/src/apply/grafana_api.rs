@@ -1,8 +1,8 @@
 //! Provisions Grafana through its HTTP API, idempotent by uid.
 //!
-//! **Always holds:** only fields that are ours are compared and written; a data source that carries another cluster's mark is
-//! left alone; a tenant's header and the token are read when they are needed and never kept. A Grafana that does not answer
-//! stops nothing else: its state says so.
+//! **Always holds:** only the operator's fields are compared and written; a data source with another cluster's mark is
+//! never pruned; Grafana's token is read for each run and not kept. An unreachable Grafana is reported in the status
+//! and blocks nothing else.
 
 use crds::cluster::grafana::GrafanaApi;
 use crds::cluster::status::DatasourceStatus;
@@ -16,7 +16,7 @@ use crate::admin::trust_hash;
 use crate::cluster::Cluster;
 use crate::objects::grafana::Datasource;
 
-/// Key in jsonData that says whose data source it is.
+/// Key in jsonData that names the owning cluster.
 const OWNER: &str = "vivaceCluster";
 /// Key in jsonData with the beginning of the token's digest.
 const TOKEN: &str = "vivaceToken";
@@ -26,7 +26,7 @@ const AUTHORITY: &str = "vivaceAuthority";
 /// Why Grafana could not be configured; the text ends with the remedy.
 type Problem = String;
 
-/// Makes every Grafana as it is wanted, and says how each data source fares.
+/// Provisions the data sources in every configured Grafana, and returns the state of each.
 pub async fn sync(
     client: &Client,
     http: &reqwest::Client,

@@ -1,4 +1,4 @@
-//! Secrets that outlive their resource together with its volumes: the authorities, the tokens and the memory of them.
+//! Secrets that outlive their resource together with its volumes: the CAs, the tokens and the token ledger.
 //!
 //! Clients hold copies of their contents, so a resource that is deleted and applied again, or comes back after it was
 //! lost, has to find them. **Always holds:** no such Secret has a TracingCluster as owner, or the garbage collector
@@ -15,7 +15,7 @@ use crate::names;
 use crate::observe::state::Observed;
 use crate::ownership::{self, Owner};
 
-/// Selects them among everything with the label of a cluster.
+/// The label selector of a cluster's kept Secrets.
 fn selector(cluster: &str) -> String {
     format!(
         "{}={cluster},{}={cluster},{}!={}",
@@ -51,10 +51,10 @@ pub(crate) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error
     Ok(())
 }
 
-/// Deletes them, where the volumes go.
+/// Deletes the kept Secrets, together with the volumes.
 pub(crate) async fn delete(client: &Client, owner: &Owner) -> Result<(), Error> {
     for secret in list(client, owner).await? {
-        // A tenant's that goes with its spans is left to the garbage collector.
+        // A Secret that a TracingTenant owns is left to the garbage collector.
         if !owner.owns(&secret.metadata) {
             continue;
         }
@@ -86,7 +86,7 @@ async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Se
     Ok(found)
 }
 
-/// Takes the owner from a Secret that has this cluster, or an earlier resource of its name, as owner.
+/// Removes the owner reference to this cluster, or to an earlier resource of the same name.
 async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta) -> Result<(), Error> {
     let owners = secret.owner_references.iter().flatten();
     let others: Vec<_> = owners.clone().filter(|owner| !ownership::is_cluster(owner)).collect();
@@ -108,7 +108,7 @@ async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta) -> Result<
 
 fn ignore_gone<T>(result: Result<T, Error>) -> Result<(), Error> {
     match result {
-        // Gone, or another one by now: the next run looks again.
+        // The Secret was deleted or replaced; the next run reads it again.
         Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(()),
         other => other.map(drop),
     }

@@ -2,8 +2,8 @@
 //!
 //! Server-side apply under one field manager. **Always holds:** an object is written only if its desired state has
 //! changed (by its hash, which the object carries) or if our fields have drifted; a settled cluster is not written to.
-//! Only an object of the cluster ([`Owner::owns`]) is written to or taken away; a name conflict is reported and left
-//! alone. Not here: deleting pods, claims and StatefulSets (`act`).
+//! Only an object of the cluster ([`Owner::owns`]) is written or pruned; a name conflict is reported and left alone.
+//! Not here: deleting pods, claims and StatefulSets (`act`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity::millis;
 use crate::refusal::message;
 
-/// Kinds that we may have made and that are taken away when they are not wanted any more.
+/// Built-in kinds that are pruned when they are no longer desired.
 const OURS: [&str; 7] = [
     "v1/ServiceAccount",
     "v1/ConfigMap",
@@ -32,7 +32,7 @@ const OURS: [&str; 7] = [
     "networking.k8s.io/v1/NetworkPolicy",
     INGRESS,
 ];
-/// Applied too, and never taken away here.
+/// StatefulSets are applied but never pruned.
 const SET: &str = "apps/v1/StatefulSet";
 
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ pub(super) struct Outcome {
     pub(super) written: Vec<String>,
     /// Non-fatal failures, as kind, name and reason.
     pub(super) failed: Vec<String>,
-    /// Objects of others under names that nodes or their clients need.
+    /// Foreign objects under names that the nodes or their clients need.
     pub(super) taken: Vec<NameConflict>,
 }
 
@@ -202,7 +202,7 @@ async fn apply_one(
         if is_in(&wanted, &found) {
             return Ok(false);
         }
-        // Another object may have come under the name since; that one is looked at first.
+        // The uid makes the write fail if the object was replaced since it was read.
         object.metadata.uid.clone_from(&live.metadata.uid);
         if kind_of(&object) == SET {
             // The set may have been scaled since it was read.
@@ -224,8 +224,8 @@ async fn apply_one(
     let object = &object;
     match api.patch(&name, &as_ours, &Patch::Apply(object)).await {
         Ok(_) => Ok(true),
-        // Ports are merged by number: one changed manually stays beside ours, with the same name, which is refused.
-        // Then the list is ours as a whole.
+        // Server-side apply merges ports by number, so a manually changed port stays beside ours under the same name,
+        // which is invalid. Replace the whole list then.
         Err(kube::Error::Api(status)) if live.is_some() && has_strange_ports(&status) => {
             let params = PatchParams {
                 field_manager: Some(names::MANAGER.to_owned()),
@@ -244,7 +244,7 @@ fn has_strange_ports(refusal: &Status) -> bool {
     refusal.code == 422 && refusal.message.starts_with("Service ") && refusal.message.contains("spec.ports")
 }
 
-/// Whether everything that is wanted is there. Maps may hold more; lists of keyed entries too, in any order.
+/// Whether `wanted` is a subset of `found`. Maps and keyed lists may have further entries, in any order.
 fn is_in(wanted: &Value, found: &Value) -> bool {
     match (wanted, found) {
         (Value::Object(wanted), Value::Object(found)) => wanted.iter().all(|(key, value)| {
@@ -282,7 +282,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// "0.5" and "500m" are one amount; an API server writes the second.
+/// The API server normalizes quantities: "0.5" becomes "500m".
 fn is_same_amount(a: &str, b: &str) -> bool {
     use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
     let amount = |text: &str| millis(&Quantity(text.to_owned()));

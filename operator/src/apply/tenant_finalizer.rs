@@ -1,8 +1,8 @@
 //! The TracingTenant finalizer: a tenant that is deleted with its spans stays until they are gone.
 //!
-//! Nodes keep such a tenant's spans as short as they can ([`crate::cluster::tenants`]); this module holds the resource
-//! by a finalizer until that has had its time and the tenant has no spans left. **Always holds:** no tenant is held
-//! whose spans stay anyway: another policy, a resource that never counted, a cluster that is gone.
+//! Such a tenant gets the shortest retention ([`crate::cluster::tenants`]); the finalizer holds the resource until that
+//! has passed and the tenant has no spans left. **Always holds:** no finalizer stays on a tenant whose spans are not
+//! being deleted: one with another policy, one that was rejected, one whose cluster is gone.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::cluster::tenants::{SHORTEST, Verdict};
 use crate::names;
 use crate::observe::state::Observed;
 
-/// After the shortest retention blocks leave the catalog with the next round of it; this is more than a few rounds.
+/// Margin after the shortest retention: several of the retention runs that remove expired blocks from the catalog.
 const ROUNDS: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum FinalizerStep {
     Keep,
 }
 
-/// Decides it.
+/// Whether to add, remove or keep the finalizer. `verdict` and `observed` are `None` without a cluster.
 pub fn hold(
     tenant: &TracingTenant,
     verdict: Option<&Verdict>,
@@ -57,7 +57,8 @@ pub fn hold(
     let waited = Duration::try_from(now.duration_since(deleted.0)).unwrap_or_default();
     let is_stored = match observed.stored_tenants() {
         StoredTenants::Known(tenants) => tenants.contains(&verdict.tenant_id),
-        // Nodes of older versions never say it, so that time alone counts. Others will, when they answer.
+        // Older nodes never report their tenants, so only the time counts. Newer nodes will report them once they
+        // answer.
         _ => observed.memory.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),
     };
     if waited >= SHORTEST.0 + ROUNDS && !is_stored {
@@ -67,7 +68,7 @@ pub fn hold(
     }
 }
 
-/// Does it.
+/// Patches the finalizers; returns whether it wrote.
 pub async fn apply(client: &Client, tenant: &TracingTenant, hold: FinalizerStep) -> Result<bool, Error> {
     let mut finalizers = tenant.finalizers().to_vec();
     match hold {
@@ -79,7 +80,7 @@ pub async fn apply(client: &Client, tenant: &TracingTenant, hold: FinalizerStep)
     let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": tenant.resource_version()}});
     let params = PatchParams::default();
     match api.patch(&tenant.name_any(), &params, &Patch::Merge(&patch)).await {
-        // Gone, or changed meanwhile: the next run looks again.
+        // The tenant was deleted or changed; the next run reads it again.
         Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(false),
         other => other.map(|_| true),
     }

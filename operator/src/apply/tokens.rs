@@ -1,4 +1,4 @@
-//! Writing the Secrets with tokens, and the one in which the operator remembers them.
+//! Writes the token Secrets and the ledger.
 //!
 //! Their contents are decided in [`crate::plan::access`]. Invariants:
 //! - the ledger is written before the nodes' settings, and these before a Secret: an operator that is killed in between
@@ -20,10 +20,10 @@ use crate::observe::tokens::{LEDGER, TokenSecrets};
 use crate::plan::access::{AccessState, TokenWrites};
 use crate::refusal;
 
-/// Secrets that are written at once.
+/// Concurrent writes of Secrets.
 const CALLS_MAX: usize = 8;
 
-/// Makes each Secret show its token, then notes in the ledger which do. `state` is brought up to that.
+/// Writes each token Secret, records the published tokens in the ledger, and updates `state`.
 pub(super) async fn write(
     client: &Client,
     cluster: &Cluster,

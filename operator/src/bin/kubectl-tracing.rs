@@ -1,4 +1,4 @@
-//! `kubectl tracing`: what a person asks of a tracing store, through the same resources as everybody else.
+//! `kubectl tracing`: the kubectl plugin for TracingClusters. It needs only the user's own access to Kubernetes.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use vivace_operator::plugin::connect::Encryption;
 use vivace_operator::plugin::trial::QueryAccess;
 use vivace_operator::plugin::{self, flush_wait};
 
-/// Lines of each node that are shown where nothing is written.
+/// Default number of log lines per node.
 const TAIL: i64 = 100;
 
 #[derive(Debug, Parser)]
@@ -36,7 +36,7 @@ struct Args {
     /// Namespace [default: that of the context]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
-    /// Form of the answer
+    /// Output format
     #[arg(short, long, global = true, value_enum, default_value = "table")]
     output: Output,
     #[command(subcommand)]
@@ -51,21 +51,21 @@ enum Output {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// What is wrong, what goes on, which nodes there are
+    /// Show conditions (problems first), the running operation and the nodes
     Status { cluster: String },
-    /// Forward a port of this machine to the page for browsers, and print its address
+    /// Forward a local port to the web UI and print its address
     Open { cluster: String },
-    /// Print what to write so that a client of a protected cluster gets in; it names Secrets and shows no token
+    /// Print a client's configuration for a protected cluster; it refers to Secrets and shows no token
     Connect {
         /// TracingTenant, or TracingCluster where that has a single tenant
         tenant: String,
-        /// Which client
+        /// Kind of client
         #[arg(long = "for", value_enum)]
         client: plugin::connect::Client,
     },
-    /// Nodes and shards
+    /// Show nodes and shards
     Ring { cluster: String },
-    /// Tenants and what holds for them
+    /// List the cluster's TracingTenants with their effective retention, ingest limit and readiness
     Tenants { cluster: String },
     /// Show how long spans are kept, or set it: `retention main 30d`
     Retention {
@@ -77,54 +77,54 @@ enum Command {
         #[arg(long = "try", value_name = "FILE", conflicts_with = "period")]
         rules: Option<PathBuf>,
     },
-    /// Let this pod be the one that goes with the next step down
+    /// Mark this pod to be removed by the next scale-down
     Drain { cluster: String, pod: String },
     /// Restart every node, one by one
     Restart { cluster: String },
-    /// Change nothing until `resume`
+    /// Pause reconciliation until `resume`
     Pause { cluster: String },
-    /// Go on
+    /// Resume reconciliation
     Resume { cluster: String },
     /// Stop every node and keep volumes and bucket, until `wake`
     Hibernate { cluster: String },
-    /// Start the nodes of a cluster that hibernates
+    /// Start the nodes of a hibernated cluster
     Wake { cluster: String },
-    /// Bring a cluster back from its bucket after all its volumes were lost; with --as begin another one with copies of its
-    /// blocks, beside it
+    /// Rebuild a cluster from its bucket after all volumes were lost; with --as, create a second cluster from copies of
+    /// its blocks
     Restore {
         cluster: String,
-        /// Name of the other cluster
+        /// Name of the new cluster
         #[arg(long = "as", value_name = "NAME")]
         beside: Option<String>,
-        /// The other cluster is for a drill: what it has, copies in the bucket included, goes when it is deleted
+        /// The new cluster is for a drill: deleting it also deletes its volumes and its copies in the bucket
         #[arg(long, requires = "beside")]
         drill: bool,
         /// Copy at once, without waiting for the cluster to flush its recent spans to the bucket
         #[arg(long, requires = "beside")]
         no_wait: bool,
-        /// Do without the copy of the catalog in the bucket, where condition Stalled says that it is damaged
+        /// Ignore the catalog checkpoint in the bucket; for condition Stalled with reason CatalogDamaged
         #[arg(long, conflicts_with = "beside")]
         without_root: bool,
     },
-    /// The nodes' logs in the order of their times
+    /// Show the logs of all nodes, merged by time
     Logs {
         cluster: String,
-        /// Only this pod's
+        /// Show only this pod's log
         pod: Option<String>,
-        /// Go on as lines come
+        /// Stream new lines
         #[arg(short, long)]
         follow: bool,
-        /// Of the containers that ran before the present ones
+        /// Show the logs of the previous containers
         #[arg(short, long, conflicts_with = "follow")]
         previous: bool,
-        /// Only so long back: 10m, 2h
+        /// Show only lines newer than this: 10m, 2h
         #[arg(long)]
         since: Option<String>,
         /// Last lines of each node [default: 100, all with --since]
         #[arg(long)]
         tail: Option<i64>,
     },
-    /// Everything somebody needs to help, without names of buckets and hosts
+    /// Print a support report, with bucket and host names redacted
     Report { cluster: String },
 }
 
@@ -282,7 +282,7 @@ impl Session {
         found.with_context(|| format!("there is no TracingCluster {name} in {}: try -n", self.namespace))
     }
 
-    /// Whom a client is for: a tenant by the name of its resource, or a cluster that has only one.
+    /// Resolves a TracingTenant, or a single-tenant TracingCluster, by name.
     async fn target(&self, name: &str) -> anyhow::Result<(plugin::connect::Target, QueryAccess)> {
         let tenants = Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace);
         let tenant = tenants.get_opt(name).await?;
@@ -458,7 +458,7 @@ impl Session {
         for pod in found {
             match pods.logs(&pod, &params).await {
                 Ok(text) => logs.push((pod, text)),
-                // One node that cannot be asked is no reason not to show the others.
+                // One unreadable log must not hide the others.
                 Err(error) => eprintln!("{pod}: {error}"),
             }
         }

@@ -1,8 +1,8 @@
 //! Tenant adoption: guards existing spans against TracingTenants of other namespaces. Pure.
 //!
-//! Where nodes ask for tokens, a TracingTenant is given those of its tenant. So the right to create one in a namespace
-//! gives no access to existing spans until the cluster's `auth.tenancy.adopt` names it. One that was accepted once
-//! stays so: it would lose its limits, and spans with its retention.
+//! With access control, a TracingTenant receives its tenant's tokens. So the right to create one in a namespace must
+//! give no access to existing spans until the cluster's `auth.tenancy.adopt` names it. A TracingTenant that was
+//! accepted once stays accepted: otherwise it would lose its limits, and spans with its retention.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub enum StoredTenants {
     /// No node has been asked yet, so the last decision holds.
     #[default]
     NotAsked,
-    /// No node that knows has answered.
+    /// No node with a complete list has answered.
     Unknown,
     /// Exactly these tenants have spans.
     Known(BTreeSet<String>),
@@ -35,14 +35,14 @@ pub fn accepted_at(status: &TracingTenantStatus) -> Option<Time> {
     status.accepted_at.clone().or(since)
 }
 
-/// Whether it counts now.
+/// Whether the condition `Accepted` is true.
 pub(super) fn is_accepted(tenant: &TracingTenant) -> bool {
     let mut conditions = tenant.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|condition| condition.type_ == "Accepted" && condition.status == "True")
 }
 
-/// Refuses a TracingTenant that would get at the spans of others. `namespace` is the cluster's, `id` the tenant's; `is_passed_on`
-/// says that another TracingTenant has that id now.
+/// Rejects a TracingTenant that would gain access to existing spans. `namespace` is the cluster's, `id` the tenant's;
+/// `is_passed_on` means that another TracingTenant holds that id now.
 pub(super) fn check(
     tenant: &TracingTenant,
     namespace: &str,
@@ -77,7 +77,7 @@ pub(super) fn check(
     }
 }
 
-/// Why it was refused here when the nodes were asked last.
+/// The rejection that this module recorded in the status earlier.
 fn last_refusal(status: &TracingTenantStatus) -> Option<(Rejection, String)> {
     let mut conditions = status.conditions.iter();
     let accepted = conditions.find(|condition| condition.type_ == "Accepted")?;

@@ -25,7 +25,7 @@ fn query_problem(field: &str, queries: Option<&[String]>) -> Option<String> {
     })
 }
 
-/// Writes the rules that parse into `patch`. Thinning pauses while one of its own does not.
+/// Writes the valid rules into `patch`. An invalid thinning rule pauses thinning.
 pub(super) fn apply(rules: &TenantRetention, retention: Period, patch: &mut LimitsPatch) {
     patch.erase.clone_from(&rules.erase);
     if let Some(queries) = &mut patch.erase {

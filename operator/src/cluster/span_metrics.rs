@@ -26,9 +26,9 @@ use super::Problem;
 use super::adoption::StoredTenants;
 use super::tenants::{Candidate, Tenants, resolve, tenant_id};
 
-/// Folder of the Secret with everything that receivers want to be shown.
+/// Mount path of the Secret with the remote-write credentials.
 pub(crate) const SECRETS: &str = "/etc/vivace/span-metrics";
-/// Stands for the cluster where files of tenants have the tenant's id, none of which begins like this.
+/// File name prefix of the cluster's own receivers. Tenants' files use the tenant id, which never begins like this.
 const CLUSTER: &str = "_";
 
 /// The nodes' span metrics settings, and the rejected parts.
@@ -66,7 +66,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// Contents of files. They are in no log line.
+/// File contents by name. `Debug` prints the names only.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecretFiles(pub BTreeMap<String, ByteString>);
 
@@ -169,7 +169,7 @@ pub(crate) fn is_allowed(url: &str, patterns: &[String]) -> bool {
     })
 }
 
-/// The host of a URL that the node takes, which has neither credentials nor signs that readers of URLs differ on.
+/// The host of a URL that the node accepts: one without credentials or characters on which URL parsers disagree.
 fn host(url: &str) -> Option<String> {
     let receiver = RemoteWriteSettings {
         url: url.to_owned(),

@@ -1,9 +1,9 @@
 //! Resolves a cluster's tenants with their limits and retention.
 //!
-//! Owns [`resolve`], which turns a cluster's limits and all TracingTenants that name it into the node's limit settings and
-//! one verdict per TracingTenant. Pure. **Always holds:** of two resources for one tenant id the older one counts; no
-//! tenant keeps spans longer than the cluster's maximum; a tenant that is being deleted with its data keeps them as short
-//! as a node can, until nothing is left.
+//! Owns [`resolve`], which turns a cluster's limits and all TracingTenants that name it into the node's limit settings
+//! and one verdict per TracingTenant. Pure. **Always holds:** of two resources for one tenant id the older one wins; no
+//! tenant keeps spans longer than the cluster's maximum; a tenant that is being deleted with its data gets the shortest
+//! retention until no spans are left.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,7 +20,7 @@ use settings::{ByteSize, Limits, LimitsPatch};
 use crate::cluster::adoption::{self, StoredTenants};
 use crate::cluster::{Cluster, Problem, retention_rules};
 
-/// The tenant of everything while there is only one.
+/// The tenant id of a single-tenant cluster.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
 /// The shortest retention that a node takes.
 pub(crate) const SHORTEST: settings::Period = settings::limits::RETENTION_MIN;
@@ -32,14 +32,14 @@ pub struct Candidate {
     pub namespace_labels: BTreeMap<String, String>,
 }
 
-/// Why a TracingTenant does not count; the name is the condition's reason.
+/// Why a TracingTenant is rejected; the variant's name is the condition's reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
     /// The resource's namespace may not hold tenants of this cluster.
     NamespaceNotAllowed,
     /// An older resource has the same tenant id.
     Conflict,
-    /// The id is kept for the store itself.
+    /// The id is reserved or malformed.
     ReservedId,
     /// The cluster knows one tenant only.
     SingleTenant,
@@ -70,7 +70,7 @@ pub struct Verdict {
 /// All tenants of a cluster.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Tenants {
-    /// Limits where no TracingTenant says otherwise.
+    /// Limits of tenants without overrides.
     pub defaults: Limits,
     /// The TracingTenants' overrides, by tenant id.
     pub patches: BTreeMap<String, LimitsPatch>,
@@ -129,7 +129,7 @@ pub(crate) fn resolve(
         .collect();
     oldest_first.sort_by_key(|candidate| {
         let tenant = &candidate.tenant;
-        // One without a time was never stored; it is the youngest.
+        // A resource without a timestamp was never stored and sorts last.
         let created = tenant.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
         (created, tenant.namespace(), tenant.name_any())
     });
@@ -279,7 +279,7 @@ fn wanted(
     Ok((patch, note))
 }
 
-/// Limits as the node spells them; the field and the reason where one is no quantity.
+/// Converts limits to the node's settings. Errors: the field with an invalid quantity, and the reason.
 fn limits(written: &WantedLimits) -> Result<LimitsPatch, (&'static str, String)> {
     let size = |field: &'static str, size: &Option<Size>| match size {
         None => Ok(None),
@@ -326,7 +326,7 @@ fn effective(limits: &Limits, multitenancy: bool) -> TenantEffective {
 }
 
 impl Tenants {
-    /// Ids of tenants that count and stay.
+    /// Ids of accepted tenants that are not being deleted.
     pub fn accepted(&self) -> BTreeSet<&str> {
         let counts = self
             .verdicts
@@ -336,7 +336,8 @@ impl Tenants {
     }
 }
 
-/// Tenants that count. The oldest come first, so that nobody loses his room to one that comes later.
+/// Accepted tenants that are not being deleted, oldest first, so that a new tenant never displaces an existing one from
+/// a size limit.
 pub(crate) fn oldest_first<'a>(
     cluster: &'a Cluster,
     candidates: &'a [Candidate],
@@ -356,7 +357,7 @@ pub(crate) fn oldest_first<'a>(
     tenants
 }
 
-/// A TracingTenant by namespace and name.
+/// `namespace/name` of the TracingTenant.
 pub fn place(verdict: &Verdict) -> String {
     format!("{}/{}", verdict.namespace, verdict.name)
 }

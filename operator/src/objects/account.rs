@@ -25,7 +25,7 @@ pub(super) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
     metadata.annotations = (!annotations.is_empty()).then_some(annotations);
     Some(ServiceAccount {
         metadata,
-        // A node does not speak with the API server; the token for a cloud is a volume of its own.
+        // Nodes never call the API server; the token for workload identity has its own volume.
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     })

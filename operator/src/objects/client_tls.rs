@@ -22,7 +22,7 @@ use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
 
-/// The volume with the certificate. By it is seen which pods speak TLS with clients.
+/// The volume with the server certificate. Its presence shows that a pod serves client TLS.
 pub(crate) const VOLUME: &str = "client-tls";
 /// Folder of the Secret with the certificate in a node's container.
 pub(crate) const FOLDER: &str = "/etc/vivace/client-tls";
@@ -41,7 +41,7 @@ pub const CLIENT_FOLDER: &str = "/var/run/vivace";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientCa(pub Option<String>);
 
-/// TLS on the ports of clients, as nodes are told.
+/// The nodes' settings for client TLS.
 pub(crate) fn settings(cluster: &Cluster) -> Option<ClientTlsSettings> {
     let wanted = &cluster.spec.client_tls;
     if wanted.mode == ClientTlsMode::Disabled {
@@ -60,7 +60,7 @@ pub(crate) fn settings(cluster: &Cluster) -> Option<ClientTlsSettings> {
     })
 }
 
-/// Where nodes find the authorities of clients. The path names the ConfigMap, so that the settings say which one is mounted.
+/// The path of the client CA file. It contains the ConfigMap's name, so that the settings record which one is mounted.
 fn client_ca_file(map: &ConfigMapKey) -> PathBuf {
     Path::new(CLIENT_CA_FOLDER).join(&map.name).join(&map.key)
 }
@@ -118,7 +118,6 @@ pub(crate) fn hosts(cluster: &Cluster) -> Hosts {
     Hosts::of(&cluster.name, &cluster.namespace, cluster.spec.client_tls.mode)
 }
 
-/// Where queries go.
 pub(crate) fn query_url(cluster: &Cluster, ca: Option<&ClientCa>) -> String {
     let scheme = if ca.is_some() { "https" } else { "http" };
     format!("{scheme}://{}:{}", hosts(cluster).query, names::QUERY)
@@ -142,8 +141,8 @@ pub(crate) fn ca_by_environment<'a>(cluster: &Cluster, ca: Option<&'a ClientCa>)
     ca.filter(|ca| ca.0.is_none() || refuses_plaintext(cluster))
 }
 
-/// Names that the certificate is good for: of the three Services for clients in every length, of the pods, and those by
-/// which an Ingress, a Gateway or a Route is reached, for TLS passthrough.
+/// The certificate's subject alternative names: every form of the three client Services, the pods, and the hosts of
+/// Ingress, Gateway and Routes for TLS passthrough.
 pub(crate) fn host_names(cluster: &Cluster) -> Vec<String> {
     let own = &cluster.name;
     let services = [own.clone(), names::ingest(own), names::query(own)];
@@ -161,7 +160,7 @@ pub(crate) fn host_names(cluster: &Cluster) -> Vec<String> {
     let route = &exposure.route;
     let routes = [&route.query_host, &route.otlp_http_host, &route.otlp_grpc_host];
     let routes = routes.into_iter().flatten().filter(|_| route.enabled);
-    // Others are no host names, and the API server refuses the Ingress.
+    // Other values are not host names, and the API server rejects the Ingress.
     let outside = host
         .chain(hosts)
         .chain(routes)
@@ -241,7 +240,7 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
     maps
 }
 
-/// Has Prometheus scrape by https.
+/// Configures a scrape endpoint for HTTPS.
 pub(super) fn encrypt(endpoint: &mut Value, cluster: &Cluster, ca: Option<&ClientCa>) {
     let Some(ClientCa(pem)) = ca else { return };
     endpoint["scheme"] = json!("https");

@@ -78,7 +78,7 @@ fn difference(old: &Value, new: &Value) -> Option<Value> {
                 .iter()
                 .filter_map(|(key, new)| Some((key.clone(), difference(&old[key], new)?)))
                 .collect();
-            // An empty section that was not there (`filesystem: {}`) says something; one that was there does not.
+            // A new empty section (`filesystem: {}`) is significant; an unchanged one is not.
             (!different.is_empty() || old.is_null()).then_some(Value::Object(different))
         }
         new => (old != new).then(|| new.clone()),

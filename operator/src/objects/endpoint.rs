@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 /// The pods behind an endpoint, as far as known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum StorePods {
-    /// There are none in this Kubernetes.
+    /// The endpoint is outside this Kubernetes cluster.
     #[default]
     Elsewhere,
     /// The pods listen on these ports.
@@ -23,7 +23,7 @@ pub(crate) struct Endpoint {
     pub(crate) port: i32,
 }
 
-/// Where the store is reached, where that is written.
+/// The object store's custom endpoint, if the spec has one.
 pub(crate) fn endpoint(cluster: &Cluster) -> Option<Endpoint> {
     let storage = &cluster.spec.storage;
     let url = (storage.s3.as_ref().and_then(|s3| s3.endpoint.as_ref()))

@@ -1,4 +1,4 @@
-//! The data sources that Grafana shall have, and the two ways of telling it through objects.
+//! Grafana data sources and dashboards, as objects for grafana-operator or for the sidecar.
 //!
 //! Owns [`Datasource`], which the third way (Grafana's HTTP API) uses too. **Always holds:** a data source has the same uid
 //! whichever way it goes, so that dashboards survive a change of way; headers are taken from a
@@ -26,7 +26,7 @@ use crate::ledger::READ;
 use crate::names;
 use crate::token::Token;
 
-/// A change of this annotation means: delete and make anew.
+/// When this annotation changes, the object is deleted and recreated.
 pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";
 
 /// Longest name that Grafana has room for.
@@ -42,7 +42,7 @@ pub struct Datasource {
     pub url: String,
     pub is_default: bool,
     pub editable: bool,
-    /// As Grafana shall have it: its own variables (`$__tags`) with one `$`.
+    /// Unescaped: Grafana's own variables (`$__tags`) have one `$`.
     pub json_data: Map<String, Value>,
     /// The token that Grafana presents, if the nodes require one.
     pub token: Option<Token>,
@@ -92,7 +92,7 @@ impl Datasource {
         secrets
     }
 
-    /// The authority of the nodes' certificate, which is no secret but stands among them.
+    /// The CA of the nodes' certificate. It is public, but Grafana expects it in `secureJsonData`.
     pub(crate) fn authority(&self) -> Option<&str> {
         self.ca.as_ref()?.0.as_deref()
     }
@@ -105,7 +105,7 @@ impl Datasource {
         secrets.chain(authority).collect()
     }
 
-    /// Says how it shows its token, in the form in which Grafana takes data sources on every way.
+    /// Adds the basic auth fields, which are the same for all three ways of provisioning.
     pub(crate) fn authenticate(&self, datasource: &mut Value) {
         if self.has_basic_auth() {
             datasource["basicAuth"] = json!(true);
@@ -137,13 +137,13 @@ struct SecretField {
     value: String,
 }
 
-/// The uid of a data source where nothing is written: the same for the same cluster and tenant, for ever.
+/// The default uid of a data source. It must never change, because dashboards refer to it.
 pub fn uid(namespace: &str, cluster: &str, tenant: Option<&str>) -> String {
     let text = format!("{namespace}/{cluster}/{}", tenant.unwrap_or("*"));
     format!("trc-{:032x}", twox_hash::XxHash3_128::oneshot(text.as_bytes()))
 }
 
-/// Every data source that is wanted: one, or one per tenant where tenants are told apart.
+/// The desired data sources: one, or one per tenant in a multi-tenant cluster.
 pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     let wanted = &cluster.spec.grafana.datasource;
     let ca = given.client_ca.as_ref();
@@ -229,7 +229,7 @@ fn with_distinct_names(mut sources: Vec<Datasource>) -> Vec<Datasource> {
     sources
 }
 
-/// The series that Grafana is to ask for on the way from a span to its metrics.
+/// The form of the series in Grafana's trace-to-metrics queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct MetricSeries {
     /// Native histograms only. If this cluster generates no metrics, the external generator usually makes classic ones.
@@ -240,7 +240,7 @@ impl MetricSeries {
     fn of(cluster: &Cluster, tenant: Option<&str>) -> Self {
         let settings = &cluster.settings.span_metrics;
         let tenant = tenant.unwrap_or(settings::listen::SINGLE_TENANT);
-        // Prometheus fetches them as text, which has no native ones.
+        // Scraped metrics use the text format, which has no native histograms.
         let is_sent = !settings.remote_write_of(tenant).is_empty();
         Self {
             is_native: is_sent && settings.of(tenant).histograms == HistogramKind::Native,
@@ -280,7 +280,7 @@ fn json_data(
         "streamingEnabled": {"search": true, "metrics": true},
         "traceQuery": {"timeShiftEnabled": true, "spanStartTimeShift": "30m", "spanEndTimeShift": "30m"},
     });
-    // As labels of logs and profiles are named; those of span metrics are not.
+    // Logs and profiles call this label `service_name`; span metrics call it `service`.
     let service = json!([{"key": "service.name", "value": "service_name"}]);
     if let Some(uid) = &correlations.logs_datasource_uid {
         data["tracesToLogsV2"] = json!({
@@ -319,7 +319,7 @@ fn json_data(
     if let Some(uid) = map.or(correlations.metrics_datasource_uid.as_ref()) {
         data["serviceMap"] = json!({"datasourceUid": uid});
         if series.is_native {
-            // The service graph asks for buckets too, unless it is told.
+            // By default the service graph queries classic buckets.
             data["serviceMap"]["histogramType"] = json!("native");
         }
     }
@@ -392,7 +392,8 @@ fn headers_name(cluster: &Cluster) -> String {
     format!("{}-grafana", cluster.name)
 }
 
-/// Objects for grafana-operator and for the sidecar. Secrets of the sidecar come back by themselves.
+/// Objects for grafana-operator and for the sidecar. Returns the Secrets and ConfigMaps; third-party objects go into
+/// `foreign`.
 pub(super) fn build(
     cluster: &Cluster,
     datasources: &[Datasource],

@@ -24,7 +24,7 @@ pub(crate) fn resource_type(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }
 
-/// Every object that is wanted, services and settings before the pods that need them.
+/// The desired objects in the order of applying: Services and settings before the pods that need them.
 pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::Error> {
     let mut all = Vec::new();
     if let Some(account) = &objects.service_account {

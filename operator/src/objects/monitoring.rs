@@ -20,8 +20,8 @@ fn labelled(cluster: &Cluster, labels: &BTreeMap<String, String>) -> ObjectMeta 
     metadata
 }
 
-/// Has Prometheus speak TLS where nodes do, and show its token, once there is one: it scrapes nothing by an endpoint whose Secret
-/// is missing.
+/// Adds TLS and the bearer token to a scrape endpoint. The token is added only once it is published, because Prometheus
+/// skips an endpoint whose Secret is missing.
 pub(super) fn authorize(endpoint: &mut Value, cluster: &Cluster, given: &ObjectInputs, grant: &str) {
     client_tls::encrypt(endpoint, cluster, given.client_ca.as_ref());
     let secret = names::cluster_token(&cluster.name, grant);
@@ -121,7 +121,7 @@ pub(super) fn build(
 
 /// The page with a section for each alert, where a resource names no other.
 const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/OPERATIONS.md");
-/// A copy of the catalog in the bucket that is older than this is told, and older than so many of its beats.
+/// The catalog checkpoint alerts when it is older than both this age and this many retention intervals.
 const COPY_AGE_MAX: Duration = Duration::from_secs(3_600);
 const COPY_BEATS_MAX: u32 = 3;
 /// A certificate that ends within this time was not renewed when it should have been.

@@ -1,11 +1,10 @@
 //! The pod template of a node: liveness and readiness probes, anti-affinity, security context, volumes.
 //!
-//! **Always holds:** it runs under the restricted pod security standard with a read-only root; liveness asks for
-//! nothing but a living process (never Raft, the ring or the bucket, or an outage of the bucket would restart every
-//! node); readiness is the node's own; stopping is the node's own too: it hands over when it is told to end, after the
-//! Services have forgotten it. User and group are those of the image, or assigned by the platform; the template sets
-//! only the group that may write to the volume, and not even that where the platform gives one (OpenShift refuses any
-//! other). The hash covers everything that needs a restart and nothing else.
+//! **Always holds:** the pod meets the restricted Pod Security Standard, with a read-only root. Liveness checks only
+//! the process, never Raft, the ring or the bucket, or an outage of the bucket would restart every node. The node
+//! decides its readiness, and hands over on SIGTERM, after the Services have dropped its endpoint. User and group come
+//! from the image or the platform; the template sets only `fsGroup`, and not even that if the platform assigns one
+//! (OpenShift rejects any other). The hash covers exactly the parts that need a restart.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,9 +35,9 @@ use crate::names;
 const GROUP: i64 = 10_001;
 /// Time for a node to hand over before it is killed: leadership, requests in flight, the log.
 const GRACE_SECONDS: i64 = 300;
-/// Time for Services and load balancers to forget a pod that is ending.
+/// The preStop delay, in which Services and load balancers drop a terminating pod.
 const FORGET_SECONDS: i64 = 5;
-/// How long a node may take to read its log back: 900 looks, two seconds apart.
+/// Failure threshold of the startup probe, two seconds apart: the time for replaying the log.
 const STARTUP_LOOKS: i32 = 900;
 
 /// The volume with the certificate between nodes.
@@ -72,7 +71,7 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
     let former = earlier.find(|(_, hash, _)| existing == Some(hash));
     let (mut template, hash, ignored) = former.unwrap_or_else(|| overlaid(ours));
     annotate(&mut template, names::POD_HASH, hash.clone());
-    // By this a pod is known that could not start because of the keys it had.
+    // Identifies a pod that crashed with credentials that have since changed.
     if let Some(credentials) = &cluster.credentials_hash {
         annotate(&mut template, names::CREDENTIALS, credentials.clone());
     }
@@ -99,7 +98,7 @@ pub(super) fn config_argument() -> String {
     format!("--config={CONFIG}/{}", config_map::FILE)
 }
 
-/// As it was when only clusters that needed the Secret for receivers of metrics mounted it.
+/// The template of earlier operators, which mounted the remote-write Secret only if it was needed.
 fn without_receivers(mut template: PodTemplateSpec) -> PodTemplateSpec {
     if let Some(spec) = &mut template.spec {
         spec.volumes
@@ -114,7 +113,7 @@ fn without_receivers(mut template: PodTemplateSpec) -> PodTemplateSpec {
     template
 }
 
-/// As it was when the template named the user and group that the image has.
+/// The template of earlier operators, which set `runAsUser` and `runAsGroup`.
 fn with_ids(mut template: PodTemplateSpec) -> PodTemplateSpec {
     let context = template.spec.as_mut().and_then(|spec| spec.security_context.as_mut());
     if let Some(context) = context {
@@ -149,7 +148,7 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
         "tracing.vivace.dev/settings".to_owned(),
         config_map::static_hash(cluster),
     )]);
-    // Keys of S3 are read again while a node runs, those of others when it starts.
+    // Nodes reload S3 credentials at runtime; other stores need a restart.
     if let Some(hash) = &cluster.credentials_hash
         && cluster.spec.storage.r#type != StorageType::S3
     {
@@ -445,7 +444,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
     volumes
 }
 
-/// The authorities of issuers. Nodes start without them, and read them when there are some.
+/// The CA bundles of token issuers. They are optional: nodes start without them and load them later.
 fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let sources = issuers.filter_map(|issuer| {

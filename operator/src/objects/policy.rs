@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, ports};
 use crate::names;
 use crate::objects::endpoint::{StorePods, endpoint};
 
-/// Where pods listen that answer for DNS: behind port 53, OpenShift's have 5353.
+/// Ports of DNS pods; OpenShift's listen on 5353 behind port 53.
 const DNS: [i32; 2] = [53, 5353];
 /// Label of the operator's own pods, as the chart writes it.
 const OPERATOR: (&str, &str) = (names::NAME, "vivace-operator");
@@ -33,8 +33,8 @@ fn selected(pairs: impl IntoIterator<Item = (String, String)>) -> LabelSelector 
     }
 }
 
-/// One node at a time over all zones. With two nodes or fewer there is none: a budget that can never be met would only keep
-/// people from draining machines.
+/// Allows one unavailable node across all zones. Clusters of one or two nodes get no budget, because it could never be
+/// met and would block machine drains.
 pub(super) fn disruption_budget(cluster: &Cluster, given: &ObjectInputs) -> Option<PodDisruptionBudget> {
     let pods: u32 = given.pods.iter().sum();
     (pods > 2).then(|| PodDisruptionBudget {
@@ -42,7 +42,7 @@ pub(super) fn disruption_budget(cluster: &Cluster, given: &ObjectInputs) -> Opti
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(1)),
             selector: Some(selected(names::selector(&cluster.name))),
-            // A pod that is broken may always go; holding it would keep a drain waiting for ever.
+            // An unhealthy pod may always be evicted, or it would block a machine drain for ever.
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
             min_available: None,
         }),
@@ -233,7 +233,7 @@ pub(super) fn certificate_spec(
     })
 }
 
-/// Names that a node's certificate is good for: every pod behind the headless Service.
+/// Subject alternative names of the peer certificate: every pod behind the headless Service.
 pub(crate) fn dns_names(cluster: &Cluster) -> Vec<String> {
     let peers = names::peers(&cluster.name);
     vec![

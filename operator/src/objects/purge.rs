@@ -1,5 +1,5 @@
-//! The Job that empties the bucket's prefix when a cluster is deleted with everything: the node's own image and settings, and
-//! the node's own way to the bucket, with another word on the command line.
+//! The Job that purges the bucket's prefix for `deletionPolicy: DeleteAll`. It runs `vivace purge` with the nodes'
+//! image, settings and credentials.
 //!
 //! The Job has no owner reference: it would be garbage-collected with the resource, which it must outlive for a while.
 
@@ -11,9 +11,8 @@ use super::{ObjectInputs, client_tls, config_map, metadata, pod};
 use crate::cluster::Cluster;
 use crate::names;
 
-/// Times that it is tried before a person is told. It goes on from where it was.
+/// Retries before the deletion is reported as stalled. Each resumes where the last one stopped.
 const TRIES: i32 = 6;
-/// However much there is to delete, it is not more than this.
 const DEADLINE_SECONDS: i64 = 24 * 3_600;
 
 /// The Job. It mounts the nodes' settings, which have to be there.
@@ -85,7 +84,7 @@ fn is_certificate(volume: &str) -> bool {
     [pod::PEER_TLS, pod::ISSUER_CA, client_tls::VOLUME, client_tls::CLIENT_CA].contains(&volume)
 }
 
-/// The nodes' settings without an owner, for where they are gone already.
+/// The nodes' ConfigMap without an owner, to recreate it if the garbage collector has deleted it.
 pub fn settings(cluster: &Cluster) -> k8s_openapi::api::core::v1::ConfigMap {
     let mut map = config_map::build(cluster, &ObjectInputs::default());
     map.metadata.owner_references = None;

@@ -1,8 +1,7 @@
 //! Reads and summarizes the Secrets with the nodes' certificates.
 //!
-//! Owns [`CertificateSecrets`]. **Always holds:** the times of certificates that the operator made stand in annotations, so that
-//! none of those has to be parsed. Not here: when one is renewed ([`crate::plan::certificates`]), making one
-//! ([`crate::apply::ca`]).
+//! **Always holds:** certificates issued by the operator have their validity in annotations, so they are never parsed.
+//! Not here: when to renew ([`crate::plan::certificates`]), issuing ([`crate::apply::ca`]).
 
 use crds::cluster::security::TlsMode;
 use jiff::Timestamp;
@@ -22,9 +21,9 @@ use crate::x509::{is_ca_due, not_after};
 
 pub(crate) const NOT_BEFORE: &str = "tracing.vivace.dev/not-before";
 pub(crate) const NOT_AFTER: &str = "tracing.vivace.dev/not-after";
-/// Hash of the CA that signed it.
+/// Annotation with the hash of the issuing CA.
 pub(crate) const SIGNED_BY: &str = "tracing.vivace.dev/signed-by";
-/// Value of the annotation that asked for the CA.
+/// Annotation with the `renew-ca` value for which this CA was created.
 pub(crate) const RENEWED_FOR: &str = "tracing.vivace.dev/renewed-for";
 
 /// The Secrets as they were read.
@@ -38,7 +37,7 @@ pub struct CertificateSecrets {
 
 impl std::fmt::Debug for CertificateSecrets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Keys are in them.
+        // Never print the private keys.
         f.debug_struct("CertificateSecrets")
             .field("has_ca", &self.ca.is_some())
             .field("has_leaf", &self.leaf.is_some())
@@ -51,18 +50,18 @@ impl std::fmt::Debug for CertificateSecrets {
 pub struct CertificateState {
     pub ca_not_after: Option<Timestamp>,
     pub leaf_not_after: Option<Timestamp>,
-    /// The CA is past 80 % of its time, or a person asked for a new one.
+    /// The CA has passed 80 % of its lifetime, or the user requested a rotation.
     pub is_ca_due: bool,
     /// The previous CA is still trusted.
     pub has_previous: bool,
-    /// The nodes' certificate is of the present CA.
+    /// The current CA issued the nodes' certificate.
     pub is_leaf_of_current: bool,
     /// Hashes of the trust bundle and of the leaf certificate, in the form that nodes report.
     pub bundle_hash: String,
     pub leaf_hash: String,
 }
 
-/// Reads both Secrets, as far as the cluster has them.
+/// Reads the Secrets that the TLS mode uses.
 pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<CertificateSecrets, ObserveError> {
     if !cluster.has_certificates() {
         return Ok(CertificateSecrets::default());
@@ -80,7 +79,7 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<CertificateSe
     })
 }
 
-/// A Secret of this cluster; an error where the one of that name has another owner.
+/// Reads a Secret that the operator writes. Errors: it exists and has another owner.
 pub(super) async fn own(api: &Api<Secret>, cluster: Locator<'_>, name: &str) -> Result<Option<Secret>, ObserveError> {
     match api.get_opt(name).await? {
         Some(secret) if !Owner::from(cluster).owns(&secret.metadata) => {
@@ -137,7 +136,7 @@ pub(crate) fn text(secret: &Secret, key: &str) -> Option<String> {
     String::from_utf8(bytes.0.clone()).ok().filter(|text| !text.is_empty())
 }
 
-/// To the second, as certificates and statuses say it.
+/// Reads a timestamp annotation, truncated to seconds as in certificates and statuses.
 pub(crate) fn time(secret: &Secret, annotation: &str) -> Option<Timestamp> {
     let at: Timestamp = secret.annotations().get(annotation)?.parse().ok()?;
     Timestamp::from_second(at.as_second()).ok()

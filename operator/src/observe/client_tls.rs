@@ -1,7 +1,6 @@
 //! Reads and summarizes the Secrets for client-facing TLS.
 //!
-//! Owns [`ClientTlsSecrets`]. Not here: when something in them is renewed ([`crate::plan::client_certificates`]), making it
-//! ([`crate::apply::client_ca`]).
+//! Not here: when to renew ([`crate::plan::client_certificates`]), issuing ([`crate::apply::client_ca`]).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -20,7 +19,7 @@ use crate::observe::ObserveError;
 use crate::observe::certificates::{NOT_AFTER, NOT_BEFORE, bundle, own, text, time};
 use crate::x509::{EARLY, Validity, not_after};
 
-/// Names that a certificate is for, with commas between them.
+/// Annotation with the certificate's subject alternative names, comma-separated.
 pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
 
 /// The observed Secrets; empty if clients use plaintext.
@@ -34,13 +33,13 @@ pub struct ClientTlsSecrets {
     service_ca: Option<String>,
     /// Whether the nodes' settings name the certificate already.
     is_in_settings: bool,
-    /// Where the nodes' settings say that the authorities of clients are.
+    /// The client CA file in the nodes' current settings.
     pub client_ca_file: Option<PathBuf>,
 }
 
 impl fmt::Debug for ClientTlsSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Keys are in them.
+        // Never print the private keys.
         f.debug_struct("ClientTlsSecrets")
             .field("has_ca", &self.ca.is_some())
             .field("has_certificate", &self.certificate.is_some())
@@ -55,7 +54,7 @@ pub struct ClientTlsState {
     pub is_in_settings: bool,
     /// Whether there is a certificate with its key.
     pub has_certificate: bool,
-    /// PEM of the CA, where clients have to be given it.
+    /// PEM of the CA; `None` if it is publicly trusted.
     pub ca: Option<String>,
     pub ca_not_after: Option<Timestamp>,
     pub not_after: Option<Timestamp>,
@@ -78,7 +77,7 @@ pub struct ClientCertificates {
     pub certificate: Option<ClientCertificate>,
 }
 
-/// Reads the Secrets, as far as the cluster has them.
+/// Reads the Secrets that the client TLS mode uses.
 pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecrets, ObserveError> {
     let mode = cluster.spec.client_tls.mode;
     if mode == ClientTlsMode::Disabled {
@@ -123,7 +122,7 @@ impl ClientTlsSecrets {
     /// The certificates that the operator has issued.
     pub fn certificates(&self) -> ClientCertificates {
         let validity = |secret: &Secret| {
-            // When it was made.
+            // The time of issue, without the backdating.
             let begin = time(secret, NOT_BEFORE)? + EARLY;
             let end = time(secret, NOT_AFTER)?;
             Some(Validity { begin, end })

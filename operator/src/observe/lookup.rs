@@ -1,9 +1,8 @@
 //! Reads the objects that a cluster depends on: tenants, Secrets, other clusters.
 //!
-//! **Always holds:** a list that is not allowed for all namespaces is asked for in the resource's own; any other
-//! failure ends the run, because a failed read does not prove absence. Contents of Secrets leave here as hashes, go
-//! into the client that speaks with nodes, or are copied into the Secret that nodes show to receivers of metrics, and
-//! go nowhere else.
+//! **Always holds:** a list that is forbidden for all namespaces falls back to the resource's own; any other failure
+//! ends the run, because a failed read does not prove absence. Secret contents leave this module only as hashes, or as
+//! copies for the Secret with the remote-write credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,7 +94,7 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     Ok(lookups)
 }
 
-/// ConfigMaps with authorities of clients and issuers that are not there, or have no certificates.
+/// The referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
 async fn missing_authorities(
     client: &Client,
     namespace: &str,
@@ -116,7 +115,7 @@ async fn missing_authorities(
     Ok(missing)
 }
 
-/// Whether nodes would take this file.
+/// Whether nodes would accept this PEM file as trust roots.
 fn has_authorities(pem: &str) -> bool {
     let mut roots = RootCertStore::empty();
     let mut certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
@@ -168,7 +167,7 @@ pub async fn tenants_of(client: &Client, cluster: &str, namespace: &str) -> Resu
 }
 
 fn hash(data: &BTreeMap<String, ByteString>) -> String {
-    // Lengths stand between the parts, so that no two Secrets read the same.
+    // Length prefixes keep different Secrets from producing the same bytes.
     let parts = data.iter().flat_map(|(key, value)| {
         let lengths = [key.len(), value.0.len()].map(|length| u64::try_from(length).unwrap_or(u64::MAX).to_be_bytes());
         [lengths.concat(), key.clone().into_bytes(), value.0.clone()]

@@ -1,6 +1,6 @@
 //! Polls the nodes of a cluster for their status, with retries.
 //!
-//! Owns [`Nodes`]. **Always holds:** a node that does not answer, asked again, is not in the result.
+//! **Always holds:** a node that does not answer after retries is absent from the result.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::names;
 use crate::objects::client_tls::{ClientCa, Hosts};
 use crate::observe::state::{Observed, ObservedPod};
 
-/// Whichever way this cluster's nodes are spoken with.
+/// The admin client for a cluster's nodes.
 #[derive(Debug, Clone)]
 pub enum Nodes {
     Http(HttpAdmin),
@@ -48,7 +48,6 @@ impl Nodes {
     }
 }
 
-/// Where a pod's node is reached.
 pub fn address(cluster: Locator<'_>, pod: &str, ip: &str) -> NodeAddress {
     NodeAddress {
         pod: pod.to_owned(),

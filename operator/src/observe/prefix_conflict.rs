@@ -1,14 +1,14 @@
-//! Whether two clusters would live under one prefix. Pure.
+//! Detects clusters whose bucket prefixes overlap. Pure.
 //!
-//! The bucket's `owner.json` tells apart clusters that cannot see each other; this tells of two in one Kubernetes before any
-//! of them has written anything.
+//! The bucket's `owner.json` protects clusters that cannot see each other; this check finds two in one Kubernetes
+//! cluster before either has written anything.
 
 use crds::TracingCluster;
 use crds::cluster::storage::StorageType;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
-/// Where a cluster's blocks lie: type, host, bucket and prefix. None for a folder of its own volume.
+/// A cluster's bucket (with type and host) and prefix; `None` for filesystem storage.
 fn place(cluster: &TracingCluster) -> Option<(String, String)> {
     let storage = &cluster.spec.storage;
     let bucket = match storage.r#type {
@@ -33,11 +33,11 @@ fn place(cluster: &TracingCluster) -> Option<(String, String)> {
         .clone()
         .filter(|prefix| !prefix.is_empty())
         .unwrap_or(own);
-    // A prefix around another one holds its blocks too.
+    // With the trailing slash, nested prefixes overlap and siblings do not.
     Some((bucket, format!("{}/", prefix.trim_matches('/'))))
 }
 
-/// The older of two counts; one that has made its ring counts before one that has not.
+/// The lower rank wins a conflict: a bootstrapped cluster first, then the older one.
 pub(crate) fn rank(cluster: &TracingCluster) -> (bool, Timestamp, String, String) {
     let has_begun = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
     let created = cluster.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
@@ -49,7 +49,7 @@ pub(crate) fn rank(cluster: &TracingCluster) -> (bool, Timestamp, String, String
     )
 }
 
-/// The cluster that was there first, as namespace and name.
+/// `namespace/name` of the cluster that has precedence on an overlapping prefix.
 pub fn conflicting_cluster(cluster: &TracingCluster, others: &[TracingCluster]) -> Option<String> {
     let (bucket, prefix) = place(cluster)?;
     let is_in_the_way = |other: &&TracingCluster| {

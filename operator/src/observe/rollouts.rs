@@ -45,7 +45,7 @@ const MESSAGE_BYTES_MAX: usize = 800;
 /// A resource with `spec.rollouts.workloads`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subscriber {
-    /// Of the TracingCluster or TracingTenant.
+    /// Uid of the TracingCluster or TracingTenant.
     pub uid: String,
     /// Namespace, and name or `*`.
     pub workloads: Vec<(String, String)>,
@@ -89,7 +89,7 @@ pub async fn read(
     subscribers
 }
 
-/// With the rollouts of their statuses.
+/// The resources that name workloads, each with the rollouts from its status.
 fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &Observed) -> Vec<Subscriber> {
     let token = |namespace: &str, secret: String| {
         let ledger = &observed.token_secrets.as_ref()?.ledger;

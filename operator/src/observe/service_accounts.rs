@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::cluster::Cluster;
 use crate::cluster::tenants::Candidate;
 
-/// Where OpenID Connect has issuers describe themselves, and where Kubernetes has its keys.
+/// Paths of the OIDC discovery document and of the API server's JSON Web Key Set.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 const KEYS: &str = "/openid/v1/jwks";
 
@@ -24,7 +24,7 @@ pub struct ServiceAccountIssuer {
     pub keys: String,
 }
 
-/// Whether any ServiceAccount is let in, so that nodes need the API server's keys.
+/// Whether any grant admits a ServiceAccount, so that nodes need the API server's keys.
 pub fn are_keys_needed(cluster: &Cluster, candidates: &[Candidate]) -> bool {
     let grants = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
     let mut proofs = grants.filter_map(|grant| grant.jwt.as_ref());
@@ -39,7 +39,7 @@ struct Discovery {
     issuer: String,
 }
 
-/// Reads issuer and keys; none where this may not be read, or the API server signs no such tokens.
+/// Reads the issuer and its keys; `None` if that is forbidden or the API server has no such issuer.
 pub(super) async fn read(client: &Client) -> Result<Option<ServiceAccountIssuer>, kube::Error> {
     let get = async |path: &str| {
         let request = Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)?;

@@ -27,28 +27,27 @@ use crate::observe::tokens::TokenSecrets;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SavedState {
     pub cluster_id: Option<String>,
-    /// The ring has been made, and its id seen. The one thing that tells nodes
-    /// that have not been made yet from nodes that have not been seen for a while.
+    /// The ring has been formed and its id observed. Only this distinguishes nodes that never existed from nodes that
+    /// are unreachable.
     pub bootstrapped: bool,
     pub shards: Option<u32>,
-    /// Pods each group shall have. Changes only under an operation.
+    /// Desired pod count of each group. Changes only under an operation.
     pub groups: BTreeMap<String, u32>,
-    /// The lock.
+    /// The running operation, which is the lock on disruptions.
     pub operation: Operation,
-    /// Ids that are gone for good.
+    /// Ids of permanently removed members.
     pub retired: Vec<RaftId>,
     /// Since when a pod has been seen without its volume.
     pub lost_since: BTreeMap<String, Timestamp>,
-    /// Value of the restart annotation that pods shall carry.
+    /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// Version whose formats are switched on.
     pub finalized_version: Option<String>,
-    /// How many nodes the load asked for; none where the operator never decided that.
+    /// The autoscaler's state; `None` if the operator never autoscaled this cluster.
     pub autoscaling: Option<AutoscalingStatus>,
 }
 
-/// Ids of retired members that are kept; the oldest go first. An id is a log index and grows, so that an old one that is
-/// forgotten here is still never given out again.
+/// Most retired ids in the status; the oldest are dropped. Ids only grow, so a dropped one is never reused.
 const RETIRED_MAX: usize = 500;
 
 impl SavedState {
@@ -115,7 +114,7 @@ impl SavedState {
         };
     }
 
-    /// Gives the lock back.
+    /// Releases the lock.
     pub(crate) fn end(&mut self) {
         self.operation = Operation::default();
     }
@@ -129,7 +128,7 @@ impl SavedState {
     }
 }
 
-/// Everything that was seen of one cluster.
+/// The observed state of one cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     pub now: Timestamp,
@@ -142,7 +141,7 @@ pub struct Observed {
     pub claims: BTreeMap<String, ObservedClaim>,
     /// The status of each node that answered, by pod.
     pub nodes: BTreeMap<String, NodeStatus>,
-    /// Whether the storage class of the volumes lets them grow; none where that could not be found out.
+    /// Whether the storage class allows volume expansion; `None` if unknown.
     pub expandable: Option<bool>,
     pub certificates: CertificateState,
     pub certificate_secrets: CertificateSecrets,
@@ -150,7 +149,7 @@ pub struct Observed {
     pub client_tls_secrets: Box<ClientTlsSecrets>,
     /// None where the cluster has no access control.
     pub token_secrets: Option<TokenSecrets>,
-    /// None where no ServiceAccounts are let in, and where it cannot be read.
+    /// `None` if no grant admits ServiceAccounts, or the issuer cannot be read.
     pub service_accounts: Option<ServiceAccountIssuer>,
     /// Inputs of validation.
     pub lookups: Lookups,
@@ -163,17 +162,16 @@ pub struct Observed {
 /// Facts about a cluster's environment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExternalState {
-    /// Kinds that not every Kubernetes serves.
+    /// The optional third-party kinds that are served.
     pub served: DiscoveredKinds,
     /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
     pub has_sidecar_label: bool,
     /// The object store's own pods, as far as known.
     pub store: StorePods,
-    /// Ports of receivers of metrics and of issuers, with their pods as far as known.
+    /// Ports of remote-write receivers and token issuers, with their pods if known.
     pub receivers: Vec<(i32, StorePods)>,
 }
 
-/// A StatefulSet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedSet {
     pub uid: String,
@@ -184,17 +182,16 @@ pub struct ObservedSet {
     /// Hash of its pod template.
     pub pod_hash: Option<String>,
     pub is_terminating: bool,
-    /// Why Kubernetes does not make a pod of it, where one is missing.
+    /// The latest `FailedCreate` event, if a pod is missing.
     pub refusal: Option<String>,
 }
 
-/// A pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedPod {
     pub uid: String,
     /// Hash of the template it was made from.
     pub hash: Option<String>,
-    /// Hash of the store's keys that there were when it was made.
+    /// Hash of the object store's credentials when the pod was created.
     pub credentials: Option<String>,
     /// Restart annotation that it carries.
     pub restarted_at: Option<String>,
@@ -203,34 +200,33 @@ pub struct ObservedPod {
     pub is_terminating: bool,
     /// The pod is unschedulable because of its volume, or has no volume.
     pub is_volume_lost: bool,
-    /// A person marked it with the annotation "retire".
+    /// The pod has the annotation `retire`.
     pub is_retire_wanted: bool,
     pub ip: Option<String>,
-    /// Whether it was made to speak TLS with clients.
+    /// The pod mounts the certificate for client TLS.
     pub has_client_tls: bool,
     /// The container's last termination message after a failure, or why it cannot start.
     pub last_words: Option<String>,
 }
 
-/// A volume claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedClaim {
     pub uid: String,
-    /// Version of the object that was seen.
+    /// The claim's resource version.
     pub version: String,
     pub made_at: Option<Timestamp>,
     pub requested_bytes: u64,
     pub capacity_bytes: Option<u64>,
-    /// Whether it has got a volume, whatever has become of that.
+    /// The claim was bound, even if its volume is lost now.
     pub has_volume: bool,
-    /// Why it has got none.
+    /// Why the claim is unbound.
     pub pending: Option<Pending>,
     /// The volume behind it is gone.
     pub is_lost: bool,
     /// The volume has grown; its file system grows when the pod restarts.
     pub is_resize_pending: bool,
     pub is_terminating: bool,
-    /// Id of the node that was on it, when that node was removed.
+    /// The id of the removed node that used this claim.
     pub retired: Option<String>,
     pub retired_at: Option<Timestamp>,
 }
@@ -256,13 +252,13 @@ impl ObservedClaim {
 }
 
 impl Observed {
-    /// Bytes of the smallest volume that a node lives on; none where there is no volume.
+    /// Capacity of the smallest volume in use, if any.
     pub fn smallest_volume(&self) -> Option<u64> {
         let used = self.claims.values().filter(|claim| claim.retired.is_none());
         used.filter_map(ObservedClaim::room).min()
     }
 
-    /// Whether any pod has an address. The watch of pods tells when the first one gets it.
+    /// Whether any pod has an IP. The pod watch reports when the first one gets it.
     pub fn has_nodes_to_ask(&self) -> bool {
         self.pods.values().any(|pod| pod.ip.is_some())
     }
@@ -279,7 +275,7 @@ impl Observed {
         (self.client_tls.has_certificate && is_everywhere).then(|| ClientCa(self.client_tls.ca.clone()))
     }
 
-    /// Tenants that have spans, as the nodes say.
+    /// The tenants that have spans, according to the nodes.
     pub fn stored_tenants(&self) -> StoredTenants {
         // In a ring only the leader names the tenants of all blocks; a single node has no ring.
         let knows_blocks = |node: &NodeStatus| node.view.as_ref().is_none_or(|view| view.has_quorum);
@@ -304,14 +300,14 @@ impl Observed {
     }
 }
 
-/// Time since then; nothing for a time in the future, which a clock that was put back makes.
+/// The elapsed time; zero for a future timestamp, which a clock that was set back causes.
 fn age(now: Timestamp, since: Option<&Time>) -> Duration {
     since.map_or(Duration::ZERO, |since| {
         Duration::try_from(now.duration_since(since.0)).unwrap_or_default()
     })
 }
 
-/// Whether every node can read settings with a section `access`; one that is not seen could not.
+/// Whether every node can parse the settings section `access`. An unreachable node counts as too old.
 pub fn is_understood(observed: &Observed) -> bool {
     let mut pods = observed.pods.keys();
     pods.all(|pod| {
@@ -320,8 +316,8 @@ pub fn is_understood(observed: &Observed) -> bool {
     })
 }
 
-/// Whether nodes cannot be told yet to speak TLS with clients: without a certificate, or of a version that does not know the
-/// setting, they could not start again. The nodes of a new cluster wait for their certificate.
+/// Whether client TLS must be deferred: nodes could not restart without a certificate, or with a version that does not
+/// know the setting. The pods of a new cluster wait for their certificate instead.
 pub fn is_too_early(observed: &Observed) -> bool {
     let state = &observed.client_tls;
     let can_follow = state.has_certificate && is_understood(observed);

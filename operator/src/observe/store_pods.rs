@@ -1,8 +1,8 @@
-//! On which ports the pods of the object store listen, and those of receivers of metrics and of issuers, where they run in this
-//! Kubernetes.
+//! Resolves in-cluster Services to their pods' ports, for the egress rules to the object store, remote-write receivers
+//! and token issuers.
 //!
 //! A NetworkPolicy matches the destination pod's port, not the Service's. MinIO listens on 9000 behind a Service that
-//! has 80. Only [`look`] does I/O.
+//! has 80.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use kube::api::{Api, ListParams};
 use crate::cluster::Cluster;
 use crate::objects::endpoint::{Endpoint, StorePods, endpoint};
 
-/// The Service that a host may be, as name and namespace, and whether it can be nothing else.
+/// The name and namespace of the Service that a host may refer to, and whether that is certain.
 fn service_of(host: &str, namespace: &str) -> Option<(String, String, bool)> {
     if host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok() {
         return None;
@@ -55,7 +55,7 @@ fn ports_of(service: &Service, slices: &[EndpointSlice], port: i32) -> BTreeSet<
     }
 }
 
-/// Looks at the Service of the store, where it has one here.
+/// The pods behind the object store's endpoint, if it is a Service in this Kubernetes cluster.
 pub(crate) async fn look(client: &Client, cluster: &Cluster) -> Result<StorePods, kube::Error> {
     let has_policy = cluster.spec.exposure.network_policy.enabled;
     match endpoint(cluster).filter(|_| has_policy) {

@@ -1,4 +1,4 @@
-//! The Secrets with tokens, and the ledger in which the operator remembers them.
+//! Reads the token Secrets and the ledger.
 //!
 //! Owns [`TokenSecrets`]. Not here: planning changes ([`crate::plan::access`]), writing them
 //! ([`crate::apply::tokens`]).
@@ -21,7 +21,7 @@ use crate::token::Token;
 
 /// Key of the ledger in its Secret.
 pub(crate) const LEDGER: &str = "tokens.json";
-/// Secrets that are read at once.
+/// Concurrent reads of Secrets.
 const CALLS_MAX: usize = 8;
 
 /// The observed ledger and token Secrets of a cluster.
@@ -30,7 +30,7 @@ pub struct TokenSecrets {
     pub ledger: Ledger,
     /// The Secret with the ledger.
     pub stored: Option<Secret>,
-    /// Secrets in the places of the grants, by namespace and name.
+    /// The grants' Secrets, by `namespace/name`.
     pub secrets: BTreeMap<String, Secret>,
     /// Whether the nodes' settings have a section `access` already.
     pub is_in_settings: bool,
@@ -146,7 +146,7 @@ fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
 }
 
 impl TokenSecrets {
-    /// The token with which the operator asks single nodes.
+    /// The operator's own token, for polling a standalone node.
     pub fn of_operator(&self, cluster: Locator<'_>) -> Option<Token> {
         let place = format!("{}/{}", cluster.namespace, names::cluster_token(cluster.name, OPERATOR));
         self.ledger.usable(&place).cloned()

@@ -25,7 +25,7 @@ pub(super) struct Workload {
     pub(super) sets: BTreeMap<String, ObservedSet>,
     pub(super) pods: BTreeMap<String, ObservedPod>,
     pub(super) claims: BTreeMap<String, ObservedClaim>,
-    /// Whether the storage class of the volumes lets them grow; none where that could not be found out, or was not asked.
+    /// Whether the storage class allows volume expansion; `None` if unknown or not needed.
     pub(super) expandable: Option<bool>,
 }
 
@@ -77,8 +77,8 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
     })
 }
 
-/// Whether the class of a volume lets it grow; `None` where that is not to be seen. The claim has it also where the resource
-/// names none.
+/// Whether a claim's storage class allows expansion; `None` if it cannot be read. The claim names its class even if the
+/// spec does not.
 async fn expandable(client: &Client, claim: &PersistentVolumeClaim) -> Option<bool> {
     let name = claim.spec.as_ref()?.storage_class_name.as_deref()?;
     let class = Api::<StorageClass>::all(client.clone()).get_opt(name).await.ok()??;
@@ -242,7 +242,7 @@ fn termination_message(pod: &Pod) -> Option<String> {
         .or_else(|| (!ours.ready).then(|| ended(&ours.last_state)).flatten())
 }
 
-/// The beginning of a text that others wrote.
+/// Bounds a foreign message for the status.
 fn cut(text: &str) -> String {
     text.chars().take(400).collect()
 }

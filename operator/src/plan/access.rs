@@ -1,8 +1,8 @@
-//! Plans a cluster's access control in one run: the nodes' settings, the ledger of tokens, and the Secrets that show
-//! them. Pure; random tokens are handed in.
+//! Plans a cluster's access control: the nodes' settings, the token ledger, and the Secrets that publish tokens. Pure;
+//! random tokens are passed in.
 //!
-//! Owns [`plan`]. The rules for one token are in [`super::tokens`]. **Always holds:** a Secret shows a new token only after every
-//! node takes it; objects name only Secrets that show a token already.
+//! The life of one token is in [`crate::ledger`]. **Always holds:** a Secret publishes a new token only after every
+//! node accepts it; objects refer only to Secrets that already hold a token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,15 +25,15 @@ use crate::token::Token;
 pub struct AccessState {
     /// Whether the nodes' settings include access control; false while any node is too old to parse it.
     pub is_told: bool,
-    /// Nodes that have the policy in force.
+    /// Nodes that enforce the current policy.
     pub have: usize,
-    /// Nodes that there are.
+    /// Desired number of nodes.
     pub of: usize,
-    /// Secrets that show a token that nodes take.
+    /// Secrets whose token the nodes accept.
     pub issued: BTreeSet<String>,
-    /// Secrets with something wrong.
+    /// By `namespace/name` of the Secret.
     pub troubles: BTreeMap<String, TokenProblem>,
-    /// Secrets that wait for the nodes.
+    /// Secrets whose new token is not accepted by every node yet.
     pub waiting: usize,
     /// Configured JWT grants that cannot work.
     pub jwt: jwt::AccessProblems,
@@ -42,11 +42,12 @@ pub struct AccessState {
 /// The planned changes to access control.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessPlan {
-    /// For the nodes' settings; none without access control, and while a node could not read it.
+    /// The `access` section of the nodes' settings; `None` without access control, or while a node is too old to parse
+    /// it.
     pub settings: Option<AccessSettings>,
-    /// Tokens that Secrets show already, by the place of these.
+    /// Published tokens, by `namespace/name` of their Secrets.
     pub tokens: BTreeMap<String, Token>,
-    /// How things are before anything is written.
+    /// The state before this plan is applied.
     pub state: AccessState,
     /// The Secrets to write; `None` if no tokens are required.
     pub writes: Option<TokenWrites>,
@@ -56,9 +57,9 @@ pub struct AccessPlan {
 #[derive(Clone, Default, PartialEq)]
 pub struct TokenWrites {
     pub ledger: Ledger,
-    /// By place.
+    /// By `namespace/name`.
     pub secrets: BTreeMap<String, Secret>,
-    /// Whether the Secrets show new tokens, which the ledger notes once that is done.
+    /// Every node has the policy, so the Secrets carry the new tokens. The ledger records each after its write.
     pub is_in_force: bool,
 }
 
@@ -141,8 +142,8 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     }
 }
 
-/// Whether nodes have had a policy, which a deleted ConfigMap must not take from them: a token that the operator makes is handed
-/// out only after every node takes it.
+/// Whether the nodes enforced a policy before, which a deleted ConfigMap must not disable. A published operator token
+/// proves it, because tokens are published only after every node accepts them.
 fn had_policy(cluster: &Cluster, read: &TokenSecrets, found: &BTreeMap<String, ExistingSecret>) -> bool {
     let secret = names::cluster_token(&cluster.name, OPERATOR);
     let place = format!("{}/{secret}", cluster.namespace);
@@ -154,7 +155,7 @@ fn had_policy(cluster: &Cluster, read: &TokenSecrets, found: &BTreeMap<String, E
 }
 
 impl AccessState {
-    /// Counts by the ledger which Secrets show their token and which wait.
+    /// Recomputes `issued` and `waiting` from the ledger.
     pub(crate) fn count(&mut self, ledger: &Ledger) {
         let sound = ledger.places().filter(|place| !self.troubles.contains_key(*place));
         let (issued, waiting): (Vec<&String>, Vec<&String>) = sound.partition(|place| ledger.is_settled(place));
@@ -163,7 +164,7 @@ impl AccessState {
     }
 }
 
-/// Nodes that have a policy in force, of how many.
+/// The number of nodes that enforce `policy`, and the desired number of nodes.
 fn in_force(policy: &AccessSettings, observed: &Observed) -> (usize, usize) {
     let wanted = AccessView::Policy(policy.hash());
     let have = observed.nodes.values().filter(|node| node.access == wanted).count();

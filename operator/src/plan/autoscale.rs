@@ -1,10 +1,10 @@
 //! Autoscaling in mode Operator: the number of nodes for the current load. Pure.
 //!
-//! The wish stands in the status and never in the spec. **Always holds:** nothing is decided while an operation runs, while
-//! fewer than four fifths of the nodes have fresh numbers, or within a cooldown; up only if the load asked for it all
-//! through the window (refused spans count at once), down one step and only if it asked for less all through a longer
-//! window and the load on the rest would stay clearly below the target. Equal recommendations are kept as one, so that a
-//! quiet cluster's status does not change.
+//! The recommendation is stored in the status, never in the spec. **Always holds:** nothing is decided while an
+//! operation runs, while fewer than 80 % of the nodes report fresh signals, or within a cooldown. A scale-up needs a
+//! higher recommendation throughout its stabilization window (rejected spans count at once). A scale-down goes one
+//! step, and needs a lower recommendation throughout a longer window and a projected load clearly below the target.
+//! Equal recommendations are merged, so that a quiet cluster's status does not change.
 
 use crds::Period;
 use crds::cluster::autoscaling::{AutoscalingMode, Targets};
@@ -15,13 +15,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 
-/// Numbers older than this do not count.
+/// Older load signals are ignored.
 const FRESH_SECONDS: u64 = 45;
-/// Per cent above and below the target that count as on target.
+/// Tolerance around the target, in percent.
 const DEAD_BAND: u64 = 10;
-/// Per cent of the target that the load may reach on the nodes that are left.
+/// Highest projected load of the remaining nodes after a scale-down, in percent of the target.
 const PROJECTED_MAX: u64 = 80;
-/// Recommendations that are kept.
+/// Most recommendations in the status.
 const KEPT_MAX: usize = 64;
 
 /// One signal: name, load per node, target.
@@ -164,7 +164,7 @@ fn longest(a: &Period, b: &Period) -> SignedDuration {
     length(a).max(length(b))
 }
 
-/// Nodes that a signal asks for.
+/// The node count that brings one signal to its target.
 fn asked(nodes: u64, load: u64, target: u64) -> u64 {
     let target = target.max(1);
     let is_near = load * 100 <= target * (100 + DEAD_BAND) && load * 100 >= target * (100 - DEAD_BAND);
@@ -175,7 +175,7 @@ fn asked(nodes: u64, load: u64, target: u64) -> u64 {
     }
 }
 
-/// The load of one node by signal, whether spans are refused, and how many nodes said so.
+/// The mean load per node for each signal, whether any node rejects spans, and the number of nodes with fresh signals.
 fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
     let fresh: Vec<_> = observed
         .nodes

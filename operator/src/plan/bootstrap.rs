@@ -1,9 +1,9 @@
 //! Cluster bootstrap: adopts existing objects and records the id of the cluster that the nodes have formed.
 //!
-//! The nodes make the ring themselves. Settings name one of them as the founder ([`super::founder`]); whether it may
-//! found is decided by the bucket, where `owner.json` is written only while there is none
-//! (`server::node::storage::prefix_owner`). So nothing here can make a second ring (split brain): a node that comes up
-//! empty where a cluster lives asks to join it. The operator only saves the cluster's id and reports missing parts.
+//! The nodes form the ring themselves. The settings name one as the founder ([`super::founder`]), which may found the
+//! ring only if it can create `owner.json` in the bucket (`server::node::storage::prefix_owner`). So the operator
+//! cannot cause a split brain: an empty node that finds an owner asks to join. The operator only saves the cluster's id
+//! and reports missing parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use crate::admin::NodeStatus;
 use crate::names;
 use crate::observe::state::SavedState;
 
-/// How many pods each group shall have in the beginning. Existing pods are adopted, even where the resource asks for
-/// less: nodes go only after a drain.
+/// The initial pod count of each group. Existing pods and claims are adopted even if the spec asks for fewer, because
+/// nodes are removed only after a drain.
 pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
     let cluster = view.cluster;
     let found: BTreeMap<String, u32> = cluster
@@ -44,8 +44,8 @@ pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
         .collect()
 }
 
-/// Bootstrap is due again where the id was never saved (a status that was lost), and where the one node that was a
-/// whole cluster has become one of several and says its ring's id.
+/// Bootstrap is due again if the cluster id is not saved (the status was lost), or if a standalone node has become
+/// clustered and reports its ring's id.
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
     let is_alone_no_more = view.was_alone() && our_nodes(view).next().is_some();
     if view.observed.memory.cluster_id.is_some() && !is_alone_no_more {
@@ -87,7 +87,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     }
 }
 
-/// Some node belongs to a cluster.
+/// Saves the cluster id that the nodes report, unless it contradicts the saved one.
 fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
     match &memory.cluster_id {
         Some(known) if known != id && !view.was_alone() => Next::stall(
@@ -108,15 +108,15 @@ fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
     }
 }
 
-/// Volumes may be lost before there is a ring. While there has been none, nothing was acknowledged, and they are made anew.
+/// Replaces a volume that was lost before the ring was formed. No span can have been acknowledged by then.
 fn volumes_lost_before_ring(view: &ClusterView<'_>, memory: &SavedState) -> Option<Next> {
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
     let pod = slots.find(|pod| replace::is_long_gone(view, pod))?;
     (!memory.bootstrapped && !view.cluster.is_single).then(|| replace::give_up(view, pod))
 }
 
-/// A pod beyond its group in which a member of the ring lives: the StatefulSet was scaled manually, and its node has
-/// joined. The pod is adopted into the group and then removed by a normal scale-down.
+/// A ring member in a pod beyond its group's count: the StatefulSet was scaled manually and the node has joined. The
+/// pod is adopted into the group and then removed by a normal scale-down.
 pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let memory = &view.observed.memory;
     let members = view.ring()?.members.iter();
@@ -131,8 +131,8 @@ pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
         })
 }
 
-/// A claim whose node has left and whose pod is back before it could go: its data is elsewhere, and the node on it is
-/// no member any more and never will be.
+/// A pod that came back on the claim of a removed node before the claim was deleted. Its data is elsewhere, and its
+/// node can never rejoin.
 pub(super) fn stale_claim<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let ring = view.ring()?;
     let retired = &view.observed.memory.retired;

@@ -1,7 +1,6 @@
 //! Plans the creation and renewal of the certificates for TLS between nodes.
 //!
-//! Owns [`CertificateState`], which the two Secrets say ([`crate::observe::certificates`]), [`renewal`] and [`CertificateStep`].
-//! Pure; making keys is in [`crate::apply::ca`].
+//! Pure: [`crate::observe::certificates`] reads the two Secrets, and [`crate::apply::ca`] generates keys.
 
 use crds::cluster::security::TlsMode;
 use jiff::Timestamp;
@@ -10,12 +9,12 @@ use crate::cluster::Cluster;
 use crate::observe::certificates::{CertificateSecrets, bundle, text};
 use crate::x509::is_leaf_due;
 
-/// One step in changing certificates.
+/// One step of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
     /// A new CA; the old one is still trusted and still signs.
     NewCa,
-    /// A certificate of the present CA for the nodes.
+    /// Issue the nodes' certificate from the current CA.
     NewLeaf,
     /// Stop trusting the old CA.
     ForgetPrevious,
@@ -24,7 +23,7 @@ pub enum CertificateStep {
 /// Missing or expiring certificates. Written even during other operations, since nodes reload them without a restart.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CertificateRenewal {
-    /// There is no CA.
+    /// The CA Secret is missing.
     pub makes_ca: bool,
     pub leaf: LeafUpkeep,
 }

@@ -4,7 +4,7 @@
 //! replaced long before its end, and clients have most of a certificate's life to follow:
 //!
 //! ```text
-//! CA due ─► its last certificate ─► new CA, both are believed ─► that certificate due ─► one of the new CA
+//! CA due ─► its last certificate ─► new CA, both trusted ─► that certificate due ─► certificate of the new CA
 //! ```
 //!
 //! Not here: making keys (`apply::client_ca`), the certificates between nodes ([`super::certificates`]).
@@ -24,9 +24,9 @@ use crate::x509::{is_ca_due, is_leaf_due};
 pub enum ClientCertificateStep {
     /// A new CA. The previous one, and those that clients already trust, stay in the trust bundle.
     Ca,
-    /// A certificate of the present CA.
+    /// Issue a server certificate from the current CA.
     Certificate,
-    /// The CA, beside the certificate.
+    /// Update the trust bundle in the certificate's Secret.
     Trust,
 }
 

@@ -1,8 +1,8 @@
 //! The observed state as planning uses it: desired pods, members, and the ring's view.
 //!
-//! Owns [`ClusterView`]. **Always holds:** the ring is taken from a leader that hears a majority and belongs to this cluster, or
-//! there is none; a member is matched with a pod by incarnation where the node answers, so that an empty disk under an old
-//! name is never taken for the old node.
+//! **Always holds:** the ring view comes from a leader of this cluster that has a quorum, or there is none. If a node
+//! answers, its member is matched by incarnation, so that an empty disk under an old pod name is never mistaken for the
+//! old node.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::plan::autoscale;
 /// Hash of the pod template by group.
 pub type Hashes = BTreeMap<String, String>;
 
-/// One pod that there shall be.
+/// One desired pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slot {
     pub pod: String,
@@ -32,7 +32,7 @@ pub struct Slot {
 pub struct ClusterView<'a> {
     pub cluster: &'a Cluster,
     pub observed: &'a Observed,
-    /// Nodes wanted now, over all groups: as the resource says, or as the load asks.
+    /// Desired node count over all groups, from the spec or the autoscaler.
     pub replicas: u32,
     autoscaling: Option<AutoscalingStatus>,
     hashes: &'a Hashes,
@@ -68,7 +68,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Pods there shall be, in the order of groups and ordinals.
+    /// The desired pods, ordered by group and ordinal.
     pub fn slots(&self) -> &[Slot] {
         &self.slots
     }
@@ -77,7 +77,7 @@ impl<'a> ClusterView<'a> {
         self.slots.iter().find(|slot| slot.pod == pod)
     }
 
-    /// The ring, from a leader that hears a majority.
+    /// The ring as its leader sees it; `None` unless a leader with a quorum answered.
     pub fn ring(&self) -> Option<&'a RingView> {
         self.ring
     }
@@ -121,7 +121,8 @@ impl<'a> ClusterView<'a> {
                 .refusal(slot)
                 .or_else(|| super::claims::pending_reason(self, &slot.pod));
         };
-        // A container that ran knows best. Of a pod without a place, the scheduler says only that it waits for its claim.
+        // Prefer the container's own message. For an unbound claim the scheduler reports only that no nodes are
+        // available.
         let last_words = pod.last_words.as_ref();
         last_words
             .filter(|words| !words.contains("nodes are available"))
@@ -130,7 +131,7 @@ impl<'a> ClusterView<'a> {
             .or_else(|| last_words.cloned())
     }
 
-    /// Why the API server did not take a pod, or its claim.
+    /// Why the API server rejected a pod or its claim.
     fn refusal(&self, slot: &Slot) -> Option<String> {
         let set = self.observed.sets.get(&names::set(&self.cluster.name, &slot.group))?;
         let words = set.refusal.clone()?;
@@ -144,19 +145,17 @@ impl<'a> ClusterView<'a> {
         self.observed.nodes.get(pod)
     }
 
-    /// Whether the cluster was one node so far, without a ring, and is to be several: its saved id is the resource's
-    /// (`admin::standalone`).
+    /// Whether a standalone node is being converted into a cluster. Its saved cluster id is then still the resource's
+    /// uid (`admin::standalone`).
     pub fn was_alone(&self) -> bool {
         !self.cluster.is_single && was_alone(self.cluster, self.observed)
     }
 
-    /// A member by id.
     pub fn member(&self, id: RaftId) -> Option<&'a Member> {
         self.ring?.members.iter().find(|member| member.raft_id == id)
     }
 
-    /// The member that lives in a pod now: the one with the incarnation that the node shows, or where the node does not
-    /// answer the youngest that was there.
+    /// The member in a pod: the one with the node's incarnation or, if the node does not answer, the newest one there.
     pub fn member_in(&self, pod: &str) -> Option<&'a Member> {
         let members = self.ring?.members.iter().filter(|member| member.pod == pod);
         match self.node(pod) {
@@ -167,8 +166,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Members whose disk is gone although their pod shall be there: the node answers with another disk. Those that were given
-    /// up already are among them.
+    /// Members whose pod answers with another disk, including members that are already marked as lost.
     pub fn members_without_disk(&self) -> impl Iterator<Item = &'a Member> + '_ {
         let members = self.ring.into_iter().flat_map(|ring| &ring.members);
         members.filter(|member| {
@@ -177,7 +175,7 @@ impl<'a> ClusterView<'a> {
         })
     }
 
-    /// The pod that leads.
+    /// The pod of the ring's leader.
     pub fn leader(&self) -> Option<&'a str> {
         let leader = self.ring?.leader?;
         self.member(leader).map(|member| member.pod.as_str())
@@ -187,25 +185,23 @@ impl<'a> ClusterView<'a> {
         self.ring.is_some_and(|ring| ring.leader == Some(member.raft_id))
     }
 
-    /// Members that vote.
     pub fn voters(&self) -> impl Iterator<Item = &'a Member> + '_ {
         let members = self.ring.into_iter().flat_map(|ring| &ring.members);
         members.filter(|member| member.role == Role::Voter)
     }
 
-    /// Whether a member's disk is where it should be, as far as one can see.
+    /// False only if the member's pod answers with another disk.
     pub fn has_disk(&self, member: &Member) -> bool {
         self.node(&member.pod)
             .is_none_or(|node| node.incarnation == member.incarnation)
     }
 
-    /// Whether a pod is of the template that is wanted now.
+    /// Whether a pod has the desired template; `None` if the pod is missing.
     pub fn is_current(&self, slot: &Slot) -> Option<bool> {
         let wanted = self.hashes.get(&slot.group)?;
         Some(self.pod(&slot.pod)?.hash.as_ref() == Some(wanted))
     }
 
-    /// Whether the pod of a slot has been seen without a volume.
     pub fn is_volume_lost(&self, pod: &str) -> bool {
         self.pod(pod).is_some_and(|pod| pod.is_volume_lost) || self.claim(pod).is_some_and(|claim| claim.is_lost)
     }
@@ -230,7 +226,7 @@ impl<'a> ClusterView<'a> {
         memory
     }
 
-    /// Whether nothing is on its way: every pod is ready and current and every node a member.
+    /// Whether every pod is ready and up to date, and every node is a caught-up member.
     pub(crate) fn is_settled(&self) -> bool {
         self.unsettled().is_none() && self.slots.iter().all(|slot| self.is_current(slot) == Some(true))
     }
@@ -264,7 +260,7 @@ impl<'a> ClusterView<'a> {
 
 /// The view of this cluster's leader with a quorum. If two claim to lead, the later term wins.
 fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
-    // Before an id is remembered there is nothing to compare with.
+    // Until an id is saved, any cluster id is accepted.
     let is_unknown = observed.memory.cluster_id.is_none() || was_alone(cluster, observed);
     let ours = observed
         .nodes

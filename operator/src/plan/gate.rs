@@ -3,10 +3,11 @@
 use super::ClusterView;
 use crate::admin::{Drain, MemberState, StorageProblem, StorageView};
 
-/// Why no node may be disturbed now, or nothing if one may. `except` is the node in question: its own troubles do not count.
+/// Why no node may be disrupted now, or `None` if one may. `except` is the node to be disrupted; its own health is
+/// ignored.
 ///
-/// Closed while there is no quorum, a voter is behind, a shard lacks a copy or is on its way, the bucket cannot be used, or
-/// any other node is not entirely well. Pods that are not members yet hold nothing and do not count.
+/// The gate is closed while there is no quorum, a voter lags, a shard is under-replicated or moving, the bucket is
+/// unusable, or another member is unhealthy. Pods that have not joined hold no data and are ignored.
 pub fn closed(view: &ClusterView<'_>, except: Option<&str>) -> Option<String> {
     // A standalone node restarts once to become clustered; there are no other nodes to protect.
     if view.cluster.is_single || (view.was_alone() && view.ring().is_none()) {

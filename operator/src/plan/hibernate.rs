@@ -5,8 +5,8 @@ use super::{ClusterView, Decision, PlannedAction, RARELY, SOON, SavedState, acti
 use crate::cluster::Cluster;
 use crate::names;
 
-/// Pods that a StatefulSet is applied with. Sets that sleep are not made to grow; the others never shrink by it, see
-/// [`PlannedAction::ShrinkSet`].
+/// The replica count with which a StatefulSet is applied. Applying never scales down (see
+/// [`PlannedAction::ShrinkSet`]), and does not scale up a hibernated cluster.
 pub fn applied_pods(cluster: &Cluster, wanted: u32, seen: Option<u32>) -> u32 {
     let seen = seen.unwrap_or(0);
     if cluster.spec.hibernated {

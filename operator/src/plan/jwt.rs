@@ -1,8 +1,8 @@
 //! Plans the nodes' settings for authentication without operator-issued tokens: ServiceAccount JWTs, OIDC single
 //! sign-on, client certificates. Pure.
 //!
-//! Pods show a token that Kubernetes has signed and made out to this cluster. Nodes never ask the API server: its keys stand beside
-//! their settings.
+//! Pods present a projected token whose audience is this cluster. Nodes never call the API server: its public keys are
+//! in the ConfigMap with their settings.
 //!
 //! **Always holds:** a tenant's invalid spec affects only that tenant: grants that nodes would reject are omitted and
 //! reported in the status, and the rest are applied.
@@ -22,7 +22,7 @@ use crate::names;
 use crate::objects::{issuer_ca_file, service_account_keys};
 use crate::observe::service_accounts::{KUBERNETES, ServiceAccountIssuer};
 
-/// Room for the grants of one tenant and of all together, as JSON. They share one ConfigMap of at most 1 MiB with all
+/// Size limits of one tenant's grants and of all grants, as JSON. They share one ConfigMap of at most 1 MiB with all
 /// token digests.
 const TENANT_BYTES_MAX: usize = 16 << 10;
 const TENANTS_BYTES_MAX: usize = 256 << 10;
@@ -46,7 +46,7 @@ pub enum AccessProblem {
 }
 
 impl AccessProblem {
-    /// For a condition.
+    /// The condition's reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NoKeys => "KeysNotReadable",
@@ -94,7 +94,7 @@ impl fmt::Display for AccessProblem {
 pub struct AccessProblems {
     /// By the name in `auth.access.grants`.
     pub grants: BTreeMap<String, AccessProblem>,
-    /// The first of each TracingTenant, by namespace and name.
+    /// The first problem of each TracingTenant, by `namespace/name`.
     pub tenants: BTreeMap<String, AccessProblem>,
 }
 
@@ -165,11 +165,11 @@ pub(super) fn add(
         let mut own_room = room.min(TENANT_BYTES_MAX);
         for (name, jwt, opens) in named_by(verdict, &tenant.spec.access) {
             let checked = check(&jwt);
-            // No name of an object has an @ in it.
+            // Object names cannot contain `@`, so this name collides with no other grant.
             let grant = Grant {
                 name: settings_name(format!("{}@{name}", place(verdict))),
                 jwt: Some(jwt),
-                // Where there is one tenant, grants name none.
+                // Grants of a single-tenant cluster name no tenant.
                 tenants: is_multitenant.then(|| verdict.tenant_id.clone()).into_iter().collect(),
                 roles: vec![opens],
                 ..Grant::default()
@@ -202,14 +202,14 @@ fn in_settings(issuer: &access::AccessIssuer) -> IssuerSettings {
     }
 }
 
-/// The API server among the nodes' issuers.
+/// The issuer settings for ServiceAccount tokens.
 fn kubernetes(
     cluster: &Cluster,
     written: &[access::AccessIssuer],
     service_accounts: Option<&ServiceAccountIssuer>,
 ) -> Result<IssuerSettings, AccessProblem> {
     let found = service_accounts.ok_or(AccessProblem::NoKeys)?;
-    // Nodes take each issuer once.
+    // Nodes reject an issuer that is listed twice.
     if let Some(same) = written.iter().find(|issuer| issuer.issuer == found.issuer) {
         return Err(AccessProblem::IssuerTwice(same.name.clone()));
     }

@@ -1,14 +1,13 @@
 //! Commands sent to members outside any operation.
 //!
-//! The nodes manage membership and leadership themselves: an empty node asks to be let in, the ring's leader lets it
-//! follow, gives it a vote when it has kept up, and gives its shards (`server::node::membership::members`). The
+//! The nodes manage membership and leadership themselves: an empty node asks to join, and the ring's leader adds it as
+//! a learner, promotes it once it has caught up, and assigns it shards (`server::node::membership::members`). The
 //! operator only drains and undrains nodes.
 
 use super::{ClusterView, PlannedAction};
 use crate::admin::{Command, Drain, MemberState};
 
-/// A node that hands over although no operation asks it to: one that has been restarted, a command that came late, or an
-/// operation that was given up.
+/// Cancels a drain that no operation wants: after a restart, a late command, or a cancelled operation.
 pub(super) fn stray_drain(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let ring = view.ring()?;
     ring.members.iter().find_map(|member| {

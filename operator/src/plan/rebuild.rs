@@ -1,8 +1,8 @@
 //! Disaster recovery: on request, rebuilds a cluster that has lost all volumes from its bucket.
 //!
-//! The founder does it ([`crate::names`], `cluster.rebuild` in its settings): it comes up empty, finds that the bucket
-//! belongs to a cluster no node of which answers, says so and ends. A person answers with the uid of its new volume
-//! claim, so that the approval holds for this loss and no later one.
+//! The founder does the rebuild (`cluster.rebuild` in its settings). It starts empty, finds that the bucket belongs to
+//! a cluster whose nodes do not answer, logs that and exits. A user approves with the uid of the founder's new volume
+//! claim, so that the approval covers this loss and no later one.
 
 use crds::cluster::status::OperationKind;
 
@@ -19,7 +19,7 @@ const WAY_OUT: &str = "vivace catalog rebuild";
 /// The advice in a node's error when the catalog checkpoint in the bucket is unusable.
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 
-/// Whether the founder may make the cluster again: a person has written the uid of its claim, and no node knows of a cluster.
+/// The approved rebuild: the annotation names the uid of the founder's claim, and no node belongs to a cluster.
 pub fn asked(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::asked(cluster, names::REBUILD)?;
@@ -31,18 +31,18 @@ pub fn asked(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     (is_nowhere && uid == claim.uid).then_some(Rebuild { without_root })
 }
 
-/// Whether the founder has looked for its cluster in vain.
+/// Whether the founder exited because it could not reach the bucket's cluster.
 fn is_lost(view: &ClusterView<'_>, founder: &str) -> bool {
     view.node(founder).is_none() && has_logged(view, founder, WAY_OUT)
 }
 
-/// Whether these words were among its last.
+/// Whether the founder's termination message contains this text.
 fn has_logged(view: &ClusterView<'_>, founder: &str, words: &str) -> bool {
     let last = view.pod(founder).and_then(|pod| pod.last_words.as_deref());
     last.is_some_and(|last| last.contains(words))
 }
 
-/// Where the status knows of a ring and its nodes know of none.
+/// A rebuild is due if the status records a ring that the founder cannot find.
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if view.ring().is_some() || !is_lost(view, &founder(view.cluster)) {
         return Due::No;
@@ -77,7 +77,7 @@ fn uid<'a>(view: &'a ClusterView<'_>) -> &'a str {
     view.observed.claims.get(&claim).map_or("", |claim| &claim.uid)
 }
 
-/// The copy of the catalog was lost or damaged together with the volumes.
+/// The stall for a catalog checkpoint that was lost or damaged together with the volumes.
 fn damaged(view: &ClusterView<'_>) -> Stall {
     Stall {
         reason: "CatalogDamaged",

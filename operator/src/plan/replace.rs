@@ -1,9 +1,8 @@
 //! Node replacement: a node whose volume is gone becomes a new node under the old name.
 //!
-//! The new disk is a new id. It joins by itself and catches up; then the old id is said to be lost, the ring gives its
-//! vote and its shards to others, and it leaves when nothing names it any more. By itself this happens only where
-//! nothing is lost by it: every shard has a majority elsewhere. Otherwise the status names the annotation that forces
-//! it.
+//! The new disk gets a new id, joins and catches up. Then the operator declares the old id lost; the ring reassigns its
+//! vote and shards, and drops it once no shard refers to it. This is automatic only if no data is lost, that is, if
+//! every shard has a majority elsewhere. Otherwise the status names the annotation that forces it.
 
 use crds::cluster::status::OperationKind;
 
@@ -62,7 +61,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     blocked.map_or(Due::No, Due::Blocked)
 }
 
-/// Why a member is not given up without a person.
+/// Why a member cannot be replaced automatically.
 fn replacement_blocker(view: &ClusterView<'_>, ring: &RingView, member: &Member) -> Option<String> {
     let others = view
         .voters()
@@ -123,7 +122,7 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
     })
 }
 
-/// Whether a pod has been seen without its volume for long enough, or a person has said so.
+/// Whether a pod's volume has been lost for `autoReplaceAfter`, or the user has forced its removal.
 pub(super) fn is_long_gone(view: &ClusterView<'_>, pod: &str) -> bool {
     let after = view
         .cluster
@@ -142,7 +141,7 @@ pub(super) fn is_long_gone(view: &ClusterView<'_>, pod: &str) -> bool {
     view.is_volume_lost(pod) && view.node(pod).is_none() && (is_long || is_forced(view.cluster, pod))
 }
 
-/// A pod without a volume and without a member: there is nothing that could be lost.
+/// A pod that lost its volume before it joined, and so holds no data.
 fn empty_without_volume<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let ring = view.ring()?;
     let slots = view.slots().iter().map(|slot| slot.pod.as_str());
@@ -151,7 +150,7 @@ fn empty_without_volume<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
         .find(|pod| !ring.members.iter().any(|member| member.pod == *pod) && is_long_gone(view, pod))
 }
 
-/// Members that do not answer and whose pod has been seen without a volume for long enough.
+/// Unreachable members whose volume has been lost for long enough.
 fn without_volume<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Member> {
     let members = view.ring().into_iter().flat_map(|ring| &ring.members);
     members.filter(|member| !member.reachable && view.slot(&member.pod).is_some() && is_long_gone(view, &member.pod))
@@ -248,7 +247,7 @@ fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> 
     let old_uid = memory.operation.target_uid.as_deref();
     let claim = view.claim(pod);
     if let Some(claim) = claim.filter(|claim| Some(claim.uid.as_str()) != old_uid && is_long_gone(view, pod)) {
-        // The volume that came instead is gone too.
+        // The replacement volume is lost too.
         let mut memory = memory.clone();
         memory.operation.target_uid = Some(claim.uid.clone());
         return Next::Remember("WaitingForNode", Box::new(memory));

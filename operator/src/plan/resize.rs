@@ -1,5 +1,5 @@
-//! Volume expansion (PVC resize): every claim is asked to grow, then the StatefulSets are made anew around their pods,
-//! because a claim template cannot be changed. Claims that never got a volume cannot grow ([`super::claims`]).
+//! Volume expansion (PVC resize): every claim is expanded, then the StatefulSets are deleted with orphaned pods and
+//! recreated, because a claim template is immutable. Unbound claims cannot be expanded ([`super::claims`]).
 
 use crds::cluster::status::OperationKind;
 
@@ -7,7 +7,7 @@ use super::{ClusterView, Due, Next, PlannedAction, Stall};
 use crate::names;
 use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 
-/// Claims of pods there shall be that ask for less than is wanted.
+/// Bound claims of desired pods that request less than the desired size.
 fn small<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, &'a ObservedClaim)> {
     let wanted = view.cluster.volume_bytes;
     let slots = view.slots().iter();
@@ -16,9 +16,8 @@ fn small<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, &'a Obs
         .filter(move |(_, claim)| claim.has_volume && claim.requested_bytes < wanted && !claim.is_terminating)
 }
 
-/// Sets whose template asks for less than is wanted. One that asks for more stays as long as every pod has its volume:
-/// volumes never
-/// shrink.
+/// StatefulSets whose claim template is below the desired size. A larger template stays as long as every pod has its
+/// volume, because volumes never shrink.
 fn old_templates<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a String, &'a ObservedSet)> {
     let wanted = view.cluster.volume_bytes;
     view.observed
@@ -27,7 +26,7 @@ fn old_templates<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a Str
         .filter(move |(_, set)| set.template_bytes.is_some_and(|bytes| bytes < wanted))
 }
 
-/// The pod whose volume was asked to grow and has not yet.
+/// A pod whose volume expansion is still in progress.
 fn growing<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let bytes = view.cluster.volume_bytes;
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
@@ -54,7 +53,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
                 .to_owned(),
         });
     }
-    // A store of volumes may take hours, in which nothing else has to wait.
+    // The storage provider may take hours, so the lock is not held meanwhile.
     if let Some(pod) = growing(view).filter(|_| !has_small) {
         let claim = names::claim(pod);
         return Due::Waits(format!(

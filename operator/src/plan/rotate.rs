@@ -17,7 +17,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     Due::begin(OperationKind::RotateCA, "the certificate authority is renewed")
 }
 
-/// Nodes that answer and do not say `wanted` yet.
+/// The answering nodes whose reported hash differs from `wanted`.
 fn behind<'a>(
     view: &'a ClusterView<'_>,
     said: impl Fn(&crate::admin::NodeStatus) -> Option<&String>,

@@ -1,9 +1,9 @@
 //! Scale up and scale down: adds nodes, or drains and removes them.
 //!
-//! Up: a group gets a pod, whose empty node asks to be let in and is given shards, all by itself; the lock is held only
-//! while groups grow, so that pods that wait for a machine block no other operation. Down: the node is told to hand
-//! over everything; when the ring has taken its vote and its shards are elsewhere it is taken out, and only then its
-//! group shrinks; until it has left, reverting the spec cancels the removal.
+//! Scale-up: a group gets a pod, whose empty node joins and receives shards on its own. The lock is held only while
+//! groups grow, so that unschedulable pods block no other operation. Scale-down: the node is drained; once it has no
+//! vote and no shards it is removed from the ring, and only then does its group shrink. Until then, reverting the spec
+//! cancels the removal.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::names;
 use crate::observe::state::SavedState;
 use crate::quantity::roughly;
 
-/// How long a node may take to hand over before a person is told.
+/// Duration of a drain after which the cluster is reported as stalled.
 const DRAIN_MAX: Duration = Duration::from_secs(2 * 3600);
 /// How long the volume of a removed node is kept.
 const CLAIM_GRACE: Duration = Duration::from_secs(3600);
@@ -65,7 +65,7 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         let Some(next) = next(view, &grown).filter(|next| volume_kept(view, &next.pod).is_none()) else {
             break;
         };
-        // The claim of a node that was removed from here before: its pod would come back with the old disk.
+        // Delete the claim of a previously removed node, or the new pod would start on its disk.
         if let Some(claim) = view.claim(&next.pod).filter(|claim| claim.retired.is_some()) {
             if claim.is_terminating {
                 return Next::Wait("DeleteClaim", format!("the old claim of {} is going", next.pod));
@@ -138,8 +138,8 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     Due::about(OperationKind::ScaleDown, target, message)
 }
 
-/// The pod that goes: the last of the group with the most pods; of several such groups one whose last pod a person has
-/// marked, else the last.
+/// The pod to remove: the last pod of the largest group. On a tie, a pod with the `retire` annotation wins, then the
+/// last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
     let groups = &view.observed.memory.groups;
     let most = view
@@ -161,7 +161,7 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         return Next::done(memory);
     };
     let Some(slot) = view.slot(pod) else {
-        // The group has shrunk already; the pod is on its way out.
+        // The group has already shrunk; only the pod remains to be deleted.
         return match (surplus_pods(view, memory), view.pod(pod)) {
             (Some(act), _) => Next::Do("ShrinkSet", act),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
@@ -180,7 +180,7 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         .and_then(|id| id.parse().ok())
         .map(RaftId);
     let Some(member) = id.and_then(|id| view.member(id)) else {
-        // Another member in the same pod would be one that joined meanwhile; it is looked at afresh.
+        // A node that joined in this pod meanwhile needs a new operation.
         if view
             .ring()
             .is_some_and(|ring| ring.members.iter().any(|member| member.pod == pod))
@@ -236,8 +236,8 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         }
         return Next::Wait("Drain", left);
     }
-    // The leaving node's vote went to others; they have to be able to do without its log. One of them may be lost: its
-    // replacement waits for this to end.
+    // The remaining voters need a caught-up majority without this node. Do not wait for all of them: one may be lost,
+    // and its replacement waits for this operation.
     let voters = view.voters().count();
     let caught_up = view.voters().filter(|voter| voter.is_caught_up()).count();
     if caught_up * 2 <= voters {
@@ -250,7 +250,7 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     Next::send(leader, "Remove", command)
 }
 
-/// The node is no member any more: that is noted on its claim, and its group shrinks.
+/// After the node has left the ring: marks its claim as retired, then shrinks its group.
 fn shrink(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, id: Option<RaftId>) -> Next {
     if memory.groups.get(&slot.group).copied().unwrap_or_default() != slot.ordinal + 1 {
         return Next::done(memory);
@@ -274,8 +274,8 @@ fn shrink(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, id: Option<R
     Next::Remember("Shrink", Box::new(memory))
 }
 
-/// A StatefulSet with more pods than its group shall have: after a node has left, and after manual scaling. It shrinks
-/// only while the ring shows no member in the surplus pods.
+/// Shrinks a StatefulSet that has more pods than its group, after a removal or manual scaling, but only while the ring
+/// has no member in the surplus pods.
 pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Option<PlannedAction> {
     let cluster = view.cluster;
     cluster.groups.iter().find_map(|group| {
@@ -283,8 +283,7 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Optio
         let set = view.observed.sets.get(&name)?;
         let pods = memory.groups.get(&group.name).copied()?;
         let mut going = (pods..set.replicas).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
-        // A ready pod has joined: the ring that was seen may be older than the pod. Not so where the claim says that
-        // its node has left.
+        // A ready pod counts as a member, because the ring view may be older than the pod, unless its claim is retired.
         let has_joined = |pod: &str| {
             let claim = view.claim(pod).and_then(|claim| claim.retired.as_deref());
             claim.is_none_or(str::is_empty) && view.pod(pod).is_some_and(|pod| pod.is_ready)
@@ -301,9 +300,8 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Optio
     })
 }
 
-/// A claim that a pod beyond its group has left behind: the StatefulSet was scaled by hand and has been put back. It is noted
-/// on the claim that no node of ours lives on it, or it would count as a node where everything is made anew around the
-/// volumes ([`super::bootstrap::groups`]).
+/// Retires a claim left by a manual scale-up that was reverted. Otherwise it would count as a node when a later
+/// bootstrap adopts the claims ([`super::bootstrap::groups`]).
 pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let cluster = view.cluster;
     let memory = &view.observed.memory;
@@ -311,7 +309,7 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
         let Some(pod) = name.strip_prefix("data-") else {
             return false;
         };
-        // A set that is not seen, or that still asks for the pod, may bring it back.
+        // A StatefulSet that was not observed, or still has this replica, may recreate the pod.
         let is_beyond = cluster.groups.iter().any(|group| {
             let set = view.observed.sets.get(&names::set(&cluster.name, &group.name));
             let (Some(set), Some(pods)) = (set, memory.groups.get(&group.name).copied()) else {
@@ -333,7 +331,8 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
     })
 }
 
-/// A claim whose node was removed an hour ago. The note on it is the proof; a claim without one is never deleted here.
+/// Deletes a claim that was retired more than [`CLAIM_GRACE`] ago. A claim without the annotation is never deleted
+/// here.
 pub(super) fn surplus_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
     // A standalone node has no ring to prove a volume empty, so the user must delete it.
     if view.cluster.spec.persistence.when_scaled != VolumePolicy::Delete || view.cluster.is_single {

@@ -1,9 +1,9 @@
 //! Rolling upgrade and rolling restart: brings pods to the desired template for a new version, new static settings or a
 //! requested restart.
 //!
-//! One node at a time, each behind the gate; a pod that is broken and out of date goes first and needs no gate, or a
-//! bad release could never be replaced by a good one; then learners, then voters, the leader last. The lock is given
-//! back between two nodes, so that a more urgent operation comes first. A node that does not come up stops everything.
+//! One node at a time, each after the health gate: learners, then voters, the leader last. A broken, outdated pod goes
+//! first and skips the gate, or a bad release could never be replaced. The lock is released between two nodes, so that
+//! a more urgent operation can run. A node that does not become ready stops the rollout.
 
 use std::time::Duration;
 
@@ -18,25 +18,25 @@ use crate::names;
 use crate::observe::state::SavedState;
 use crate::version;
 
-/// How long a node may take to give its leaderships away before it is restarted anyway; its log has everything.
+/// Time for a node to transfer its leaderships before it is restarted anyway. Its log is durable, so no data is lost.
 const HAND_OVER_MAX: Duration = Duration::from_secs(60);
 
 /// The restart requested by annotation, if it differs from the saved one.
 pub(super) fn restart_asked(view: &ClusterView<'_>) -> Option<String> {
     let ours = asked(view.cluster, names::RESTART);
     let kubectl = asked(view.cluster, names::KUBECTL_RESTART);
-    // Both are times as a rule, and the later one wins; any other text works as long as it changes.
+    // Both values are usually timestamps, and the later one wins; any other text works as long as it changes.
     let wanted = ours.into_iter().chain(kubectl).max()?;
     (view.observed.memory.restarted_at.as_deref() != Some(wanted)).then(|| wanted.to_owned())
 }
 
-/// A pod that is out of date and down anyway: it is made anew whatever else goes on, or a bad image could never be replaced
-/// by a good one. One that ended with keys that are others by now is among them: it would try again ever more seldom.
+/// Recreates a pod that is outdated and already down, regardless of the lock, so that a bad image can be replaced. This
+/// includes a pod that crashed with credentials that have since changed, whose crash-loop backoff keeps growing.
 pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
     view.slots().iter().find_map(|slot| {
         let pod = view.pod(&slot.pod)?;
         let is_down = !pod.is_ready && !pod.is_terminating && view.node(&slot.pod).is_none();
-        // A node that is silent because it replays its log has loaded the new keys like the others.
+        // A node that is only replaying its log reloads the new credentials by itself.
         let has_old_keys =
             pod.last_words.is_some() && pod.credentials.is_some() && pod.credentials != view.cluster.credentials_hash;
         let is_old = view.is_current(slot) == Some(false) || has_old_keys;
@@ -52,7 +52,7 @@ fn is_broken(view: &ClusterView<'_>, slot: &Slot) -> bool {
         .is_some_and(|pod| !pod.is_ready && !pod.is_terminating)
 }
 
-/// Whether a pod is one of those that are to be replaced now.
+/// Whether the upgrade strategy wants this pod replaced.
 fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     if view.is_current(slot) != Some(false) {
         return false;
@@ -70,7 +70,7 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     }
 }
 
-/// Where a pod stands in the order: broken ones, followers, voters, the leader; of equals the last of the first group.
+/// The sort key of a rollout: broken pods, learners, voters, the leader; then by group, and highest ordinal first.
 fn order(view: &ClusterView<'_>, slot: &Slot) -> (u8, usize, u32) {
     let class = match view.member_in(&slot.pod) {
         _ if is_broken(view, slot) => 0,
@@ -115,7 +115,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     Due::about(kind(view), target, format!("{} is brought up to date", next.pod))
 }
 
-/// Whether nodes restart with another version, or only with other settings or resources.
+/// `Upgrade` if the version changes, otherwise `Restart`.
 fn kind(view: &ClusterView<'_>) -> OperationKind {
     let nodes = view.observed.nodes.values();
     let mut versions = nodes
@@ -127,7 +127,7 @@ fn kind(view: &ClusterView<'_>) -> OperationKind {
     }
 }
 
-/// Which field keeps pods from being restarted now. Errors: a window that cannot be read.
+/// The field of `spec.upgrade` that defers the rollout, if any. Errors: an invalid maintenance window.
 fn kept(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static str>, String> {
     let upgrade = &view.cluster.spec.upgrade;
     if outdated <= usize::try_from(upgrade.partition).unwrap_or_default() {
@@ -141,8 +141,7 @@ fn kept(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static str>,
     }
 }
 
-/// Why pods of an earlier template are left as they are, where a person has wanted that; nothing where they are restarted by and
-/// by.
+/// Why the spec holds back outdated pods; `None` if they are being restarted.
 pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
     let old: Vec<&Slot> = view
         .slots()
@@ -161,7 +160,7 @@ pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
     Some(format!("{} run with earlier settings: {why}", pods.join(", ")))
 }
 
-/// Why the version that is wanted cannot be had from the one that runs.
+/// The stall for a version change that the skew policy forbids.
 fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
     let wanted = &view.cluster.version;
     let running = view
@@ -217,7 +216,7 @@ fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) 
     let node = view.node(&slot.pod);
     let member = view.member_in(&slot.pod);
     if !is_broken(view, slot) && !view.cluster.is_single {
-        // Things may have changed since this began; the last moment to leave the node alone.
+        // Check the gate again: this is the last point at which the restart can be cancelled.
         if gate::closed(view, Some(&slot.pod)).is_some() || blocked(view).is_some() {
             return match (node.map(|node| node.drain), member) {
                 (Some(Drain::Restart | Drain::RestartReady), Some(member)) => {
@@ -265,12 +264,11 @@ fn wait_until_ready(
 ) -> Next {
     let answers = view.node(&slot.pod).is_some();
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
-        // The node has not joined, or has another disk now, and so cannot become ready: that is for other operations to
-        // mend.
+        // The node has not joined or has another disk, so it cannot become ready. Release the lock for a replacement.
         return Next::done(memory);
     }
     if !view.cluster.is_single && super::replace::is_long_gone(view, &slot.pod) {
-        // The pod waits for a volume that does not come, which is for its replacement to mend.
+        // The pod's volume is lost. Release the lock for a replacement.
         return Next::done(memory);
     }
     if !is_ready {
@@ -299,7 +297,7 @@ fn wait_until_ready(
     Next::done(memory)
 }
 
-/// The leader and the level of formats to switch on: every node knows it, runs the version that is wanted, and
+/// The leader's pod and the format level to enable, once every node supports it and runs the desired version, and
 /// finalization is not on hold.
 pub(super) fn finalize_due(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let cluster = view.cluster;

@@ -1,16 +1,16 @@
 //! Maintenance windows: a cron schedule and a duration.
 //!
-//! Five fields as in crontab (minute, hour, day of month, month, day of week; lists, ranges and steps; 0 and 7 are Sunday),
-//! in UTC. Where both days are written either will do, as cron has it.
+//! Five fields as in crontab (minute, hour, day of month, month, day of week; lists, ranges and steps; 0 and 7 are
+//! Sunday), in UTC. As in cron, if both day fields are restricted, either may match.
 
 use crds::cluster::upgrade::MaintenanceWindow;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-/// The longest window, so that looking back ends.
+/// Bounds the backward search for a window's start.
 const LONGEST: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Which values a field takes, as bits.
+/// The values of a cron field, as a bit set.
 type Field = u64;
 
 /// Whether the window is open; an error if it is invalid.

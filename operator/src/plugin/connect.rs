@@ -22,13 +22,13 @@ pub enum Client {
     Curl,
 }
 
-/// How clients speak with the nodes.
+/// The clients' transport security.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encryption {
     None,
-    /// TLS with an authority that every machine knows.
+    /// TLS with a publicly trusted CA.
     Known,
-    /// TLS with an authority that is beside the token.
+    /// TLS with a private CA, which is in the token's Secret.
     Own,
 }
 

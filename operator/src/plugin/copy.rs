@@ -6,10 +6,10 @@ use crds::cluster::storage::StorageType;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-/// The resource of a cluster by another name that begins with the blocks of `cluster`. Host names and the default data
-/// source must be unique and stay with the first. A `drill` takes everything that it has with it when it is deleted.
+/// A resource named `name` that starts with copies of the blocks of `cluster`. Host names and the default data source
+/// must be unique, so they are not copied. A drill gets `deletionPolicy: DeleteAll`.
 ///
-/// Errors: in one sentence, why there can be none.
+/// Errors: a message for the user.
 pub fn restored_copy(cluster: &TracingCluster, name: &str, is_drill: bool) -> Result<TracingCluster, String> {
     let (old, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     if name == old {

@@ -89,7 +89,7 @@ pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value
     said
 }
 
-/// The schema of the spec, which lists the words that a field may have.
+/// The spec's schema, which lists the values of enum fields.
 fn schema() -> Value {
     let [cluster, _] = crds::definitions();
     let mut definition = serde_json::to_value(cluster).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Status conditions with their reasons and remedies. Pure.
 //!
-//! Owns [`Conditions`], which keeps the rules of conditions, and the meaning of each of ours: always observed state,
-//! never desired state.
+//! Owns [`Conditions`], which enforces the Kubernetes conventions for conditions. Every condition describes observed
+//! state, never desired state.
 
 use access::access_condition;
 use certificates::certificates_condition;
@@ -32,7 +32,7 @@ const MESSAGE_MAX: usize = 1_000;
 /// The reason if no node that could know has answered.
 pub(super) const UNSEEN: &str = "NodesUnseen";
 
-/// Conditions of one object, on their way to its status.
+/// Builds the conditions of one object.
 #[derive(Debug)]
 pub struct Conditions<'a> {
     before: &'a [Condition],
@@ -51,12 +51,11 @@ impl<'a> Conditions<'a> {
         }
     }
 
-    /// Says one; its time is the old one where its status has not changed.
+    /// Sets a condition. Its transition time is kept if its status is unchanged.
     pub fn set(&mut self, kind: &str, is_true: bool, reason: &str, message: impl Into<String>) {
         self.put(kind, if is_true { "True" } else { "False" }, reason, message.into());
     }
 
-    /// Says that nothing is known.
     pub fn set_unknown(&mut self, kind: &str, reason: &str, message: impl Into<String>) {
         self.put(kind, "Unknown", reason, message.into());
     }
@@ -73,7 +72,7 @@ impl<'a> Conditions<'a> {
         });
     }
 
-    /// Leaves one as it was, where there was one.
+    /// Carries a previous condition over, if there is one.
     pub fn keep(&mut self, kind: &str) {
         let former = self.before.iter().find(|old| old.type_ == kind);
         let former = former.map(|former| self.in_full(former));
@@ -91,7 +90,7 @@ impl<'a> Conditions<'a> {
         self.list.extend(others);
     }
 
-    /// A former condition with its text, also where that stood in another one, which may be gone now.
+    /// A previous condition with its message resolved, because the condition that it refers to may be gone now.
     fn in_full(&self, former: &Condition) -> Condition {
         Condition {
             message: text_of(self.before, former).to_owned(),
@@ -99,7 +98,7 @@ impl<'a> Conditions<'a> {
         }
     }
 
-    /// Each text stands once: in the condition that it is most about, to which the others lead.
+    /// Deduplicates messages: the most specific condition keeps the text, and the others refer to it.
     pub fn finish(mut self) -> Vec<Condition> {
         let said = self.list.clone();
         for condition in &mut self.list {
@@ -116,7 +115,7 @@ impl<'a> Conditions<'a> {
     }
 }
 
-/// How the message of a condition begins whose text stands in another one.
+/// Prefix of a message that refers to another condition.
 const SEE: &str = "see condition ";
 
 /// How specific a condition is to its message. Tools that wait show the text of Stalled or Reconciling.
@@ -130,7 +129,7 @@ fn rank(kind: &str) -> u8 {
     }
 }
 
-/// The text of a condition, wherever it stands.
+/// A condition's message, following a reference to another condition.
 pub(super) fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str {
     let holder = condition.message.strip_prefix(SEE);
     let holder = holder.and_then(|holder| conditions.iter().find(|other| other.type_ == holder));

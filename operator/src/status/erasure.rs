@@ -1,7 +1,7 @@
 //! The condition `Erased` of a cluster and of a tenant. Pure.
 //!
-//! The condition is absent without an `erase`, and true only if every node has the present limits and reports nothing pending, and one of
-//! them has checked the bucket. Nothing is taken from an earlier look.
+//! The condition is absent without an `erase`, and true only if every node has the present limits and reports nothing
+//! pending, and one of them has checked the bucket. Earlier observations are not used.
 
 use super::conditions::UNSEEN;
 use super::{Conditions, synced};
@@ -43,7 +43,7 @@ fn pending(cluster: &Cluster, observed: &Observed, tenant: Option<&str>) -> Opti
             format!("{have} of {of} nodes answer and have the queries of erase"),
         ));
     }
-    // The leader's reason says most.
+    // The leader's report comes first, because it covers the bucket.
     reports.sort_by_key(|(_, report)| !report.checks_bucket);
     if !reports.first().is_some_and(|(_, report)| report.checks_bucket) {
         return Some(("NoLeader", "no leader has checked the bucket".to_owned()));

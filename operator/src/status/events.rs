@@ -9,7 +9,7 @@ use crate::status::by_type;
 use crate::status::conditions::access::OPEN_TO_OUTSIDE;
 use crate::status::conditions::{UNSEEN, text_of};
 
-/// One thing to tell.
+/// An event to publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewEvent {
     pub is_warning: bool,
@@ -18,7 +18,7 @@ pub struct NewEvent {
     /// The event's `action` field: the operation in progress.
     pub action: String,
     pub message: String,
-    /// The pod it is about. Events that differ in nothing but their text are merged into the first one.
+    /// The related pod. Without it, events that differ only in their message are merged into the first.
     pub pod: Option<String>,
 }
 

@@ -5,12 +5,12 @@ use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 use crate::plan::Decision;
 
-/// Whether a cluster sleeps or is about to.
+/// Whether a cluster is hibernated or hibernating.
 pub(super) fn is_due(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.spec.hibernated && (!cluster.is_paused() || observed.pods.is_empty())
 }
 
-/// Says the conditions that depend on nodes, and gives the phase.
+/// Sets the conditions that depend on nodes, and returns the phase.
 pub(super) fn set_conditions(
     conditions: &mut Conditions<'_>,
     cluster: &Cluster,

@@ -17,7 +17,7 @@ use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
 use crate::plan::{ClusterView, Decision};
 
-/// Bytes of log are told in steps of this.
+/// Granularity of `walBytes`, so that the status does not change with every write.
 const WAL_STEP: u64 = 64 << 20;
 
 pub(super) fn number(count: usize) -> i32 {
@@ -130,7 +130,7 @@ pub(super) fn members(
                 },
                 ready: view.pod(&slot.pod).is_some_and(|pod| pod.is_ready),
                 version: node.map(|node| node.version.clone()),
-                // A few entries are always on their way.
+                // A small lag is normal and would change the status constantly.
                 lag: member.map(|member| {
                     if member.lag < admin::LAG_MAX {
                         0
@@ -211,7 +211,7 @@ pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {
     }
 }
 
-/// Nodes that have the limits that are wanted, of how many.
+/// The number of nodes that have the desired limits, and the desired number of nodes.
 pub fn synced(cluster: &Cluster, observed: &Observed) -> (usize, usize) {
     let wanted = limits_hash(&cluster.settings.limits);
     let have = observed

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 
 const CONDITION: &str = "SpanMetricsWritten";
-/// The time of the last write is told in steps, so that a settled cluster's status does not change.
+/// Granularity of the time of the last write, so that a settled cluster's status does not change.
 const STEP_SECONDS: i64 = 600;
 /// Granularity of the time in a tenant's status: there may be a thousand, and each is a write.
 const TENANT_STEP: SignedDuration = SignedDuration::from_hours(1);
@@ -46,7 +46,7 @@ fn lacks_tokens(cluster: &Cluster) -> bool {
     auth.mode == AuthMode::Header && access.is_none_or(|access| access.mode == AccessMode::Open)
 }
 
-/// Whether the cluster's receivers take metrics; nothing where none are made.
+/// Sets whether the cluster's receivers accept the metrics; absent if none are generated.
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
     let settings = &cluster.settings.span_metrics;
     if !settings.is_used() {
@@ -166,7 +166,7 @@ pub(super) fn tenant_status(
         keep_while_close(&mut status.label_sets, before.label_sets, label_sets);
         keep_while_close(&mut status.overflowed, before.overflowed, overflowed);
         let is_recent = |then: &&Time| written.is_none_or(|written| written.duration_since(then.0) < TENANT_STEP);
-        // Nodes that have just started do not know it any more.
+        // Restarted nodes have no time of the last write.
         if let Some(then) = before.last_written.as_ref().filter(is_recent) {
             status.last_written = Some(then.clone());
         }
@@ -183,7 +183,7 @@ fn keep_while_close(said: &mut i64, before: i64, number: u64) {
     }
 }
 
-/// Numbers in steps, so that a settled cluster's status does not change.
+/// Rounds the numbers, so that a settled cluster's status does not change.
 fn rounded(label_sets: u64, overflowed: u64, written: Option<Timestamp>) -> SpanMetricsStatus {
     let step = written.map(|time| time.as_second() / STEP_SECONDS * STEP_SECONDS);
     SpanMetricsStatus {

@@ -1,7 +1,7 @@
 //! Writes the status of the cluster, with its events, and of its tenants.
 //!
-//! **Always holds:** nothing is written that says nothing new; a cluster's status is written with the version that was read,
-//! because it is also the memory of a decision.
+//! **Always holds:** an unchanged status is not written; a cluster's status is written conditional on the resource
+//! version that was read, because it also holds the saved state.
 
 use std::sync::atomic::Ordering;
 
@@ -54,7 +54,7 @@ pub(crate) async fn write_status(
     Ok(true)
 }
 
-/// Writes an event. One that is lost is only told less.
+/// Publishes an event, best effort.
 async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
     let pod = event.pod.map(|name| ObjectReference {
         api_version: Some("v1".to_owned()),
@@ -95,7 +95,7 @@ pub(crate) async fn write_refusal(
     write_status(context, &api, &resource, status).await.map(drop)
 }
 
-/// Notes in the lock why the last act under it came to nothing, or that it did not. The lock may be another by now.
+/// Records the error of the last action in the operation, or clears it, unless another operation has begun.
 pub(crate) async fn record_outcome(
     api: &Api<TracingCluster>,
     name: &str,
@@ -124,7 +124,7 @@ pub(crate) async fn record_outcome(
     }
 }
 
-/// Writes the status of every tenant of the cluster that has something new to say.
+/// Updates the finalizers and statuses of the cluster's tenants.
 pub(crate) async fn write_tenant_statuses(
     context: &Context,
     plan: &Plan<'_>,
@@ -132,7 +132,7 @@ pub(crate) async fn write_tenant_statuses(
 ) -> Result<(), kube::Error> {
     let (cluster, observed) = (plan.cluster, plan.observed);
     let candidates = &observed.lookups.candidates;
-    // Also of those that have no verdict any more: they are being deleted, and their spans stay.
+    // Includes tenants without a verdict, which are being deleted with their spans retained.
     for candidate in candidates {
         let tenant = &candidate.tenant;
         let mut verdicts = cluster.tenants.verdicts.iter();
@@ -158,7 +158,7 @@ pub(crate) async fn write_tenant_statuses(
     Ok(())
 }
 
-/// Writes a tenant's status if it says anything new.
+/// Writes a tenant's status if it has changed.
 pub(crate) async fn write_tenant_status(
     context: &Context,
     tenant: &TracingTenant,

@@ -57,14 +57,13 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     })
 }
 
-/// Why a tenant has no cluster that looks after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClusterAbsence {
     NotFound,
     Deleted,
 }
 
-/// The status of a tenant without a cluster; nothing that a cluster said of it holds any more.
+/// The status of an orphaned tenant; everything that its cluster reported is cleared.
 pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Timestamp) -> TracingTenantStatus {
     let before = tenant.status.clone().unwrap_or_default();
     let generation = tenant.metadata.generation;
@@ -163,7 +162,7 @@ pub fn of_tenant(
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
             }
             match wrong_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
-                // Who waits for Ready mounts the Secrets next.
+                // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
                 Some((false, reason, said)) if is_synced => conditions.set("Ready", false, reason, said),
                 _ if is_synced => conditions.set("Ready", true, "Synced", "nothing is left to do for it"),
                 _ => conditions.set("Ready", false, "Pushing", said),
@@ -174,7 +173,7 @@ pub fn of_tenant(
             conditions.set("Accepted", false, &reason, message.clone());
             conditions.set("Ready", false, &reason, message.clone());
             if *rejection != Rejection::NodesUnseen {
-                // By itself it does not change.
+                // The rejection needs manual intervention.
                 conditions.set("Stalled", true, &reason, message.clone());
             }
         }
@@ -183,11 +182,11 @@ pub fn of_tenant(
         .nodes
         .values()
         .filter_map(|node| node.stored_tenants()?.get(&verdict.tenant_id))
-        // Most nodes say that there are spans, and not how much.
+        // Most nodes list the tenant without its usage.
         .filter(|usage| **usage != TenantUse::default());
     let number = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let usage = uses.max_by_key(|usage| usage.stored_bytes).map(|usage| TenantUsage {
-        // In steps, so that a quiet tenant's status does not change.
+        // Rounded, so that a quiet tenant's status does not change.
         ingest_bytes_per_second: Some(number(usage.ingest_bytes_per_second >> 16 << 16)),
         stored_bytes: Some(number(usage.stored_bytes >> 26 << 26)),
     });

@@ -20,12 +20,12 @@ use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, TLS, period};
 use crate::names;
 use crate::objects::client_tls;
 
-/// Every address of both families; a node without IPv6 takes those of IPv4.
+/// Dual-stack wildcard; a node without IPv6 falls back to IPv4.
 pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
-/// Nodes that an empty one asks, at least: one more than may be away.
+/// Minimum number of seed addresses: one more than may be down.
 const SEEDS: u32 = 3;
 
-/// Parts of the settings that the overlay must leave alone, and whose they are.
+/// Settings that `spec.config` must not set, each with the alternative.
 const OURS: &[(&str, &str)] = &[
     ("node", "names and folders are the operator's"),
     (
@@ -115,7 +115,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
 
     let settings = overlaid(settings, &spec.config, &mut problems);
     protocols::check(&settings, cluster, &mut problems);
-    // The node would take the same shares; nodes of an earlier version do not know how.
+    // Current nodes would compute the same memory budgets, but older versions need them written out.
     let summaries = settings.memory.summaries;
     let mut settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
     // Released nodes refuse this key, and every node that knows it computes its share.
@@ -143,7 +143,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     }
 }
 
-/// How a node is one of several. Its own name, address and zone come by its pod's environment.
+/// The clustering settings. A node's own name, address and zone come from its pod's environment.
 fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     let listen = |port: i32| {
         let port = u16::try_from(port).expect("a port");
@@ -153,8 +153,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     let with_port = |host: String| format!("{host}:{}", names::PEER);
     settings.listen.peer = listen(names::PEER);
     settings.listen.admin = listen(names::ADMIN);
-    // The seed addresses are the same however many nodes there are: pods that stay as long as the cluster is one of
-    // several.
+    // The seed addresses do not depend on the node count: they name the lowest ordinals, which are removed last.
     let groups = u32::try_from(cluster.groups.len()).unwrap_or(1).max(1);
     let ordinals = 0..SEEDS.div_ceil(groups);
     let seeds = ordinals.flat_map(|ordinal| {
@@ -166,7 +165,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     });
     settings.cluster.join = seeds.map(|pod| with_port(host(&pod))).collect();
     settings.cluster.founder = Some(names::founder(&cluster.name, &cluster.spec.topology.zones));
-    // Stands in for the pod's own, so that the settings can be checked as a whole.
+    // A placeholder for the pod's own address, so that the settings can be validated as a whole.
     settings.cluster.advertise = Some(with_port(host("peers")));
     settings.cluster.replicas = cluster.replication_factor;
     settings.cluster.voters = cluster.spec.raft.voters.map(|_| cluster.voters);
@@ -179,7 +178,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     });
 }
 
-/// The resource's field for a field of the settings, where a person would look.
+/// The spec field that corresponds to a field of the node settings.
 fn said_in(field: &str) -> String {
     let known = [
         ("listen.allowed_origins", "spec.receivers.otlp.http.allowedOrigins"),

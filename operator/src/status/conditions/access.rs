@@ -7,7 +7,7 @@ use super::Conditions;
 use crate::cluster::Cluster;
 use crate::plan::access::AccessState;
 
-/// Reason where everybody outside Kubernetes may read and write; it is told as an event.
+/// The reason for an open cluster that is exposed outside Kubernetes; also published as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";
 
 /// This condition does not affect Ready: an open store works, as it did before there was access control.

@@ -19,7 +19,7 @@ pub(super) fn certificates_condition(
     }
 }
 
-/// Whether nodes have certificates, why not, and the remedy; nothing where they need none.
+/// Status, reason and message of the condition; `None` if the nodes need no certificate.
 pub(super) fn evaluate(
     cluster: &Cluster,
     observed: &Observed,

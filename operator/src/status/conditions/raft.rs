@@ -21,7 +21,7 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
     }
     let Some(ring) = view.ring() else {
         if !view.observed.memory.bootstrapped {
-            // There was no majority that could be lost.
+            // No quorum existed yet, so none was lost.
             conditions.set("QuorumHealthy", false, "Bootstrapping", "the nodes have not met yet");
             conditions.set_unknown("ReplicationHealthy", "Bootstrapping", "there are no shards yet");
             return;
@@ -62,7 +62,7 @@ fn replication(conditions: &mut Conditions<'_>, cluster: &Cluster, ring: &RingVi
         );
         conditions.set("ReplicationHealthy", false, "CopiesMissing", message);
     } else if holders < wanted as usize {
-        // A ring that has just been made, or has lost nodes for good, has no more copies than nodes.
+        // A new ring, or one that has lost nodes permanently, has no more copies than nodes.
         let message = format!("{holders} nodes hold shards, and {wanted} copies are wanted");
         conditions.set("ReplicationHealthy", false, "CopiesMissing", message);
     } else {

@@ -26,7 +26,7 @@ fn remedy(problem: StorageProblem) -> &'static str {
     }
 }
 
-/// Whether the bucket can be used, a reason, and why not.
+/// Status, reason and message of `StorageReady`.
 pub(super) fn storage_condition(observed: &Observed, last_words: Option<&str>) -> (bool, &'static str, String) {
     if let Some((reason, message)) = &observed.lookups.credentials_problem {
         return (false, reason, message.clone());
