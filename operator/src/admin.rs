@@ -439,7 +439,11 @@ pub trait NodeAdmin: Send + Sync {
     fn status(&self, node: &NodeAddress) -> impl Future<Output = Result<NodeStatus, AdminError>> + Send;
 
     /// Sends a command. Every command is idempotent.
-    fn tell(&self, node: &NodeAddress, command: &Command) -> impl Future<Output = Result<(), AdminError>> + Send;
+    fn send_command(
+        &self,
+        node: &NodeAddress,
+        command: &Command,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 }
 
 /// The hash with which nodes report their limits: of the canonical YAML.

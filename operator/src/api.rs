@@ -15,21 +15,21 @@ use serde::de::DeserializeOwned;
 use tower::{BoxError, Service};
 
 /// Timeout until the response headers arrive. A busy server may take seconds; the next reconciliation retries.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client without retries. The library retries status 429 with backoff, but an eviction that a disruption budget
 /// refuses has that status too, and would block the reconciliation for minutes.
 pub fn client(mut config: Config) -> Result<Client, Error> {
     config.default_retry = false;
-    let limited = tower::layer::layer_fn(AnswerWithin);
+    let limited = tower::layer::layer_fn(ResponseTimeout);
     Ok(ClientBuilder::try_from(config)?.with_layer(&limited).build())
 }
 
 /// Times out unanswered requests. Watches may be quiet for as long as nothing changes.
 #[derive(Debug, Clone)]
-struct AnswerWithin<S>(S);
+struct ResponseTimeout<S>(S);
 
-impl<S> Service<Request<Body>> for AnswerWithin<S>
+impl<S> Service<Request<Body>> for ResponseTimeout<S>
 where
     S: Service<Request<Body>, Error: Into<BoxError>, Future: Send + 'static>,
 {
@@ -47,8 +47,8 @@ where
         if is_watch {
             return answer.boxed();
         }
-        let within = tokio::time::timeout(ANSWER_WITHIN, answer);
-        let late = || BoxError::from(format!("the API server did not answer within {ANSWER_WITHIN:?}"));
+        let within = tokio::time::timeout(RESPONSE_TIMEOUT, answer);
+        let late = || BoxError::from(format!("the API server did not answer within {RESPONSE_TIMEOUT:?}"));
         within.map(move |answer| answer.unwrap_or_else(|_| Err(late()))).boxed()
     }
 }
@@ -78,7 +78,7 @@ mod tests {
         for (path, ends) in [("/api/v1/pods", true), ("/api/v1/pods?limit=5&watch=true", false)] {
             let silent = service_fn(async |_: Request<Body>| std::future::pending::<Result<(), BoxError>>().await);
             let request = Request::get(path).body(Body::empty()).unwrap();
-            let asked = AnswerWithin(silent).call(request);
+            let asked = ResponseTimeout(silent).call(request);
             let ended = tokio::time::timeout(Duration::from_secs(120), asked).await;
             assert_eq!(ended.is_ok_and(|answer| answer.is_err()), ends, "{path}");
         }

@@ -10,10 +10,10 @@
 //! | the objects, the nodes' settings before their pods | [`objects`] |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
-//! The disruptive action is not among them: [`act`] does it after the status is written, which records the decision.
+//! The disruptive action is not among them: [`action`] does it after the status is written, which records the decision.
 //! Deleting a cluster ([`crate::deletion`]) is a separate path.
 
-pub mod act;
+pub mod action;
 pub mod ca;
 pub mod client_ca;
 pub mod grafana_api;

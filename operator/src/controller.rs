@@ -11,7 +11,7 @@
 //! | [`apply`] | the live objects | Secrets, objects, Grafana |
 //! | [`status::after_apply`], `write_status` | | the status |
 //!
-//! Last comes the planned action, if any ([`act`]). **Always holds:** a decision is saved, conditional on the version that
+//! Last comes the planned action, if any ([`action`]). **Always holds:** a decision is saved, conditional on the version that
 //! was read, before its action runs; non-disruptive objects are applied before that; a paused cluster gets no writes but
 //! its status and the renewal of expiring certificates.
 
@@ -27,7 +27,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::controller::Action;
 use serde_json::json;
 
-use crate::apply::act::{self, Outcome};
+use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply};
 use crate::cluster::{Cluster, Problem};
@@ -59,11 +59,11 @@ pub enum ReconcileError {
     #[error(transparent)]
     Apply(#[from] ApplyError),
     #[error(transparent)]
-    Action(#[from] act::ActionError),
+    Action(#[from] action::ActionError),
     /// The cluster's own status is written by then.
     #[error(transparent)]
     Tenant(kube::Error),
-    #[error("it took longer than {RUN_WITHIN:?}")]
+    #[error("it took longer than {RUN_TIMEOUT:?}")]
     Late,
 }
 
@@ -74,7 +74,7 @@ impl ReconcileError {
             Self::Api(error)
             | Self::Observe(ObserveError::Api(error))
             | Self::Apply(ApplyError::Api(error) | ApplyError::Certificates(CaError::Api(error))) => {
-                refusal::is_lasting(error).then(|| format!("the API server says: {}", refusal::message(error)))
+                refusal::is_permanent(error).then(|| format!("the API server says: {}", refusal::message(error)))
             }
             Self::Observe(error) => Some(error.to_string()),
             Self::Apply(error) => Some(error.to_string()),
@@ -84,40 +84,40 @@ impl ReconcileError {
 }
 
 /// Requeue delay after a write conflict, to pick up the newer version.
-const AT_ONCE: Duration = Duration::from_millis(200);
+const REQUEUE_CONFLICT: Duration = Duration::from_millis(200);
 /// How often nodes are polled until they have loaded pushed settings.
-const PUSHED: Duration = Duration::from_secs(5);
+const REQUEUE_SETTINGS: Duration = Duration::from_secs(5);
 /// Poll interval of the load in autoscaling mode Operator; the same as the HorizontalPodAutoscaler's.
-const LOAD: Duration = Duration::from_secs(15);
+const REQUEUE_LOAD: Duration = Duration::from_secs(15);
 /// Requeue delay for an invalid resource. Its own changes trigger a run; this covers the objects that it refers to.
-const WRONG: Duration = Duration::from_secs(60);
+const REQUEUE_INVALID: Duration = Duration::from_secs(60);
 
 /// Timeout of one reconciliation, since a hanging one blocks all others of its cluster. It is long because a cancelled
 /// run starts over: with many clusters on a busy API server, a short timeout would let none finish.
-const RUN_WITHIN: Duration = Duration::from_secs(600);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Reconciles one cluster. A run that times out is dropped at any point, which is as safe as killing the operator
 /// there.
 pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let run = Box::pin(reconcile_resource(resource.clone(), context.clone()));
-    let ended = tokio::time::timeout(RUN_WITHIN, run).await;
+    let ended = tokio::time::timeout(RUN_TIMEOUT, run).await;
     let error = match ended.unwrap_or(Err(ReconcileError::Late)) {
         Err(error) => error,
         done => return done,
     };
     // Report the refusal in the status: users read that, not the operator's log.
-    let Some(words) = error.refused() else {
+    let Some(message) = error.refused() else {
         return Err(error);
     };
     context.counters.failures.fetch_add(1, Ordering::Relaxed);
     tracing::warn!(
         cluster = resource.name_any(),
         namespace = resource.namespace(),
-        words,
+        message,
         "refused"
     );
-    Box::pin(write_refusal(&context, &resource, &words)).await?;
-    Ok(Action::requeue(WRONG))
+    Box::pin(write_refusal(&context, &resource, &message)).await?;
+    Ok(Action::requeue(REQUEUE_INVALID))
 }
 
 /// Reconciles one resource: its deletion, its finalizer, or the five steps.
@@ -135,15 +135,15 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::Deleted).await?;
         return Ok(deletion::step(client, &resource, &context.environment, &context.recorder).await?);
     }
-    if deletion::ensure_finalizer(&api, &resource).await? || seed(&api, &resource).await? {
+    if deletion::ensure_finalizer(&api, &resource).await? || seed_replicas(&api, &resource).await? {
         context.counters.writes.fetch_add(1, Ordering::Relaxed);
-        return Ok(Action::requeue(AT_ONCE));
+        return Ok(Action::requeue(REQUEUE_CONFLICT));
     }
     match Box::pin(reconcile_cluster(&context, &api, &resource)).await {
         Err(ReconcileError::Invalid(problems)) => {
             let status = refused(&resource, &problems, Timestamp::now());
             write_status(&context, &api, &resource, status).await?;
-            Ok(Action::requeue(WRONG))
+            Ok(Action::requeue(REQUEUE_INVALID))
         }
         other => other,
     }
@@ -176,13 +176,13 @@ async fn reconcile_cluster(
     let applied = apply(context, &plan).await?;
     let status = status::after_apply(resource, &plan, &applied);
     if !write_status(context, api, resource, status).await? {
-        return Ok(Action::requeue(AT_ONCE));
+        return Ok(Action::requeue(REQUEUE_CONFLICT));
     }
     let tenants = write_tenant_statuses(context, &plan, &applied).await;
     tenants.map_err(ReconcileError::Tenant)?;
 
-    if let Some(act) = &plan.decision.act {
-        perform(context, api, &plan, act).await?;
+    if let Some(action) = &plan.decision.action {
+        perform(context, api, &plan, action).await?;
     }
     Ok(Action::requeue(requeue_after(&plan, &applied)))
 }
@@ -192,47 +192,47 @@ async fn perform(
     context: &Context,
     api: &Api<TracingCluster>,
     plan: &Plan<'_>,
-    act: &PlannedAction,
+    action: &PlannedAction,
 ) -> Result<(), ReconcileError> {
     let Cluster { name, namespace, .. } = plan.cluster;
-    tracing::info!(cluster = name, namespace, ?act, "acting");
+    tracing::info!(cluster = name, namespace, ?action, "acting");
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
-    let outcome = act::act(context, plan, act).await;
+    let outcome = action::perform(context, plan, action).await;
     let trouble = match &outcome {
         Ok(Outcome::Done | Outcome::Late) => None,
-        Ok(Outcome::NotNow(words)) => Some(words.clone()),
+        Ok(Outcome::NotNow(message)) => Some(message.clone()),
         Err(error) => Some(error.message()),
     };
-    record_outcome(api, name, &plan.decision.memory.operation, trouble).await?;
+    record_outcome(api, name, &plan.decision.saved.operation, trouble).await?;
     outcome?;
     Ok(())
 }
 
 /// The delay until the next reconciliation without a watch event.
 fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
-    let mut again = plan.decision.requeue_after;
+    let mut delay = plan.decision.requeue_after;
     if !applied.taken().is_empty() || !applied.failed().is_empty() {
-        again = again.min(WRONG);
+        delay = delay.min(REQUEUE_INVALID);
     }
     // Nodes do not announce new limits or tokens, so they are polled. Tokens published in this run must reach the
     // objects too.
     let (have, of) = synced(plan.cluster, plan.observed);
     let access = applied.access();
-    let is_new = |place: &String| !plan.access.tokens.contains_key(place);
+    let is_new = |secret_id: &String| !plan.access.tokens.contains_key(secret_id);
     let is_pushed = have >= of && access.have >= access.of && access.waiting == 0;
     let is_behind = !is_pushed || access.issued.iter().any(is_new);
     if is_behind && !plan.cluster.spec.hibernated && plan.observed.has_nodes_to_ask() {
-        again = again.min(PUSHED);
+        delay = delay.min(REQUEUE_SETTINGS);
     }
     if plan.cluster.spec.autoscaling.mode == AutoscalingMode::Operator {
-        again = again.min(LOAD);
+        delay = delay.min(REQUEUE_LOAD);
     }
-    again.max(AT_ONCE)
+    delay.max(REQUEUE_CONFLICT)
 }
 
 /// In mode External an autoscaler sets the node count through /scale, which cannot be read while `replicas` is unset.
 /// So the minimum is written once: our only write to a spec. Returns whether it wrote.
-async fn seed(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, kube::Error> {
+async fn seed_replicas(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, kube::Error> {
     let scaling = &resource.spec.autoscaling;
     if scaling.mode != AutoscalingMode::External || resource.spec.replicas.is_some() {
         return Ok(false);

@@ -33,9 +33,9 @@ use crate::status::Conditions;
 use crate::validate::validate;
 
 /// Poll interval while pods or the purge Job are ending.
-const SOON: Duration = Duration::from_secs(2);
+const REQUEUE_BUSY: Duration = Duration::from_secs(2);
 /// Poll interval while manual intervention is needed.
-const LATER: Duration = Duration::from_secs(30);
+const REQUEUE_STALLED: Duration = Duration::from_secs(30);
 
 /// Adds the finalizer where it is missing; says whether it did.
 pub async fn ensure_finalizer(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, Error> {
@@ -72,11 +72,11 @@ async fn set_finalizers(
 enum Blocker {
     Nothing,
     /// Deletion is in progress and needs no intervention.
-    Going(String),
+    InProgress(String),
     /// Deletion needs manual intervention.
     Stuck(String),
     /// Cleanup is no longer possible; the described data stays behind.
-    Behind(String),
+    Abandoned(String),
 }
 
 /// Advances the deletion, and removes the finalizer when it is complete.
@@ -90,20 +90,20 @@ pub async fn step(
     if !has_finalizer(resource) {
         return Ok(Action::await_change());
     }
-    match Box::pin(left(client, resource, environment)).await? {
-        Blocker::Going(message) => {
-            tell(&api, resource, "Deleting", &message, false).await?;
-            return Ok(Action::requeue(SOON));
+    match Box::pin(clean_up(client, resource, environment)).await? {
+        Blocker::InProgress(message) => {
+            report_progress(&api, resource, "Deleting", &message, false).await?;
+            return Ok(Action::requeue(REQUEUE_BUSY));
         }
         Blocker::Stuck(message) => {
-            tell(&api, resource, "PurgeFailed", &message, true).await?;
-            return Ok(Action::requeue(LATER));
+            report_progress(&api, resource, "PurgeFailed", &message, true).await?;
+            return Ok(Action::requeue(REQUEUE_STALLED));
         }
-        Blocker::Behind(message) => {
-            if tell(&api, resource, "BucketNotEmptied", &message, false).await? {
+        Blocker::Abandoned(message) => {
+            if report_progress(&api, resource, "BucketNotEmptied", &message, false).await? {
                 let (cluster, namespace) = (resource.name_any(), resource.namespace());
                 tracing::warn!(cluster, namespace, "{message}");
-                tell_outside(recorder, resource, &message).await;
+                warn_on_namespace(recorder, resource, &message).await;
                 return Ok(Action::requeue(Duration::from_secs(1)));
             }
         }
@@ -122,7 +122,7 @@ pub async fn step(
 }
 
 /// Publishes the warning as an event on the Namespace object, where it outlives the namespace's own events.
-async fn tell_outside(recorder: &Recorder, resource: &TracingCluster, message: &str) {
+async fn warn_on_namespace(recorder: &Recorder, resource: &TracingCluster, message: &str) {
     let event = Event {
         type_: EventType::Warning,
         reason: "BucketNotEmptied".to_owned(),
@@ -142,7 +142,7 @@ async fn tell_outside(recorder: &Recorder, resource: &TracingCluster, message: &
 }
 
 /// Reports the pending step in the conditions; returns whether they changed.
-async fn tell(
+async fn report_progress(
     api: &Api<TracingCluster>,
     resource: &TracingCluster,
     reason: &str,
@@ -172,10 +172,10 @@ async fn tell(
     }
 }
 
-async fn left(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
+async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let policy = resource.spec.deletion_policy;
-    beyond(client, resource).await?;
+    delete_sidecar_objects(client, resource).await?;
     let owner = Owner::from(Locator::of(resource));
     if policy == DeletionPolicy::Retain {
         kept_secrets::keep_all(client, &owner).await?;
@@ -201,30 +201,30 @@ async fn left(client: &Client, resource: &TracingCluster, environment: &Environm
         .iter()
         .filter(|set| set.metadata.deletion_timestamp.is_none())
     {
-        gone(sets.delete(&set.name_any(), &foreground).await)?;
+        ignore_not_found(sets.delete(&set.name_any(), &foreground).await)?;
     }
     let running = pods.list_metadata(&nodes).await?.items.len();
     if !found.items.is_empty() || running > 0 {
-        return Ok(Blocker::Going(format!("{running} pods are ending")));
+        return Ok(Blocker::InProgress(format!("{running} pods are ending")));
     }
     let claimed = claims.list_metadata(&nodes).await?.items;
     for claim in claimed.iter().filter(|claim| owner.owns(&claim.metadata)) {
-        gone(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
+        ignore_not_found(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
     }
     let has_begun = resource.status.as_ref().is_some_and(|status| status.bootstrapped);
     kept_secrets::delete(client, &owner).await?;
     if policy != DeletionPolicy::DeleteAll || resource.spec.storage.r#type == StorageType::Filesystem || !has_begun {
         return Ok(Blocker::Nothing);
     }
-    let emptied = Box::pin(bucket(client, resource, environment)).await?;
-    if emptied != Blocker::Nothing && is_ending(client, &namespace).await {
-        return Ok(Blocker::Behind(what_stays_in_bucket(resource)));
+    let emptied = Box::pin(purge_bucket(client, resource, environment)).await?;
+    if emptied != Blocker::Nothing && is_terminating(client, &namespace).await {
+        return Ok(Blocker::Abandoned(what_stays_in_bucket(resource)));
     }
     Ok(emptied)
 }
 
 /// Deletes the objects for Grafana's sidecar in another namespace, because owner references cannot cross namespaces.
-async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
+async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
     let (own, owner) = (
         resource.namespace().unwrap_or_default(),
         Owner::from(Locator::of(resource)),
@@ -238,18 +238,18 @@ async fn beyond(client: &Client, resource: &TracingCluster) -> Result<(), Error>
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource_type(kind));
         let found = match api.list_metadata(&theirs).await {
             // Without this permission the operator created nothing there either.
-            Err(error) if refusal::is_lasting(&error) => continue,
+            Err(error) if refusal::is_permanent(&error) => continue,
             found => found?,
         };
         for object in found.items.iter().filter(|object| owner.owns(&object.metadata)) {
-            gone(api.delete(&object.name_any(), &DeleteParams::default()).await)?;
+            ignore_not_found(api.delete(&object.name_any(), &DeleteParams::default()).await)?;
         }
     }
     Ok(())
 }
 
 /// Whether a namespace is terminating; false if it cannot be read.
-async fn is_ending(client: &Client, namespace: &str) -> bool {
+async fn is_terminating(client: &Client, namespace: &str) -> bool {
     let found = Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace).await;
     matches!(found, Ok(Some(found)) if found.metadata.deletion_timestamp.is_some())
 }
@@ -270,8 +270,8 @@ fn what_stays_in_bucket(resource: &TracingCluster) -> String {
 }
 
 /// Purges the prefix with a Job, because only the nodes' pods have access to the bucket.
-async fn bucket(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
-    let way_out = format!(
+async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
+    let alternative = format!(
         "to leave the bucket as it is: kubectl patch trc {} --type merge -p '{{\"spec\":{{\"deletionPolicy\":\"DeletePVCs\"}}}}'",
         resource.name_any()
     );
@@ -282,7 +282,7 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
                 .first()
                 .map(|problem| format!("{}: {}", problem.field, problem.message));
             let message = format!(
-                "the bucket cannot be emptied: {}; correct it, or {way_out}",
+                "the bucket cannot be emptied: {}; correct it, or {alternative}",
                 first.unwrap_or_default()
             );
             return Ok(Blocker::Stuck(message));
@@ -295,12 +295,12 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
     // Deletion with --cascade=foreground removes the settings first.
     let settings = purge::settings(&cluster);
     let refused = |error: &Error| {
-        if refusal::is_by_ending(error) {
-            return Blocker::Behind(what_stays_in_bucket(resource));
+        if refusal::is_namespace_terminating(error) {
+            return Blocker::Abandoned(what_stays_in_bucket(resource));
         }
-        let words = refusal::message(error);
+        let cause = refusal::message(error);
         Blocker::Stuck(format!(
-            "{} in the bucket cannot be emptied: {words}; {way_out}",
+            "{} in the bucket cannot be emptied: {cause}; {alternative}",
             cluster.prefix
         ))
     };
@@ -313,20 +313,23 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
     let mut others = others.into_iter().flatten().filter(|(_, object)| !owner.owns(object));
     if let Some((kind, object)) = others.next() {
         let taken = NameConflict::new(kind, object.name.as_deref().unwrap_or_default(), object);
-        return Ok(Blocker::Stuck(format!("{}; {way_out}", ownership::advice(&[taken]))));
+        return Ok(Blocker::Stuck(format!(
+            "{}; {alternative}",
+            ownership::advice(&[taken])
+        )));
     }
     if found.0.is_none() {
         match maps.create(&PostParams::default(), &settings).await {
-            Err(error) if refusal::is_lasting(&error) => return Ok(refused(&error)),
-            made => ignore_not_found(made)?,
+            Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
+            made => ignore_conflict(made)?,
         }
     }
     let Some(job) = &found.1 else {
         match jobs.create(&PostParams::default(), &wanted).await {
-            Err(error) if refusal::is_lasting(&error) => return Ok(refused(&error)),
-            made => ignore_not_found(made)?,
+            Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
+            made => ignore_conflict(made)?,
         }
-        return Ok(Blocker::Going(format!(
+        return Ok(Blocker::InProgress(format!(
             "Job {name} empties {} in the bucket",
             cluster.prefix
         )));
@@ -340,13 +343,13 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
     };
     if ended("Failed") {
         let message = format!(
-            "Job {name} could not empty {} in the bucket: look at its pods' logs and delete it, then it is tried again; {way_out}",
+            "Job {name} could not empty {} in the bucket: look at its pods' logs and delete it, then it is tried again; {alternative}",
             cluster.prefix
         );
         return Ok(Blocker::Stuck(message));
     }
     if !ended("Complete") {
-        return Ok(Blocker::Going(format!(
+        return Ok(Blocker::InProgress(format!(
             "Job {name} empties {} in the bucket",
             cluster.prefix
         )));
@@ -355,12 +358,12 @@ async fn bucket(client: &Client, resource: &TracingCluster, environment: &Enviro
         propagation_policy: Some(PropagationPolicy::Background),
         ..DeleteParams::default()
     };
-    gone(jobs.delete(&name, &background).await)?;
-    gone(maps.delete(&settings.name_any(), &DeleteParams::default()).await)?;
+    ignore_not_found(jobs.delete(&name, &background).await)?;
+    ignore_not_found(maps.delete(&settings.name_any(), &DeleteParams::default()).await)?;
     Ok(Blocker::Nothing)
 }
 
-fn gone<T>(result: Result<T, Error>) -> Result<(), Error> {
+fn ignore_not_found<T>(result: Result<T, Error>) -> Result<(), Error> {
     match result {
         Ok(_) => Ok(()),
         Err(Error::Api(status)) if status.code == 404 => Ok(()),
@@ -368,7 +371,7 @@ fn gone<T>(result: Result<T, Error>) -> Result<(), Error> {
     }
 }
 
-fn ignore_not_found<T>(result: Result<T, Error>) -> Result<(), Error> {
+fn ignore_conflict<T>(result: Result<T, Error>) -> Result<(), Error> {
     match result {
         Ok(_) => Ok(()),
         Err(Error::Api(status)) if status.code == 409 => Ok(()),

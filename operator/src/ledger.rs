@@ -75,7 +75,7 @@ pub struct Grant {
 
 impl Grant {
     /// `namespace/name` of the grant's Secret, which identifies the grant.
-    pub fn place(&self) -> String {
+    pub fn secret_id(&self) -> String {
         format!("{}/{}", self.namespace, self.secret)
     }
 
@@ -87,12 +87,12 @@ impl Grant {
 }
 
 /// A grant's name in the nodes' settings: its Secret or its holder, shortened to the nodes' limit.
-pub(crate) fn settings_name(place: String) -> String {
-    if place.len() <= NAME_MAX {
-        return place;
+pub(crate) fn settings_name(secret_id: String) -> String {
+    if secret_id.len() <= NAME_MAX {
+        return secret_id;
     }
-    let hash = twox_hash::XxHash3_64::oneshot(place.as_bytes());
-    format!("{}-{hash:016x}", place.get(..NAME_MAX - 17).unwrap_or_default())
+    let hash = twox_hash::XxHash3_64::oneshot(secret_id.as_bytes());
+    format!("{}-{hash:016x}", secret_id.get(..NAME_MAX - 17).unwrap_or_default())
 }
 
 /// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
@@ -310,20 +310,20 @@ impl Ledger {
         now: Timestamp,
         fresh: &mut dyn FnMut() -> Token,
     ) -> BTreeMap<String, TokenProblem> {
-        let wanted: BTreeSet<String> = grants.iter().take(GRANTS_MAX).map(Grant::place).collect();
-        self.0.retain(|place, _| wanted.contains(place));
+        let wanted: BTreeSet<String> = grants.iter().take(GRANTS_MAX).map(Grant::secret_id).collect();
+        self.0.retain(|secret_id, _| wanted.contains(secret_id));
         let holders = self.0.iter();
         let mut holders: HashMap<TokenDigest, String> = holders
-            .flat_map(|(place, entry)| entry.known().into_iter().map(|digest| (digest, place.clone())))
+            .flat_map(|(secret_id, entry)| entry.known().into_iter().map(|digest| (digest, secret_id.clone())))
             .collect();
-        let mut troubles: BTreeMap<String, TokenProblem> = grants
+        let mut problems: BTreeMap<String, TokenProblem> = grants
             .iter()
             .skip(GRANTS_MAX)
-            .map(|grant| (grant.place(), TokenProblem::TooMany))
+            .map(|grant| (grant.secret_id(), TokenProblem::TooMany))
             .collect();
         for grant in grants.iter().take(GRANTS_MAX) {
-            let place = grant.place();
-            let entry = self.0.entry(place.clone()).or_default();
+            let secret_id = grant.secret_id();
+            let entry = self.0.entry(secret_id.clone()).or_default();
             // The ledger is deleted with the cluster's volumes, so an existing entry belongs to this cluster even if
             // the resource was recreated.
             if grant.tenant().is_none() && !entry.owner.is_empty() {
@@ -338,9 +338,10 @@ impl Ledger {
                 };
             }
             entry.end_former(now);
-            let mut is_free = |token: &Token| *holders.entry(token.digest()).or_insert_with(|| place.clone()) == place;
+            let mut is_free =
+                |token: &Token| *holders.entry(token.digest()).or_insert_with(|| secret_id.clone()) == secret_id;
             let is_new = entry.token.is_none() && entry.next.is_none();
-            let found = found.get(&place);
+            let found = found.get(&secret_id);
             let trouble = match found {
                 Some(ExistingSecret::Taken) => Some(TokenProblem::Taken),
                 Some(ExistingSecret::Foreign(None)) => Some(TokenProblem::Unusable),
@@ -365,10 +366,10 @@ impl Ledger {
             };
             let is_foreign = matches!(found, Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken));
             entry.follow(grant, is_foreign, fresh);
-            troubles.extend(trouble.map(|trouble| (place, trouble)));
+            problems.extend(trouble.map(|trouble| (secret_id, trouble)));
         }
         self.forget_ended(GRANTS_MAX.saturating_sub(grants.len()));
-        troubles
+        problems
     }
 
     /// Drops the oldest expired tokens beyond `room`. Each can take as much space as a grant.
@@ -395,16 +396,16 @@ impl Ledger {
             })
         };
         let in_force = grants.iter().filter_map(|grant| {
-            let entry = self.0.get(&grant.place())?;
-            told(grant, grant.place(), entry.digests(), None)
+            let entry = self.0.get(&grant.secret_id())?;
+            told(grant, grant.secret_id(), entry.digests(), None)
         });
         let ended = grants.iter().filter_map(|grant| {
-            let ended = &self.0.get(&grant.place())?.ended;
+            let ended = &self.0.get(&grant.secret_id())?.ended;
             let digests = ended.iter().map(|ended| ended.sha256).collect();
             let end = ended.iter().map(|ended| ended.until).max()?;
             // In whole seconds, for readability.
             let end = Timestamp::from_second(end.as_second()).unwrap_or(end);
-            told(grant, format!("{}:former", grant.place()), digests, Some(end))
+            told(grant, format!("{}:former", grant.secret_id()), digests, Some(end))
         });
         AccessSettings {
             mode: match mode {
@@ -418,14 +419,14 @@ impl Ledger {
     }
 
     /// The token that the Secret should hold.
-    pub fn shown(&self, place: &str, is_in_force: bool) -> Option<&Token> {
-        let entry = self.0.get(place)?;
+    pub fn shown(&self, secret_id: &str, is_in_force: bool) -> Option<&Token> {
+        let entry = self.0.get(secret_id)?;
         entry.next.as_ref().filter(|_| is_in_force).or(entry.token.as_ref())
     }
 
     /// Records that the next token was published.
-    pub fn hand_out(&mut self, place: &str, now: Timestamp) {
-        if let Some(entry) = self.0.get_mut(place)
+    pub fn mark_published(&mut self, secret_id: &str, now: Timestamp) {
+        if let Some(entry) = self.0.get_mut(secret_id)
             && let Some(next) = entry.next.take()
         {
             entry.put_in_use(Some(next), now);
@@ -433,24 +434,24 @@ impl Ledger {
     }
 
     /// The token that nodes most likely accept now.
-    pub fn usable(&self, place: &str) -> Option<&Token> {
-        let entry = self.0.get(place)?;
+    pub fn usable(&self, secret_id: &str) -> Option<&Token> {
+        let entry = self.0.get(secret_id)?;
         entry.token.as_ref().or(entry.next.as_ref())
     }
 
     /// `namespace/name` of every Secret in the ledger.
-    pub fn places(&self) -> impl Iterator<Item = &String> {
+    pub fn secret_ids(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
 
     /// Whether this Secret has a published token.
-    pub fn was_handed_out(&self, place: &str) -> bool {
-        self.0.get(place).is_some_and(|entry| entry.token.is_some())
+    pub fn was_published(&self, secret_id: &str) -> bool {
+        self.0.get(secret_id).is_some_and(|entry| entry.token.is_some())
     }
 
     /// Whether the current token is published and no rotation is pending.
-    pub fn is_settled(&self, place: &str) -> bool {
-        let entry = self.0.get(place);
+    pub fn is_settled(&self, secret_id: &str) -> bool {
+        let entry = self.0.get(secret_id);
         entry.is_some_and(|entry| entry.token.is_some() && entry.next.is_none())
     }
 }

@@ -28,15 +28,15 @@ const LOOKUPS_MAX: usize = 8;
 type ObjectKey = (String, String, String);
 
 /// The objects that a new cluster creates.
-fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<ObjectKey>, kube::Error> {
+fn initial_objects(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<ObjectKey>, kube::Error> {
     let given = ObjectInputs {
         pods: cluster.spread(cluster.replicas),
         served: served.clone(),
         ..ObjectInputs::default()
     };
-    let place = |kind: &str, name: String| (kind.to_owned(), cluster.namespace.clone(), name);
+    let key = |kind: &str, name: String| (kind.to_owned(), cluster.namespace.clone(), name);
     let objects = all(&build(cluster, &given)).map_err(kube::Error::SerdeError)?;
-    let mut places: BTreeSet<ObjectKey> = objects
+    let mut initial_objects: BTreeSet<ObjectKey> = objects
         .iter()
         .map(|object| {
             let namespace = object.namespace().unwrap_or_else(|| cluster.namespace.clone());
@@ -45,34 +45,34 @@ fn places(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeSet<Object
         .collect();
     if cluster.has_certificates() {
         match cluster.spec.tls.mode {
-            TlsMode::SelfSigned => places.extend([
-                place("v1/Secret", names::ca(&cluster.name)),
-                place("v1/Secret", names::peer_tls(&cluster.name)),
+            TlsMode::SelfSigned => initial_objects.extend([
+                key("v1/Secret", names::ca(&cluster.name)),
+                key("v1/Secret", names::peer_tls(&cluster.name)),
             ]),
             // cert-manager would overwrite any Secret of that name.
-            TlsMode::CertManager => places.extend([place("v1/Secret", names::peer_tls(&cluster.name))]),
+            TlsMode::CertManager => initial_objects.extend([key("v1/Secret", names::peer_tls(&cluster.name))]),
             _ => {}
         }
     }
     match cluster.spec.client_tls.mode {
-        ClientTlsMode::SelfSigned => places.extend([
-            place("v1/Secret", names::client_ca(&cluster.name)),
-            place("v1/Secret", names::client_tls(&cluster.name)),
+        ClientTlsMode::SelfSigned => initial_objects.extend([
+            key("v1/Secret", names::client_ca(&cluster.name)),
+            key("v1/Secret", names::client_tls(&cluster.name)),
         ]),
         ClientTlsMode::CertManager | ClientTlsMode::OpenShift => {
-            places.insert(place("v1/Secret", names::client_tls(&cluster.name)));
+            initial_objects.insert(key("v1/Secret", names::client_tls(&cluster.name)));
         }
         ClientTlsMode::Disabled | ClientTlsMode::Secret => {}
     }
     // A StatefulSet adopts any claim with the expected name.
     for (group, pods) in cluster.groups.iter().zip(&given.pods) {
         let pods = (0..*pods).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
-        places.extend(pods.map(|pod| place(CLAIM, names::claim(&pod))));
+        initial_objects.extend(pods.map(|pod| key(CLAIM, names::claim(&pod))));
     }
     if cluster.spec.deletion_policy == DeletionPolicy::DeleteAll {
-        places.insert(place("batch/v1/Job", names::purge(&cluster.name)));
+        initial_objects.insert(key("batch/v1/Job", names::purge(&cluster.name)));
     }
-    Ok(places)
+    Ok(initial_objects)
 }
 
 /// Finds the names that a new cluster needs and that are taken, by existing objects or by an older TracingCluster in
@@ -84,26 +84,29 @@ pub(crate) async fn find(
     served: &DiscoveredKinds,
     environment: &Environment,
 ) -> Result<Vec<NameConflict>, kube::Error> {
-    let wanted = places(cluster, served)?;
+    let wanted = initial_objects(cluster, served)?;
     let mut taken = by_clusters(client, resource, &wanted, served, environment).await?;
     if !taken.is_empty() {
         return Ok(taken);
     }
     let owner = Owner::from(cluster.locator());
     // The futures own their data, or they would not be `Send`.
-    let looks = wanted.into_iter().map(|(kind, namespace, name)| {
+    let requests = wanted.into_iter().map(|(kind, namespace, name)| {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));
         let is_optional = is_optional(&kind, &namespace, cluster);
         async move {
             match api.get_metadata_opt(&name).await {
                 Ok(found) => Ok(found.map(|found| (kind, found.metadata))),
                 // An unreadable kind cannot be written either; the write reports the error.
-                Err(error) if is_optional && refusal::is_lasting(&error) => Ok(None),
+                Err(error) if is_optional && refusal::is_permanent(&error) => Ok(None),
                 Err(error) => Err(error),
             }
         }
     });
-    let found: Vec<_> = futures::stream::iter(looks).buffered(LOOKUPS_MAX).try_collect().await?;
+    let found: Vec<_> = futures::stream::iter(requests)
+        .buffered(LOOKUPS_MAX)
+        .try_collect()
+        .await?;
     let others = found.into_iter().flatten().filter(|(_, object)| !owner.owns(object));
     taken.extend(
         others.map(|(kind, object)| NameConflict::new(&kind, object.name.as_deref().unwrap_or_default(), &object)),
@@ -130,7 +133,7 @@ async fn by_clusters(
         let Ok(cluster) = validate(other, &Lookups::default(), environment) else {
             continue;
         };
-        for (kind, _, name) in places(&cluster, served)?.intersection(wanted) {
+        for (kind, _, name) in initial_objects(&cluster, served)?.intersection(wanted) {
             let holder = format!("TracingCluster {}", cluster.name);
             taken.insert(NameConflict::held(kind, name, Some(holder)));
         }

@@ -30,7 +30,7 @@ use crate::context::Context;
 use crate::ledger::grants;
 use crate::observe::nodes::Nodes;
 use crate::observe::service_accounts::are_keys_needed;
-use crate::observe::state::{Observed, SavedState, is_too_early};
+use crate::observe::state::{Observed, SavedState, must_defer_client_tls};
 use crate::ownership::{self, NameConflict};
 
 /// Why the observation failed.
@@ -55,7 +55,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let workload = workload::read(client, cluster, now).await?;
     let mut observed = Observed {
         now,
-        memory: SavedState::of(&resource.status.clone().unwrap_or_default()),
+        saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
         sets: workload.sets,
         pods: workload.pods,
         claims: workload.claims,
@@ -68,11 +68,11 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
         ..Observed::default()
     };
     let nodes = Nodes::of(cluster, context.nodes.clone(), &observed);
-    let has_ring = !cluster.is_single && observed.memory.bootstrapped;
+    let has_ring = !cluster.is_single && observed.saved.bootstrapped;
     observed.nodes = nodes::ask(cluster, &nodes, &observed.pods, has_ring).await;
     observed.lookups.smallest_volume = observed.smallest_volume();
     observed.lookups.stored_tenants = observed.stored_tenants();
-    observed.lookups.client_tls_waits = is_too_early(&observed);
+    observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
     Ok(observed)
 }

@@ -69,11 +69,11 @@ pub(crate) async fn release_all(
 
 async fn release(context: &Context, tenant: &TracingTenant, absence: ClusterAbsence) -> Result<(), Error> {
     let now = Timestamp::now();
-    let step = tenant_finalizer::hold(tenant, None, None, now);
+    let step = tenant_finalizer::decide(tenant, None, None, now);
     let is_deleted = tenant.metadata.deletion_timestamp.is_some();
     let goes_with_spans = tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
-    if is_deleted && goes_with_spans && step == FinalizerStep::Give {
-        say_what_stays(context, tenant).await;
+    if is_deleted && goes_with_spans && step == FinalizerStep::Remove {
+        warn_spans_not_deleted(context, tenant).await;
     }
     // Before the status write, because this patch is conditional on the resource version that was read.
     tenant_finalizer::apply(&context.client, tenant, step).await?;
@@ -84,7 +84,7 @@ async fn release(context: &Context, tenant: &TracingTenant, absence: ClusterAbse
 }
 
 /// Emits a warning that the requested deletion of spans will not happen.
-async fn say_what_stays(context: &Context, tenant: &TracingTenant) {
+async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
     let cluster = &tenant.spec.cluster_ref.name;
     let event = Event {
         type_: EventType::Warning,

@@ -100,7 +100,7 @@ pub fn plan<'a>(
     Ok(Plan {
         cluster,
         observed,
-        is_idle: cluster.is_paused() || observed.memory.groups.is_empty(),
+        is_idle: cluster.is_paused() || observed.saved.groups.is_empty(),
         certificates: certificates::renewal(cluster, &observed.certificate_secrets, observed.now),
         client_certificates: client_certificates::renewal(cluster, observed),
         access,
@@ -113,7 +113,7 @@ pub fn plan<'a>(
 #[derive(Debug, Clone, PartialEq)]
 pub enum PlannedAction {
     /// Send an admin command to the node in a pod.
-    Tell {
+    SendCommand {
         pod: String,
         command: Command,
     },
@@ -168,9 +168,9 @@ pub enum PlannedAction {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
     /// The state to save; written before the action runs.
-    pub memory: SavedState,
+    pub saved: SavedState,
     /// The action to run once the state is saved.
-    pub act: Option<PlannedAction>,
+    pub action: Option<PlannedAction>,
     /// Human-readable progress.
     pub message: String,
     /// A problem that needs manual intervention: the condition's reason and the remedy.
@@ -185,10 +185,10 @@ pub struct Decision {
 
 impl Decision {
     /// A decision without an action.
-    fn new(memory: SavedState, message: impl Into<String>, requeue_after: Duration) -> Self {
+    fn new(saved: SavedState, message: impl Into<String>, requeue_after: Duration) -> Self {
         Self {
-            memory,
-            act: None,
+            saved,
+            action: None,
             message: message.into(),
             stalled: None,
             is_due: false,
@@ -217,7 +217,7 @@ enum Next {
     /// The operation needs manual intervention.
     Stall(Stall),
     /// Save this state and reconcile again.
-    Remember(&'static str, Box<SavedState>),
+    Save(&'static str, Box<SavedState>),
     /// The operation is finished; this state is saved.
     Done(Box<SavedState>),
 }
@@ -225,7 +225,7 @@ enum Next {
 impl Next {
     fn send(pod: &str, step: &'static str, command: Command) -> Self {
         let pod = pod.to_owned();
-        Self::Do(step, PlannedAction::Tell { pod, command })
+        Self::Do(step, PlannedAction::SendCommand { pod, command })
     }
 
     fn wait_for_leader() -> Self {
@@ -235,8 +235,8 @@ impl Next {
         )
     }
 
-    fn done(memory: &SavedState) -> Self {
-        Self::Done(Box::new(memory.clone()))
+    fn done(saved: &SavedState) -> Self {
+        Self::Done(Box::new(saved.clone()))
     }
 
     fn stall(reason: &'static str, message: impl Into<String>) -> Self {
@@ -248,10 +248,10 @@ impl Next {
 }
 
 /// Requeue interval while an operation is in progress.
-const SOON: Duration = Duration::from_secs(5);
+const REQUEUE_BUSY: Duration = Duration::from_secs(5);
 /// Requeue interval when idle. It covers changes that watches cannot see, such as a bucket refusing the nodes, which
 /// must be reported within a minute.
-const RARELY: Duration = Duration::from_secs(30);
+const REQUEUE_IDLE: Duration = Duration::from_secs(30);
 
 /// The pod whose node founds the cluster if the bucket has no owner: the first pod of the first group.
 pub(crate) fn founder(cluster: &Cluster) -> String {
@@ -262,91 +262,91 @@ pub(crate) fn founder(cluster: &Cluster) -> String {
 pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decision {
     let view = ClusterView::new(cluster, observed, hashes);
     let now = observed.now;
-    let mut memory = view.updated_state();
+    let mut saved = view.updated_state();
     if cluster.is_paused() {
         let unchanged = SavedState {
-            autoscaling: memory.autoscaling,
-            ..observed.memory.clone()
+            autoscaling: saved.autoscaling,
+            ..observed.saved.clone()
         };
         let message = "paused: nothing is changed until spec.paused or the annotation is taken back";
-        return Decision::new(unchanged, message, RARELY);
+        return Decision::new(unchanged, message, REQUEUE_IDLE);
     }
-    if memory.groups.is_empty() {
-        memory.groups = bootstrap::groups(&view);
-        memory.shards = memory.shards.or(Some(cluster.shards));
-        memory.begin(OperationKind::Bootstrap, None, now);
-        return remembered(memory, "taking stock of what is there".to_owned());
+    if saved.groups.is_empty() {
+        saved.groups = bootstrap::groups(&view);
+        saved.shards = saved.shards.or(Some(cluster.shards));
+        saved.begin(OperationKind::Bootstrap, None, now);
+        return save_only(saved, "taking stock of what is there".to_owned());
     }
     if cluster.spec.hibernated {
-        return hibernate::step(&view, memory);
+        return hibernate::step(&view, saved);
     }
     // Zones that were added start empty.
     for group in &cluster.groups {
-        memory.groups.entry(group.name.clone()).or_insert(0);
+        saved.groups.entry(group.name.clone()).or_insert(0);
     }
-    if let Some(act) = upgrade::refresh(&view).or_else(|| claims::refresh(&view)) {
-        return acting(memory, "Refresh", act, observed);
+    if let Some(action) = upgrade::refresh(&view).or_else(|| claims::refresh(&view)) {
+        return with_action(saved, "Refresh", action, observed);
     }
-    let next = match memory.operation.kind {
-        OperationKind::None => return begin_next(&view, memory),
-        OperationKind::Bootstrap => bootstrap::step(&view, &memory),
-        OperationKind::ScaleUp => scale::up(&view, &memory),
-        OperationKind::ScaleDown => scale::down(&view, &memory),
-        OperationKind::Upgrade | OperationKind::Restart => upgrade::step(&view, &memory),
-        OperationKind::Replace => replace::step(&view, &memory),
-        OperationKind::Resize => resize::step(&view, &memory),
-        OperationKind::RotateCA => rotate::step(&view, &memory),
+    let next = match saved.operation.kind {
+        OperationKind::None => return begin_next(&view, saved),
+        OperationKind::Bootstrap => bootstrap::step(&view, &saved),
+        OperationKind::ScaleUp => scale::up(&view, &saved),
+        OperationKind::ScaleDown => scale::down(&view, &saved),
+        OperationKind::Upgrade | OperationKind::Restart => upgrade::step(&view, &saved),
+        OperationKind::Replace => replace::step(&view, &saved),
+        OperationKind::Resize => resize::step(&view, &saved),
+        OperationKind::RotateCA => rotate::step(&view, &saved),
     };
-    match yield_to_replacement(&view, &memory, next) {
-        Next::Do(step, act) => acting(memory, step, act, observed),
-        Next::Wait(step, message) => Decision::new(at_step(memory, step, observed), message, look_again(observed)),
+    match yield_to_replacement(&view, &saved, next) {
+        Next::Do(step, action) => with_action(saved, step, action, observed),
+        Next::Wait(step, message) => Decision::new(at_step(saved, step, observed), message, poll_interval(observed)),
         Next::Stall(stalled) => Decision {
             stalled: Some(stalled.clone()),
-            ..Decision::new(memory, stalled.message, RARELY)
+            ..Decision::new(saved, stalled.message, REQUEUE_IDLE)
         },
-        Next::Remember(step, remembered_memory) => {
-            let message = messages::describe_operation(&remembered_memory.operation);
-            remembered(at_step(*remembered_memory, step, observed), message)
+        Next::Save(step, updated) => {
+            let message = messages::describe_operation(&updated.operation);
+            save_only(at_step(*updated, step, observed), message)
         }
         Next::Done(mut finished) => {
             let message = messages::done(&finished.operation);
             finished.end();
-            remembered(*finished, message)
+            save_only(*finished, message)
         }
     }
 }
 
 /// An operation that waits for all nodes yields the lock to the replacement of a node that lost its volume, or reports
 /// the manual step needed first: such a node never comes back, nor do its shards.
-fn yield_to_replacement(view: &ClusterView<'_>, memory: &SavedState, next: Next) -> Next {
-    let operation = &memory.operation;
+fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: Next) -> Next {
+    let operation = &saved.operation;
     let waits_for_all = matches!(operation.kind, OperationKind::RotateCA | OperationKind::ScaleDown);
     if !waits_for_all || !matches!(next, Next::Wait(..) | Next::Stall(_)) {
         return next;
     }
     match replace::due(view) {
-        Due::Begin { target, .. } if target.pod != operation.target => Next::done(memory),
+        Due::Begin { target, .. } if target.pod != operation.target => Next::done(saved),
         Due::Blocked(stall) => Next::Stall(stall),
         _ => next,
     }
 }
 
 /// With no operation running, starts the most urgent one that is due, if any.
-fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
+fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     let now = view.observed.now;
     if let Some(restart) = upgrade::restart_asked(view) {
-        memory.restarted_at = Some(restart);
-        return remembered(memory, "restarting every node, as asked".to_owned());
+        saved.restarted_at = Some(restart);
+        return save_only(saved, "restarting every node, as asked".to_owned());
     }
-    if let Some(act) = membership::stray_drain(view) {
-        return acting(memory, "Undrain", act, view.observed);
+    if let Some(action) = membership::stray_drain(view) {
+        return with_action(saved, "Undrain", action, view.observed);
     }
     if let Some((group, pods)) = bootstrap::surplus_member(view) {
-        memory.groups.insert(group, pods);
-        return remembered(memory, "a node joined in a pod that nobody asked for".to_owned());
+        saved.groups.insert(group, pods);
+        return save_only(saved, "a node joined in a pod that nobody asked for".to_owned());
     }
     // In order of urgency. Volumes are expanded before nodes restart with settings that need the space.
-    let asked = [
+    let candidates = [
         bootstrap::due(view),
         rebuild::due(view),
         replace::due(view),
@@ -358,13 +358,13 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
         claims::due(view),
     ];
     let (mut stalled, mut waits) = (None, None);
-    for due in asked {
+    for due in candidates {
         match due {
             Due::Begin { kind, target, message } => {
-                memory.begin(kind, target.pod, now);
-                memory.operation.target_id = target.member.map(|id| id.to_string());
-                memory.operation.target_uid = target.uid;
-                return remembered(memory, message);
+                saved.begin(kind, target.pod, now);
+                saved.operation.target_id = target.member.map(|id| id.to_string());
+                saved.operation.target_uid = target.uid;
+                return save_only(saved, message);
             }
             Due::Blocked(stall) => stalled = stalled.or(Some(stall)),
             Due::Waits(message) => waits = waits.or(Some(message)),
@@ -373,17 +373,22 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
     }
     if let Some((pod, format)) = upgrade::finalize_due(view) {
         let command = Command::Finalize { format };
-        memory.finalized_version = Some(view.cluster.version.clone());
-        return acting(memory, "Finalize", PlannedAction::Tell { pod, command }, view.observed);
+        saved.finalized_version = Some(view.cluster.version.clone());
+        return with_action(
+            saved,
+            "Finalize",
+            PlannedAction::SendCommand { pod, command },
+            view.observed,
+        );
     }
-    if let Some(act) = scale::surplus_pods(view, &memory) {
-        return acting(memory, "ShrinkSet", act, view.observed);
+    if let Some(action) = scale::surplus_pods(view, &saved) {
+        return with_action(saved, "ShrinkSet", action, view.observed);
     }
-    if let Some(act) = scale::stray_claim(view) {
-        return acting(memory, "RetireClaim", act, view.observed);
+    if let Some(action) = scale::stray_claim(view) {
+        return with_action(saved, "RetireClaim", action, view.observed);
     }
-    if let Some(act) = scale::surplus_claim(view) {
-        return acting(memory, "DeleteClaim", act, view.observed);
+    if let Some(action) = scale::surplus_claim(view) {
+        return with_action(saved, "DeleteClaim", action, view.observed);
     }
     let held = upgrade::held(view);
     let message = (stalled.as_ref().map(|stall: &Stall| stall.message.clone()))
@@ -391,23 +396,27 @@ fn begin_next(view: &ClusterView<'_>, mut memory: SavedState) -> Decision {
         .or_else(|| view.unsettled())
         .or_else(|| held.clone());
     Decision {
-        memory,
-        act: None,
+        saved,
+        action: None,
         message: message.unwrap_or_else(|| "every node is as it should be".to_owned()),
         stalled,
         held,
         requeue_after: if view.is_settled() && waits.is_none() {
-            RARELY
+            REQUEUE_IDLE
         } else {
-            look_again(view.observed)
+            poll_interval(view.observed)
         },
         is_due: waits.is_some(),
     }
 }
 
 /// The requeue interval while waiting. Until a pod has an IP there is no node to poll, and the pod watch reports that.
-fn look_again(observed: &Observed) -> Duration {
-    if observed.has_nodes_to_ask() { SOON } else { RARELY }
+fn poll_interval(observed: &Observed) -> Duration {
+    if observed.has_nodes_to_ask() {
+        REQUEUE_BUSY
+    } else {
+        REQUEUE_IDLE
+    }
 }
 
 /// Whether an operation is due.
@@ -447,46 +456,46 @@ impl Due {
     }
 }
 
-fn remembered(memory: SavedState, message: String) -> Decision {
+fn save_only(saved: SavedState, message: String) -> Decision {
     Decision {
         // The next reconciliation shows whether work remains; until then the cluster must not appear ready.
         is_due: true,
-        ..Decision::new(memory, message, Duration::ZERO)
+        ..Decision::new(saved, message, Duration::ZERO)
     }
 }
 
 /// Counts the attempt before the action runs. That changes the saved state, so the write conflicts for an operator with
 /// a stale version, and only one of two operators acts.
-fn acting(memory: SavedState, step: &'static str, act: PlannedAction, observed: &Observed) -> Decision {
-    let mut memory = at_step(memory, step, observed);
-    memory.operation.attempts += 1;
-    let message = messages::doing(&act);
+fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, observed: &Observed) -> Decision {
+    let mut saved = at_step(saved, step, observed);
+    saved.operation.attempts += 1;
+    let message = messages::describe_action(&action);
     Decision {
-        act: Some(act),
-        ..Decision::new(memory, message, SOON)
+        action: Some(action),
+        ..Decision::new(saved, message, REQUEUE_BUSY)
     }
 }
 
 /// Records the step and, if it changed, its start time.
-fn at_step(mut memory: SavedState, step: &'static str, observed: &Observed) -> SavedState {
-    if memory.operation.kind != OperationKind::None && memory.operation.step.as_deref() != Some(step) {
-        memory.operation.step = Some(step.to_owned());
-        memory.operation.step_started_at = Some(Time(observed.now));
-        memory.operation.trouble = None;
+fn at_step(mut saved: SavedState, step: &'static str, observed: &Observed) -> SavedState {
+    if saved.operation.kind != OperationKind::None && saved.operation.step.as_deref() != Some(step) {
+        saved.operation.step = Some(step.to_owned());
+        saved.operation.step_started_at = Some(Time(observed.now));
+        saved.operation.trouble = None;
     }
-    memory
+    saved
 }
 
 /// The value of an annotation of the cluster, unless it is empty.
-fn asked<'a>(cluster: &'a Cluster, annotation: &str) -> Option<&'a str> {
+fn annotation<'a>(cluster: &'a Cluster, key: &str) -> Option<&'a str> {
     cluster
         .annotations
-        .get(annotation)
+        .get(key)
         .map(String::as_str)
         .filter(|value| !value.is_empty())
 }
 
 /// Whether an annotation allows removing this node and losing its data.
 fn is_forced(cluster: &Cluster, pod: &str) -> bool {
-    asked(cluster, names::FORCE_REMOVE) == Some(pod)
+    annotation(cluster, names::FORCE_REMOVE) == Some(pod)
 }

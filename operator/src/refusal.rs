@@ -16,7 +16,7 @@ pub(crate) fn message(error: &Error) -> String {
 
 /// Whether a retry will fail too without manual intervention: the request is invalid, not allowed or over a quota, or a
 /// webhook stands in the way.
-pub(crate) fn is_lasting(error: &Error) -> bool {
+pub(crate) fn is_permanent(error: &Error) -> bool {
     let Error::Api(status) = error else {
         return false;
     };
@@ -24,7 +24,7 @@ pub(crate) fn is_lasting(error: &Error) -> bool {
 }
 
 /// Whether something was refused because its namespace is being deleted.
-pub(crate) fn is_by_ending(error: &Error) -> bool {
+pub(crate) fn is_namespace_terminating(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.code == 403 && status.message.contains("is being terminated"))
 }
 
@@ -51,7 +51,7 @@ mod tests {
             (409, "the object has been modified", false),
             (429, "too many requests", false),
         ] {
-            assert_eq!(is_lasting(&refused(code, message)), wanted, "{code} {message}");
+            assert_eq!(is_permanent(&refused(code, message)), wanted, "{code} {message}");
         }
         assert_eq!(message(&refused(422, "as it is")), "as it is");
         assert_eq!(message(&refused(422, &"x".repeat(5_000))).len(), WORDS_MAX);

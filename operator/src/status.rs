@@ -45,9 +45,9 @@ pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) 
 }
 
 /// The status after the API server refused a request or a Secret was unusable; `words` is the cause.
-pub fn refused_by_api(resource: &TracingCluster, words: &str, now: Timestamp) -> TracingClusterStatus {
+pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
-        "{words}. Nothing else is changed until that is put right, here or in what it names; it is tried again every minute"
+        "{cause}. Nothing else is changed until that is put right, here or in what it names; it is tried again every minute"
     );
     stuck(resource, "Stalled", "ObjectRefused", &text, now)
 }
@@ -105,7 +105,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         span_metrics: span_metrics::status(cluster, observed),
         ..TracingClusterStatus::default()
     };
-    decision.memory.write(&mut status);
+    decision.saved.write(&mut status);
     let versions: Vec<&str> = observed
         .nodes
         .values()
@@ -134,7 +134,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
 }
 
 /// Whether a status differs from the stored one when serialized, which drops fractions of a second.
-pub fn is_news<S: Serialize>(before: Option<&S>, after: &S) -> bool {
+pub fn has_changed<S: Serialize>(before: Option<&S>, after: &S) -> bool {
     let written = |status: &S| serde_json::to_value(status).ok();
     before.and_then(written) != written(after)
 }

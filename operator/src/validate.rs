@@ -21,7 +21,7 @@ use crate::cluster::tenants::resolve;
 use crate::cluster::{Cluster, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
 use crate::names;
 use crate::quantity::{millis, units};
-use crate::version::can_protect;
+use crate::version::supports_access_control;
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 
@@ -175,7 +175,7 @@ fn version(spec: &TracingClusterSpec, environment: &Environment, problems: &mut 
     let access = spec.auth.access.as_ref();
     let is_protected =
         access.is_some_and(|access| access.mode != AccessMode::Open) || spec.client_tls.mode != ClientTlsMode::Disabled;
-    if is_protected && !can_protect(&version) {
+    if is_protected && !supports_access_control(&version) {
         let message = format!(
             "nodes of version {version} know neither tokens nor TLS for clients, and would let everybody in: write a later one, or \
              auth.access.mode: Open and clientTls.mode: Disabled"

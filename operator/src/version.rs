@@ -21,7 +21,7 @@ pub fn is_same(a: &str, b: &str) -> bool {
 const PROTECTED_SINCE: (u64, u64, u64) = (0, 1, 0);
 
 /// Whether nodes of this version support access control and client TLS. True for text that does not parse as a version.
-pub fn can_protect(text: &str) -> bool {
+pub fn supports_access_control(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= PROTECTED_SINCE)
 }
 
@@ -73,6 +73,10 @@ mod tests {
             assert_eq!(refused.is_none(), is_allowed, "{running} to {wanted}: {refused:?}");
         }
         assert!(order("0.10.0") > order("0.9.9"));
-        assert!(can_protect("0.1.0-rc.1") && can_protect("dev") && !can_protect("0.0.9"));
+        assert!(
+            supports_access_control("0.1.0-rc.1")
+                && supports_access_control("dev")
+                && !supports_access_control("0.0.9")
+        );
     }
 }

@@ -67,10 +67,10 @@ pub async fn run(
 ) {
     let client = context.client.clone();
     // Watches end before the server's own timeout, and before load balancers cut idle connections.
-    let patience = || watcher::Config::default().timeout(200);
-    let ours = || patience().labels(names::MANAGED_BY_US);
+    let config = || watcher::Config::default().timeout(200);
+    let ours = || config().labels(names::MANAGED_BY_US);
     let clusters: Api<TracingCluster> = scoped(&client, namespace);
-    let selected = labels.map_or_else(patience, |labels| patience().labels(labels));
+    let selected = labels.map_or_else(config, |labels| config().labels(labels));
     let (reader, writer) = reflector::store();
     context.show(reader.clone());
     // Status updates do not trigger a run.
@@ -94,7 +94,7 @@ pub async fn run(
         let namespace = reference.namespace.clone().or_else(|| tenant.namespace())?;
         Some(ObjectRef::<TracingCluster>::new(&reference.name).within(&namespace))
     };
-    let tenants = watcher(scoped::<TracingTenant>(&client, namespace), patience())
+    let tenants = watcher(scoped::<TracingTenant>(&client, namespace), config())
         .default_backoff()
         .touched_objects()
         .predicate_filter(
@@ -102,7 +102,7 @@ pub async fn run(
             Default::default(),
         );
     // Metadata only, so the contents of unrelated Secrets never enter memory.
-    let secrets = watcher(scoped::<PartialObjectMeta<Secret>>(&client, namespace), patience())
+    let secrets = watcher(scoped::<PartialObjectMeta<Secret>>(&client, namespace), config())
         .default_backoff()
         .touched_objects();
     let known = reader.clone();

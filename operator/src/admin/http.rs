@@ -32,7 +32,7 @@ impl HttpAdmin {
 
     /// The client and the address for one node. Connects to the pod's IP, bypassing DNS; the name is used to verify the
     /// certificate.
-    fn way(&self, node: &NodeAddress, path: &str) -> Result<(reqwest::Client, String), AdminError> {
+    fn endpoint(&self, node: &NodeAddress, path: &str) -> Result<(reqwest::Client, String), AdminError> {
         let ip: IpAddr = node.ip.parse().map_err(|error| unreachable(node, error))?;
         let address = SocketAddr::new(ip, self.port);
         let Some(trust) = &self.trust else {
@@ -71,7 +71,7 @@ pub(super) async fn body(node: &NodeAddress, mut answer: reqwest::Response) -> R
 
 impl NodeAdmin for HttpAdmin {
     async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (http, url) = self.way(node, "status")?;
+        let (http, url) = self.endpoint(node, "status")?;
         let answer = http.get(url).send().await;
         let answer = answer
             .and_then(reqwest::Response::error_for_status)
@@ -80,8 +80,8 @@ impl NodeAdmin for HttpAdmin {
         serde_json::from_slice(&body).map_err(|error| unreachable(node, error))
     }
 
-    async fn tell(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
-        let (http, url) = self.way(node, "command")?;
+    async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
+        let (http, url) = self.endpoint(node, "command")?;
         let answer = http.post(url).json(command).send().await;
         let answer = answer.map_err(|error| unreachable(node, error))?;
         let status = answer.status();

@@ -17,7 +17,7 @@ use crate::objects::client_tls::ClientCa;
 use crate::token::Token;
 
 /// Tenants sampled to check whether new limits are loaded.
-const LOOKED_AT_MAX: usize = 16;
+const SAMPLED_TENANTS_MAX: usize = 16;
 
 /// The client for a standalone node.
 #[derive(Debug, Clone)]
@@ -76,9 +76,9 @@ impl StandaloneAdmin {
     /// Whether the node has loaded `limits`. They load atomically, so it suffices to compare the first tenants and the
     /// default.
     async fn has_limits(&self, node: &NodeAddress, limits: &LimitSettings) -> Result<bool, AdminError> {
-        let tenants = limits.tenants.keys().take(LOOKED_AT_MAX).map(String::as_str);
+        let tenants = limits.tenants.keys().take(SAMPLED_TENANTS_MAX).map(String::as_str);
         // A new query of `erase` must not be reported as done by a node that has not read it.
-        let erasing = limits.tenants.iter().skip(LOOKED_AT_MAX);
+        let erasing = limits.tenants.iter().skip(SAMPLED_TENANTS_MAX);
         let erasing = erasing.filter_map(|(tenant, patch)| patch.erase.as_ref().map(|_| tenant.as_str()));
         let tenants: Vec<&str> = tenants.chain(erasing).chain(["any-other-tenant"]).collect();
         for tenant in tenants {
@@ -235,7 +235,7 @@ impl NodeAdmin for StandaloneAdmin {
         })
     }
 
-    async fn tell(&self, node: &NodeAddress, _: &Command) -> Result<(), AdminError> {
+    async fn send_command(&self, node: &NodeAddress, _: &Command) -> Result<(), AdminError> {
         Err(AdminError::Standalone { pod: node.pod.clone() })
     }
 }

@@ -50,8 +50,8 @@ pub async fn maintain(
     let CertificateSecrets { mut ca, leaf } = found.clone();
     if renewal.makes_ca {
         // If the CA Secret was deleted, nodes still present the old CA's certificates and rotate as usual.
-        let believed = leaf.as_ref().and_then(|leaf| text(leaf, "ca.crt"));
-        let made = new_ca(cluster, believed, now)?;
+        let trusted = leaf.as_ref().and_then(|leaf| text(leaf, "ca.crt"));
+        let made = new_ca(cluster, trusted, now)?;
         ca = Some(api.create(&PostParams::default(), &made).await?);
     }
     let leaf = match (renewal.leaf, leaf, &ca) {
@@ -60,7 +60,7 @@ pub async fn maintain(
             let made = new_leaf(cluster, ca, now)?;
             Some(api.create(&PostParams::default(), &made).await?)
         }
-        (LeafUpkeep::UpdateTrust, Some(leaf), Some(ca)) => Some(believe(&api, leaf, ca).await?),
+        (LeafUpkeep::UpdateTrust, Some(leaf), Some(ca)) => Some(write_trust_bundle(&api, leaf, ca).await?),
         (_, leaf, _) => leaf,
     };
     Ok(CertificateSecrets { ca, leaf })
@@ -75,15 +75,15 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
         ca: Some(ca.clone()),
         leaf: Some(leaf.clone()),
     };
-    let now_is = secrets.state(cluster, now);
+    let state = secrets.state(cluster, now);
     match step {
         // A late or repeated step does nothing: adding or removing another CA would break trust between some nodes.
-        CertificateStep::NewCa if now_is.has_previous => {}
-        CertificateStep::ForgetPrevious if !now_is.is_leaf_of_current => {}
+        CertificateStep::NewCa if state.has_previous => {}
+        CertificateStep::ForgetPrevious if !state.is_leaf_of_current => {}
         CertificateStep::NewCa => {
             let previous = text(&ca, "ca.crt");
             let ca = replace(&api, &ca, new_ca(cluster, previous, now)?).await?;
-            believe(&api, leaf, &ca).await?;
+            write_trust_bundle(&api, leaf, &ca).await?;
         }
         CertificateStep::NewLeaf => {
             replace(&api, &leaf, new_leaf(cluster, &ca, now)?).await?;
@@ -91,14 +91,14 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
         CertificateStep::ForgetPrevious => {
             ca.data.get_or_insert_default().remove("previous.crt");
             let ca = api.replace(&ca.name_any(), &PostParams::default(), &ca).await?;
-            believe(&api, leaf, &ca).await?;
+            write_trust_bundle(&api, leaf, &ca).await?;
         }
     }
     Ok(())
 }
 
 /// Writes the trust bundle into the nodes' certificate Secret.
-pub(super) async fn believe(api: &Api<Secret>, mut leaf: Secret, ca: &Secret) -> Result<Secret, CaError> {
+pub(super) async fn write_trust_bundle(api: &Api<Secret>, mut leaf: Secret, ca: &Secret) -> Result<Secret, CaError> {
     let bundle = ByteString(bundle(ca).into_bytes());
     leaf.data.get_or_insert_default().insert("ca.crt".to_owned(), bundle);
     Ok(api.replace(&leaf.name_any(), &PostParams::default(), &leaf).await?)
@@ -115,12 +115,15 @@ fn secret(
     name: String,
     kind: &str,
     data: Vec<(&str, String)>,
-    notes: Vec<(&str, String)>,
+    annotations: Vec<(&str, String)>,
 ) -> Secret {
     let data = data
         .into_iter()
         .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
-    let notes: BTreeMap<String, String> = notes.into_iter().map(|(key, text)| (key.to_owned(), text)).collect();
+    let annotations: BTreeMap<String, String> = annotations
+        .into_iter()
+        .map(|(key, text)| (key.to_owned(), text))
+        .collect();
     let mut labels = names::labels(&cluster.name);
     // This Secret is not among the applied objects and must not be pruned as obsolete.
     labels.remove(names::MANAGED_BY);
@@ -129,7 +132,7 @@ fn secret(
             name: Some(name),
             namespace: Some(cluster.namespace.clone()),
             labels: Some(labels),
-            annotations: Some(notes),
+            annotations: Some(annotations),
             // No owner: see `kept_secrets`.
             ..ObjectMeta::default()
         },
@@ -169,8 +172,8 @@ impl Authority {
         let certificate = self.params(begin, end).self_signed(&key)?;
         let mut data = vec![("ca.crt", certificate.pem()), ("ca.key", key.serialize_pem())];
         data.extend(previous.map(|pem| ("previous.crt", pem)));
-        let notes = vec![(NOT_BEFORE, begin.to_string()), (NOT_AFTER, end.to_string())];
-        Ok(secret(cluster, self.secret.clone(), "Opaque", data, notes))
+        let annotations = vec![(NOT_BEFORE, begin.to_string()), (NOT_AFTER, end.to_string())];
+        Ok(secret(cluster, self.secret.clone(), "Opaque", data, annotations))
     }
 
     /// The Secret `name` with a certificate of the CA in `ca` for these host names.
@@ -208,12 +211,12 @@ impl Authority {
             ("tls.key", key.serialize_pem()),
             ("ca.crt", bundle(ca)),
         ];
-        let notes = vec![
+        let annotations = vec![
             (NOT_BEFORE, (now - EARLY).to_string()),
             (NOT_AFTER, last.to_string()),
             (SIGNED_BY, trust_hash(&ca_pem)),
         ];
-        Ok(secret(cluster, name, "kubernetes.io/tls", data, notes))
+        Ok(secret(cluster, name, "kubernetes.io/tls", data, annotations))
     }
 }
 

@@ -9,7 +9,7 @@ use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt as _};
 use rcgen::ExtendedKeyUsagePurpose;
 
-use crate::apply::ca::{Authority, CaError, believe, replace};
+use crate::apply::ca::{Authority, CaError, replace, write_trust_bundle};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, CA_KEY};
@@ -49,7 +49,7 @@ pub async fn step(
             put(&api, certificate.as_ref(), new).await
         }
         (ClientCertificateStep::Trust, Some(ca), Some(certificate)) => {
-            believe(&api, certificate.clone(), ca).await.map(drop)
+            write_trust_bundle(&api, certificate.clone(), ca).await.map(drop)
         }
         // The plan never requests a step whose inputs are missing.
         _ => Ok(()),

@@ -33,7 +33,7 @@ pub async fn sync(
     cluster: &Cluster,
     datasources: &[Datasource],
 ) -> Vec<DatasourceStatus> {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for grafana in &cluster.spec.grafana.api {
         let opened = open(client, http, cluster, grafana).await;
         for source in datasources {
@@ -41,7 +41,7 @@ pub async fn sync(
                 Ok(session) => session.put(source).await,
                 Err(trouble) => Err(trouble.clone()),
             };
-            told.push(DatasourceStatus {
+            reported.push(DatasourceStatus {
                 target: grafana.url.clone(),
                 tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
                 uid: source.uid.clone(),
@@ -55,7 +55,7 @@ pub async fn sync(
             tracing::warn!(trouble, "old data sources could not be removed");
         }
     }
-    told
+    reported
 }
 
 async fn open(

@@ -3,7 +3,7 @@
 //! Server-side apply under one field manager. **Always holds:** an object is written only if its desired state has
 //! changed (by its hash, which the object carries) or if our fields have drifted; a settled cluster is not written to.
 //! Only an object of the cluster ([`Owner::owns`]) is written or pruned; a name conflict is reported and left alone.
-//! Not here: deleting pods, claims and StatefulSets (`act`).
+//! Not here: deleting pods, claims and StatefulSets (`action`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ use crate::quantity::millis;
 use crate::refusal::message;
 
 /// Built-in kinds that are pruned when they are no longer desired.
-const OURS: [&str; 7] = [
+const PRUNED_KINDS: [&str; 7] = [
     "v1/ServiceAccount",
     "v1/ConfigMap",
     "v1/Secret",
@@ -64,7 +64,12 @@ pub(super) async fn apply(
     let owner = Owner::from(cluster.locator());
     let mut applied = Outcome::default();
     let mut places: BTreeSet<(String, String)> = BTreeSet::new();
-    for kind in OURS.iter().copied().chain([SET]).chain(served.0.iter().copied()) {
+    for kind in PRUNED_KINDS
+        .iter()
+        .copied()
+        .chain([SET])
+        .chain(served.0.iter().copied())
+    {
         places.insert((kind.to_owned(), cluster.namespace.clone()));
     }
     for object in &wanted {
@@ -199,7 +204,7 @@ async fn apply_one(
             serde_json::to_value(&object).map_err(kube::Error::SerdeError)?,
             serde_json::to_value(live).map_err(kube::Error::SerdeError)?,
         );
-        if is_in(&wanted, &found) {
+        if is_subset(&wanted, &found) {
             return Ok(false);
         }
         // The uid makes the write fail if the object was replaced since it was read.
@@ -226,7 +231,7 @@ async fn apply_one(
         Ok(_) => Ok(true),
         // Server-side apply merges ports by number, so a manually changed port stays beside ours under the same name,
         // which is invalid. Replace the whole list then.
-        Err(kube::Error::Api(status)) if live.is_some() && has_strange_ports(&status) => {
+        Err(kube::Error::Api(status)) if live.is_some() && is_port_conflict(&status) => {
             let params = PatchParams {
                 field_manager: Some(names::MANAGER.to_owned()),
                 ..PatchParams::default()
@@ -240,18 +245,18 @@ async fn apply_one(
     }
 }
 
-fn has_strange_ports(refusal: &Status) -> bool {
+fn is_port_conflict(refusal: &Status) -> bool {
     refusal.code == 422 && refusal.message.starts_with("Service ") && refusal.message.contains("spec.ports")
 }
 
 /// Whether `wanted` is a subset of `found`. Maps and keyed lists may have further entries, in any order.
-fn is_in(wanted: &Value, found: &Value) -> bool {
+fn is_subset(wanted: &Value, found: &Value) -> bool {
     match (wanted, found) {
         (Value::Object(wanted), Value::Object(found)) => wanted.iter().all(|(key, value)| {
             // The API server omits empty fields.
             found
                 .get(key)
-                .map_or_else(|| is_empty(value), |found| is_in(value, found))
+                .map_or_else(|| is_empty(value), |found| is_subset(value, found))
         }),
         (Value::Array(wanted), Value::Array(found)) => {
             let key = ["name", "mountPath", "containerPort", "uid"]
@@ -260,10 +265,11 @@ fn is_in(wanted: &Value, found: &Value) -> bool {
             match key.filter(|_| !wanted.is_empty()) {
                 Some(key) => wanted.iter().all(|entry| {
                     let twin = found.iter().find(|found| found.get(key) == entry.get(key));
-                    twin.is_some_and(|twin| is_in(entry, twin))
+                    twin.is_some_and(|twin| is_subset(entry, twin))
                 }),
                 None => {
-                    wanted.len() == found.len() && wanted.iter().zip(found).all(|(wanted, found)| is_in(wanted, found))
+                    wanted.len() == found.len()
+                        && wanted.iter().zip(found).all(|(wanted, found)| is_subset(wanted, found))
                 }
             }
         }
@@ -296,7 +302,7 @@ mod tests {
 
     use serde_json::json;
 
-    use super::is_in;
+    use super::is_subset;
 
     #[test]
     fn what_a_server_adds_is_no_reason_to_write() {
@@ -319,7 +325,7 @@ mod tests {
             (json!({"cpu": "0.5"}), json!({"cpu": "600m"}), false),
             (json!({"image": "a:1"}), json!({"image": "a:2"}), false),
         ] {
-            assert_eq!(is_in(&wanted, &found), same, "{wanted} in {found}");
+            assert_eq!(is_subset(&wanted, &found), same, "{wanted} in {found}");
         }
     }
 }

@@ -23,13 +23,13 @@ const ROUNDS: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FinalizerStep {
-    Take,
-    Give,
+    Add,
+    Remove,
     Keep,
 }
 
 /// Whether to add, remove or keep the finalizer. `verdict` and `observed` are `None` without a cluster.
-pub fn hold(
+pub fn decide(
     tenant: &TracingTenant,
     verdict: Option<&Verdict>,
     observed: Option<&Observed>,
@@ -43,8 +43,8 @@ pub fn hold(
     let counts = verdict.is_some_and(|verdict| verdict.outcome.is_ok());
     let Some(deleted) = tenant.metadata.deletion_timestamp.as_ref() else {
         return match (is_held, goes_with_spans && counts) {
-            (false, true) => FinalizerStep::Take,
-            (true, false) => FinalizerStep::Give,
+            (false, true) => FinalizerStep::Add,
+            (true, false) => FinalizerStep::Remove,
             _ => FinalizerStep::Keep,
         };
     };
@@ -52,29 +52,29 @@ pub fn hold(
         return FinalizerStep::Keep;
     }
     let (true, Some(verdict), Some(observed)) = (goes_with_spans && counts, verdict, observed) else {
-        return FinalizerStep::Give;
+        return FinalizerStep::Remove;
     };
     let waited = Duration::try_from(now.duration_since(deleted.0)).unwrap_or_default();
     let is_stored = match observed.stored_tenants() {
         StoredTenants::Known(tenants) => tenants.contains(&verdict.tenant_id),
         // Older nodes never report their tenants, so only the time counts. Newer nodes will report them once they
         // answer.
-        _ => observed.memory.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),
+        _ => observed.saved.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),
     };
     if waited >= SHORTEST.0 + ROUNDS && !is_stored {
-        FinalizerStep::Give
+        FinalizerStep::Remove
     } else {
         FinalizerStep::Keep
     }
 }
 
 /// Patches the finalizers; returns whether it wrote.
-pub async fn apply(client: &Client, tenant: &TracingTenant, hold: FinalizerStep) -> Result<bool, Error> {
+pub async fn apply(client: &Client, tenant: &TracingTenant, step: FinalizerStep) -> Result<bool, Error> {
     let mut finalizers = tenant.finalizers().to_vec();
-    match hold {
+    match step {
         FinalizerStep::Keep => return Ok(false),
-        FinalizerStep::Take => finalizers.push(names::FINALIZER.to_owned()),
-        FinalizerStep::Give => finalizers.retain(|finalizer| finalizer != names::FINALIZER),
+        FinalizerStep::Add => finalizers.push(names::FINALIZER.to_owned()),
+        FinalizerStep::Remove => finalizers.retain(|finalizer| finalizer != names::FINALIZER),
     }
     let api = Api::<TracingTenant>::namespaced(client.clone(), &tenant.namespace().unwrap_or_default());
     let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": tenant.resource_version()}});
@@ -126,15 +126,15 @@ mod tests {
         let now = "2026-11-22T00:00:00Z".parse().unwrap();
         let ours = names::FINALIZER;
         for (policy, finalizers, is_ok, wanted) in [
-            ("Delete", "", true, FinalizerStep::Take),
+            ("Delete", "", true, FinalizerStep::Add),
             ("Delete", "", false, FinalizerStep::Keep),
             ("Retain", "", true, FinalizerStep::Keep),
-            ("Retain", ours, true, FinalizerStep::Give),
+            ("Retain", ours, true, FinalizerStep::Remove),
             ("Delete", ours, true, FinalizerStep::Keep),
         ] {
             let tenant = tenant(policy, finalizers, None);
             assert_eq!(
-                hold(&tenant, Some(&verdict(is_ok)), None, now),
+                decide(&tenant, Some(&verdict(is_ok)), None, now),
                 wanted,
                 "{policy} {finalizers} {is_ok}"
             );
@@ -147,12 +147,12 @@ mod tests {
         let deleted = Some("2026-11-22T00:00:00Z");
         let held = tenant("Delete", names::FINALIZER, deleted);
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
-        let decide = |tenant: &TracingTenant, now: &str| hold(tenant, Some(&verdict(true)), Some(&observed), at(now));
+        let decide = |tenant: &TracingTenant, now: &str| decide(tenant, Some(&verdict(true)), Some(&observed), at(now));
         assert_eq!(decide(&held, "2026-11-22T01:14:59Z"), FinalizerStep::Keep);
-        assert_eq!(decide(&held, "2026-11-22T01:15:00Z"), FinalizerStep::Give);
+        assert_eq!(decide(&held, "2026-11-22T01:15:00Z"), FinalizerStep::Remove);
         // Spans that are there hold it for longer, and so does a store that does not say.
         let mut unseen = observed.clone();
-        unseen.memory.bootstrapped = true;
+        unseen.saved.bootstrapped = true;
         let mut seen = unseen.clone();
         let node = NodeStatus {
             tenants: Some([("t".to_owned(), TenantUse::default())].into()),
@@ -164,16 +164,19 @@ mod tests {
         for (observed, wanted) in [
             (&unseen, FinalizerStep::Keep),
             (&seen, FinalizerStep::Keep),
-            (&of_older_version, FinalizerStep::Give),
+            (&of_older_version, FinalizerStep::Remove),
         ] {
-            let hold = hold(&held, Some(&verdict(true)), Some(observed), at("2026-11-23T00:00:00Z"));
-            assert_eq!(hold, wanted);
+            let step = decide(&held, Some(&verdict(true)), Some(observed), at("2026-11-23T00:00:00Z"));
+            assert_eq!(step, wanted);
         }
         // A clock that was put back is no reason to forget early.
         assert_eq!(decide(&held, "2026-11-21T00:00:00Z"), FinalizerStep::Keep);
         // A deleted cluster, and a changed deletion policy.
-        assert_eq!(hold(&held, None, None, at("2026-11-22T00:00:01Z")), FinalizerStep::Give);
+        assert_eq!(
+            decide(&held, None, None, at("2026-11-22T00:00:01Z")),
+            FinalizerStep::Remove
+        );
         let kept = tenant("Retain", names::FINALIZER, deleted);
-        assert_eq!(decide(&kept, "2026-11-22T00:00:01Z"), FinalizerStep::Give);
+        assert_eq!(decide(&kept, "2026-11-22T00:00:01Z"), FinalizerStep::Remove);
     }
 }

@@ -33,18 +33,18 @@ pub(super) async fn write(
     now: Timestamp,
 ) -> Result<(), kube::Error> {
     let mut ledger = writes.ledger.clone();
-    let calls = writes.secrets.iter().map(|(place, wanted)| {
+    let calls = writes.secrets.iter().map(|(secret_id, wanted)| {
         let api = Api::<Secret>::namespaced(client.clone(), &wanted.namespace().unwrap_or_default());
-        let (place, wanted, old) = (place.clone(), wanted.clone(), read.secrets.get(place).cloned());
-        async move { (place, put(&api, wanted, old).await) }
+        let (secret_id, wanted, old) = (secret_id.clone(), wanted.clone(), read.secrets.get(secret_id).cloned());
+        async move { (secret_id, put(&api, wanted, old).await) }
     });
     let calls: Vec<_> = calls.collect();
     let written: Vec<_> = futures::stream::iter(calls).buffer_unordered(CALLS_MAX).collect().await;
-    for (place, result) in written {
+    for (secret_id, result) in written {
         match result {
-            Ok(()) if writes.is_in_force => ledger.hand_out(&place, now),
+            Ok(()) if writes.is_in_force => ledger.mark_published(&secret_id, now),
             Ok(()) => {}
-            Err(words) => drop(state.troubles.insert(place, TokenProblem::Refused(words))),
+            Err(words) => drop(state.problems.insert(secret_id, TokenProblem::Refused(words))),
         }
     }
     if ledger != read.ledger || read.stored.is_none() {

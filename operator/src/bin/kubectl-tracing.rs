@@ -160,7 +160,7 @@ impl Session {
         Ok(match command {
             Command::Status { cluster } => {
                 let cluster = self.get(&cluster).await?;
-                self.shown(&cluster.status, || plugin::status(&cluster))?
+                self.render(&cluster.status, || plugin::status(&cluster))?
             }
             Command::Open { cluster } => {
                 let cluster = self.get(&cluster).await?;
@@ -182,12 +182,12 @@ impl Session {
             Command::Ring { cluster } => {
                 let cluster = self.get(&cluster).await?;
                 let status = cluster.status.clone().unwrap_or_default();
-                let told = json!({"members": status.members, "raft": status.raft, "ring": status.ring});
-                self.shown(&told, || plugin::ring(&cluster))?
+                let ring = json!({"members": status.members, "raft": status.raft, "ring": status.ring});
+                self.render(&ring, || plugin::ring(&cluster))?
             }
             Command::Tenants { cluster } => {
                 let found = tenants_of(&self.client, &cluster, &self.namespace).await?;
-                self.shown(&found, || plugin::tenants(&found))?
+                self.render(&found, || plugin::tenants(&found))?
             }
             Command::Retention {
                 cluster,
@@ -270,7 +270,7 @@ impl Session {
         })
     }
 
-    fn shown(&self, value: &impl Serialize, table: impl FnOnce() -> String) -> anyhow::Result<String> {
+    fn render(&self, value: &impl Serialize, table: impl FnOnce() -> String) -> anyhow::Result<String> {
         Ok(match self.output {
             Output::Table => table(),
             Output::Json => serde_json::to_string_pretty(value)? + "\n",
@@ -355,7 +355,7 @@ impl Session {
         let retention = effective
             .and_then(|effective| effective.retention)
             .unwrap_or_else(|| "unknown".to_owned());
-        self.shown(&json!({"retention": retention}), || format!("{retention}\n"))
+        self.render(&json!({"retention": retention}), || format!("{retention}\n"))
     }
 
     async fn patch(&self, name: &str, patch: Value) -> anyhow::Result<()> {

@@ -51,8 +51,8 @@ pub(super) fn check(
     stored: &StoredTenants,
 ) -> Result<(), (Rejection, String)> {
     let own = tenant.namespace().unwrap_or_default();
-    let place = format!("{own}/{}", tenant.name_any());
-    let is_adopted = |adopted: &String| *adopted == place || adopted.strip_suffix("/*") == Some(own.as_str());
+    let namespaced_name = format!("{own}/{}", tenant.name_any());
+    let is_adopted = |adopted: &String| *adopted == namespaced_name || adopted.strip_suffix("/*") == Some(own.as_str());
     let (access, status) = (spec.auth.access.as_ref(), tenant.status.as_ref());
     if access.is_none_or(|access| access.mode == AccessMode::Open)
         || own == namespace
@@ -62,7 +62,8 @@ pub(super) fn check(
     {
         return Ok(());
     }
-    let advice = format!("to give them to this TracingTenant, add {place} to spec.auth.tenancy.adopt of the cluster");
+    let advice =
+        format!("to give them to this TracingTenant, add {namespaced_name} to spec.auth.tenancy.adopt of the cluster");
     let unseen = || {
         let message = format!("the nodes do not say yet whether tenant {id} has spans already: wait, or {advice}");
         (Rejection::NodesUnseen, message)

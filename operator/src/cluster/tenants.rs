@@ -352,13 +352,13 @@ pub(crate) fn oldest_first<'a>(
     let mut tenants: Vec<(&Verdict, &TracingTenant)> = found.collect();
     tenants.sort_by_cached_key(|(verdict, tenant)| {
         let created = tenant.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
-        (created, place(verdict))
+        (created, namespaced_name(verdict))
     });
     tenants
 }
 
 /// `namespace/name` of the TracingTenant.
-pub fn place(verdict: &Verdict) -> String {
+pub fn namespaced_name(verdict: &Verdict) -> String {
     format!("{}/{}", verdict.namespace, verdict.name)
 }
 

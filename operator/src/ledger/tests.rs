@@ -61,10 +61,10 @@ impl Scenario {
 
     /// One reconciliation, followed by all nodes loading the policy.
     fn look(&mut self) -> BTreeMap<String, TokenProblem> {
-        let troubles = self.update();
+        let problems = self.update();
         let before = self.ledger.settings(AccessMode::Required, &self.grants).hash();
         for grant in &self.grants {
-            let place = grant.place();
+            let place = grant.secret_id();
             if matches!(
                 self.found.get(&place),
                 Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken)
@@ -73,11 +73,11 @@ impl Scenario {
             }
             let shown = self.ledger.shown(&place, true).cloned();
             self.found.insert(place.clone(), ExistingSecret::Own(shown));
-            self.ledger.hand_out(&place, self.now);
+            self.ledger.mark_published(&place, self.now);
         }
         let after = self.ledger.settings(AccessMode::Required, &self.grants).hash();
         assert_eq!(before, after, "handing out a token is no new policy");
-        troubles
+        problems
     }
 
     /// Numbers of the tokens that nodes take from a grant.
@@ -267,8 +267,8 @@ fn a_full_ledger_is_small_enough_for_a_secret() {
     let places: Vec<String> = (0..=GRANTS_MAX).map(long).collect();
     let mut story = Scenario::of(&places.iter().map(String::as_str).collect::<Vec<_>>());
     let mut fresh = Token::random;
-    let troubles = story.ledger.update(&story.grants, &story.found, story.now, &mut fresh);
-    assert_eq!(troubles, [(long(GRANTS_MAX), TokenProblem::TooMany)].into());
+    let problems = story.ledger.update(&story.grants, &story.found, story.now, &mut fresh);
+    assert_eq!(problems, [(long(GRANTS_MAX), TokenProblem::TooMany)].into());
     let ledger = serde_json::to_vec(&story.ledger).unwrap().len();
     let settings = settings::NodeSettings {
         access: Some(story.ledger.settings(AccessMode::Required, &story.grants)),

@@ -36,9 +36,9 @@ const GROUP: i64 = 10_001;
 /// Time for a node to hand over before it is killed: leadership, requests in flight, the log.
 const GRACE_SECONDS: i64 = 300;
 /// The preStop delay, in which Services and load balancers drop a terminating pod.
-const FORGET_SECONDS: i64 = 5;
+const PRE_STOP_SECONDS: i64 = 5;
 /// Failure threshold of the startup probe, two seconds apart: the time for replaying the log.
-const STARTUP_LOOKS: i32 = 900;
+const STARTUP_FAILURES_MAX: i32 = 900;
 
 /// The volume with the certificate between nodes.
 pub(super) const PEER_TLS: &str = "tls";
@@ -229,13 +229,13 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
         env: Some(environment(cluster, group)),
         ports: Some(ports),
         resources: Some(cluster.resources.clone()),
-        startup_probe: Some(probe(cluster, "/status/version", 2, STARTUP_LOOKS)),
+        startup_probe: Some(probe(cluster, "/status/version", 2, STARTUP_FAILURES_MAX)),
         liveness_probe: Some(probe(cluster, "/status/version", 10, 6)),
         readiness_probe: Some(probe(cluster, "/ready", 5, 2)),
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
                 sleep: Some(SleepAction {
-                    seconds: FORGET_SECONDS,
+                    seconds: PRE_STOP_SECONDS,
                 }),
                 ..LifecycleHandler::default()
             }),

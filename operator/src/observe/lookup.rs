@@ -235,7 +235,7 @@ pub(super) async fn external_state(
     Ok(ExternalState {
         served,
         has_sidecar_label,
-        store: store_pods::look(client, cluster).await?,
+        store: store_pods::store(client, cluster).await?,
         receivers: store_pods::receivers(client, cluster).await?,
     })
 }

@@ -40,10 +40,10 @@ impl Nodes {
         }
     }
 
-    pub async fn tell(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
+    pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
         match self {
-            Self::Http(admin) => admin.tell(node, command).await,
-            Self::Standalone(admin) => admin.tell(node, command).await,
+            Self::Http(admin) => admin.send_command(node, command).await,
+            Self::Standalone(admin) => admin.send_command(node, command).await,
         }
     }
 }
@@ -68,8 +68,8 @@ pub(super) fn client_address(cluster: Locator<'_>, name: &str, pod: &ObservedPod
 
 /// Attempts before a node counts as unreachable or the ring as leaderless. Enough to outlast a load spike or an
 /// election, so that the status does not flap with every late answer.
-const TIMES: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(700);
+const ATTEMPTS: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(700);
 
 /// The nodes' status, by pod.
 pub(super) async fn ask(
@@ -80,13 +80,13 @@ pub(super) async fn ask(
 ) -> BTreeMap<String, NodeStatus> {
     let mut answers: BTreeMap<String, NodeStatus> = BTreeMap::new();
     let mut asked: Vec<&String> = pods.keys().collect();
-    for turn in 0..TIMES {
-        if turn > 0 {
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 {
             asked = missed(pods, &answers, has_ring);
             if asked.is_empty() {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
         let asking = asked.iter().filter_map(|name| {
             let pod = &pods[*name];
@@ -112,8 +112,8 @@ fn missed<'a>(
 ) -> Vec<&'a String> {
     let leads = |node: &NodeStatus| node.view.as_ref().is_some_and(|view| view.has_quorum);
     let ready = || pods.iter().filter(|(_, pod)| pod.is_ready && !pod.is_terminating);
-    let is_headless = has_ring && !answers.values().any(leads);
-    let missed = ready().filter(|(name, _)| is_headless || !answers.contains_key(*name));
+    let is_leaderless = has_ring && !answers.values().any(leads);
+    let missed = ready().filter(|(name, _)| is_leaderless || !answers.contains_key(*name));
     missed.map(|(name, _)| name).collect()
 }
 
@@ -127,9 +127,9 @@ pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Cl
         let Some(address) = client_address(cluster.locator(), &name, &observed.pods[&name]) else {
             continue;
         };
-        for attempt in 0..TIMES {
+        for attempt in 0..ATTEMPTS {
             if attempt > 0 {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
             match admin.add_limits(&address, &cluster.settings.limits, &mut status).await {
                 Ok(()) => {

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 
 /// A cluster's bucket (with type and host) and prefix; `None` for filesystem storage.
-fn place(cluster: &TracingCluster) -> Option<(String, String)> {
+fn location(cluster: &TracingCluster) -> Option<(String, String)> {
     let storage = &cluster.spec.storage;
     let bucket = match storage.r#type {
         StorageType::S3 => {
@@ -51,15 +51,15 @@ pub(crate) fn rank(cluster: &TracingCluster) -> (bool, Timestamp, String, String
 
 /// `namespace/name` of the cluster that has precedence on an overlapping prefix.
 pub fn conflicting_cluster(cluster: &TracingCluster, others: &[TracingCluster]) -> Option<String> {
-    let (bucket, prefix) = place(cluster)?;
-    let is_in_the_way = |other: &&TracingCluster| {
+    let (bucket, prefix) = location(cluster)?;
+    let has_precedence = |other: &&TracingCluster| {
         let is_itself = other.namespace() == cluster.namespace() && other.name_any() == cluster.name_any();
-        let overlaps = place(other).is_some_and(|(its_bucket, its_prefix)| {
+        let overlaps = location(other).is_some_and(|(its_bucket, its_prefix)| {
             its_bucket == bucket && (its_prefix.starts_with(&prefix) || prefix.starts_with(&its_prefix))
         });
         !is_itself && overlaps && rank(other) < rank(cluster)
     };
-    let first = others.iter().filter(is_in_the_way).min_by_key(|other| rank(other))?;
+    let first = others.iter().filter(has_precedence).min_by_key(|other| rank(other))?;
     Some(format!(
         "{}/{}",
         first.namespace().unwrap_or_default(),

@@ -132,7 +132,7 @@ impl SavedState {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     pub now: Timestamp,
-    pub memory: SavedState,
+    pub saved: SavedState,
     /// StatefulSets by name.
     pub sets: BTreeMap<String, ObservedSet>,
     /// Pods by name.
@@ -175,7 +175,7 @@ pub struct ExternalState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedSet {
     pub uid: String,
-    pub made_at: Option<Timestamp>,
+    pub created_at: Option<Timestamp>,
     pub replicas: u32,
     /// Bytes that its claim template asks for.
     pub template_bytes: Option<u64>,
@@ -206,7 +206,7 @@ pub struct ObservedPod {
     /// The pod mounts the certificate for client TLS.
     pub has_client_tls: bool,
     /// The container's last termination message after a failure, or why it cannot start.
-    pub last_words: Option<String>,
+    pub failure_message: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -214,7 +214,7 @@ pub struct ObservedClaim {
     pub uid: String,
     /// The claim's resource version.
     pub version: String,
-    pub made_at: Option<Timestamp>,
+    pub created_at: Option<Timestamp>,
     pub requested_bytes: u64,
     pub capacity_bytes: Option<u64>,
     /// The claim was bound, even if its volume is lost now.
@@ -237,7 +237,7 @@ pub enum Pending {
     /// The claim names a storage class that does not exist.
     NoClass(String),
     /// The provisioner's message.
-    Said(String),
+    Provisioner(String),
 }
 
 impl ObservedClaim {
@@ -291,12 +291,12 @@ impl Observed {
 
     /// Time since the operation began.
     pub(crate) fn operation_age(&self) -> Duration {
-        age(self.now, self.memory.operation.started_at.as_ref())
+        age(self.now, self.saved.operation.started_at.as_ref())
     }
 
     /// Time since the operation's present step began.
     pub(crate) fn step_age(&self) -> Duration {
-        age(self.now, self.memory.operation.step_started_at.as_ref())
+        age(self.now, self.saved.operation.step_started_at.as_ref())
     }
 }
 
@@ -308,7 +308,7 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
 }
 
 /// Whether every node can parse the settings section `access`. An unreachable node counts as too old.
-pub fn is_understood(observed: &Observed) -> bool {
+pub fn nodes_support_access(observed: &Observed) -> bool {
     let mut pods = observed.pods.keys();
     pods.all(|pod| {
         let node = observed.nodes.get(pod);
@@ -318,8 +318,8 @@ pub fn is_understood(observed: &Observed) -> bool {
 
 /// Whether client TLS must be deferred: nodes could not restart without a certificate, or with a version that does not
 /// know the setting. The pods of a new cluster wait for their certificate instead.
-pub fn is_too_early(observed: &Observed) -> bool {
+pub fn must_defer_client_tls(observed: &Observed) -> bool {
     let state = &observed.client_tls;
-    let can_follow = state.has_certificate && is_understood(observed);
+    let can_follow = state.has_certificate && nodes_support_access(observed);
     !(state.is_in_settings || observed.pods.is_empty() || can_follow)
 }

@@ -56,10 +56,10 @@ fn ports_of(service: &Service, slices: &[EndpointSlice], port: i32) -> BTreeSet<
 }
 
 /// The pods behind the object store's endpoint, if it is a Service in this Kubernetes cluster.
-pub(crate) async fn look(client: &Client, cluster: &Cluster) -> Result<StorePods, kube::Error> {
+pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePods, kube::Error> {
     let has_policy = cluster.spec.exposure.network_policy.enabled;
     match endpoint(cluster).filter(|_| has_policy) {
-        Some(endpoint) => look_behind(client, cluster, &endpoint).await,
+        Some(endpoint) => pods_behind(client, cluster, &endpoint).await,
         None => Ok(StorePods::Elsewhere),
     }
 }
@@ -86,13 +86,13 @@ pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<
     let mut found = Vec::new();
     for (host, port) in endpoints {
         let port = i32::from(port);
-        let pods = look_behind(client, cluster, &Endpoint { host, port }).await?;
+        let pods = pods_behind(client, cluster, &Endpoint { host, port }).await?;
         found.push((port, pods));
     }
     Ok(found)
 }
 
-async fn look_behind(client: &Client, cluster: &Cluster, endpoint: &Endpoint) -> Result<StorePods, kube::Error> {
+async fn pods_behind(client: &Client, cluster: &Cluster, endpoint: &Endpoint) -> Result<StorePods, kube::Error> {
     let Some((name, namespace, is_certain)) = service_of(&endpoint.host, &cluster.namespace) else {
         return Ok(StorePods::Elsewhere);
     };

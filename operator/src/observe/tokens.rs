@@ -97,12 +97,12 @@ pub(super) async fn read_secrets(
         Err(kube::Error::Api(status)) if status.code == 403 => None,
         other => Some(other?),
     };
-    let place = |secret: &Secret| format!("{}/{}", secret.namespace().unwrap_or_default(), secret.name_any());
+    let secret_id = |secret: &Secret| format!("{}/{}", secret.namespace().unwrap_or_default(), secret.name_any());
     let list = list.into_iter().flat_map(|list| list.items);
-    let mut found: BTreeMap<String, Secret> = list.map(|secret| (place(&secret), secret)).collect();
+    let mut found: BTreeMap<String, Secret> = list.map(|secret| (secret_id(&secret), secret)).collect();
     let others: Vec<(String, String)> = grants
         .iter()
-        .filter(|grant| !found.contains_key(&grant.place()))
+        .filter(|grant| !found.contains_key(&grant.secret_id()))
         .map(|grant| (grant.namespace.clone(), grant.secret.clone()))
         .collect();
     let looks = others.into_iter().map(|(namespace, name)| {
@@ -111,7 +111,7 @@ pub(super) async fn read_secrets(
     });
     let looks: Vec<_> = futures::stream::iter(looks).buffered(CALLS_MAX).collect().await;
     for secret in looks {
-        found.extend(secret?.map(|secret| (place(&secret), secret)));
+        found.extend(secret?.map(|secret| (secret_id(&secret), secret)));
     }
     Ok(found)
 }
@@ -148,16 +148,16 @@ fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
 impl TokenSecrets {
     /// The operator's own token, for polling a standalone node.
     pub fn of_operator(&self, cluster: Locator<'_>) -> Option<Token> {
-        let place = format!("{}/{}", cluster.namespace, names::cluster_token(cluster.name, OPERATOR));
-        self.ledger.usable(&place).cloned()
+        let secret_id = format!("{}/{}", cluster.namespace, names::cluster_token(cluster.name, OPERATOR));
+        self.ledger.usable(&secret_id).cloned()
     }
 
     /// Classifies the existing Secret of each grant.
     pub fn found(&self, cluster: &Cluster, grants: &[Grant]) -> BTreeMap<String, ExistingSecret> {
         let found = grants.iter().filter_map(|grant| {
-            let place = grant.place();
-            let secret = self.secrets.get(&place)?;
-            Some((place, found(cluster, grant, secret)))
+            let secret_id = grant.secret_id();
+            let secret = self.secrets.get(&secret_id)?;
+            Some((secret_id, found(cluster, grant, secret)))
         });
         found.collect()
     }

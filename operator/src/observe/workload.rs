@@ -65,7 +65,7 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
         let is_missing = |ordinal: u32| !pods.contains_key(&format!("{name}-{ordinal}"));
         if (0..observed.replicas).any(is_missing) {
             // Quota, pod security and missing-account failures appear only in events.
-            observed.refusal = last_said(client, namespace, "StatefulSet", &name, "FailedCreate", now).await;
+            observed.refusal = latest_event_message(client, namespace, "StatefulSet", &name, "FailedCreate", now).await;
         }
         sets.insert(name, observed);
     }
@@ -100,7 +100,7 @@ async fn pending(client: &Client, claim: &PersistentVolumeClaim, now: Timestamp)
     }
     let namespace = claim.namespace().unwrap_or_default();
     for reason in ["ProvisioningFailed", "FailedBinding"] {
-        let said = last_said(
+        let said = latest_event_message(
             client,
             &namespace,
             "PersistentVolumeClaim",
@@ -110,7 +110,7 @@ async fn pending(client: &Client, claim: &PersistentVolumeClaim, now: Timestamp)
         )
         .await;
         if let Some(words) = said {
-            return Some(Pending::Said(words));
+            return Some(Pending::Provisioner(words));
         }
     }
     None
@@ -121,7 +121,7 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
     let template = spec.and_then(|spec| spec.volume_claim_templates.as_ref()?.first());
     ObservedSet {
         uid: set.uid().unwrap_or_default(),
-        made_at: set.creation_timestamp().map(|at| at.0),
+        created_at: set.creation_timestamp().map(|at| at.0),
         replicas: spec
             .and_then(|spec| spec.replicas)
             .and_then(|replicas| u32::try_from(replicas).ok())
@@ -137,10 +137,10 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
 }
 
 /// Slightly more than Kubernetes' longest backoff for creating a pod; older events are obsolete.
-const TRIED_AGAIN: SignedDuration = SignedDuration::from_mins(20);
+const EVENT_AGE_MAX: SignedDuration = SignedDuration::from_mins(20);
 
 /// The message of an object's latest event with this reason.
-async fn last_said(
+async fn latest_event_message(
     client: &Client,
     namespace: &str,
     kind: &str,
@@ -151,10 +151,10 @@ async fn last_said(
     let events = Api::<Event>::namespaced(client.clone(), namespace);
     let about = format!("involvedObject.kind={kind},involvedObject.name={name},reason={reason}");
     let found = events.list(&ListParams::default().fields(&about)).await.ok()?;
-    let told = found.items.into_iter();
-    let told = told.filter_map(|event| Some((event.last_timestamp?.0, event.message?)));
-    let (at, message) = told.max()?;
-    (now.duration_since(at) < TRIED_AGAIN).then(|| cut(&message))
+    let messages = found.items.into_iter();
+    let messages = messages.filter_map(|event| Some((event.last_timestamp?.0, event.message?)));
+    let (at, message) = messages.max()?;
+    (now.duration_since(at) < EVENT_AGE_MAX).then(|| truncated(&message))
 }
 
 fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
@@ -165,9 +165,9 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
 fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
     let status = claim.status.as_ref();
     let capacity = status.and_then(|status| units(status.capacity.as_ref()?.get("storage")?));
-    let note = |key: &str| claim.annotations().get(key).cloned();
+    let annotation = |key: &str| claim.annotations().get(key).cloned();
     ObservedClaim {
-        made_at: claim.creation_timestamp().map(|at| at.0),
+        created_at: claim.creation_timestamp().map(|at| at.0),
         uid: claim.uid().unwrap_or_default(),
         version: claim.resource_version().unwrap_or_default(),
         has_volume: has_volume(claim),
@@ -182,13 +182,13 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
                 pending.any(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True")
             }),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
-        retired: note(names::RETIRED),
-        retired_at: note(names::RETIRED_AT).and_then(|at| at.parse().ok()),
+        retired: annotation(names::RETIRED),
+        retired_at: annotation(names::RETIRED_AT).and_then(|at| at.parse().ok()),
     }
 }
 
 pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) -> ObservedPod {
-    let note = |key: &str| pod.annotations().get(key).cloned();
+    let annotation = |key: &str| pod.annotations().get(key).cloned();
     let status = pod.status.as_ref();
     let condition = |name: &str| {
         let conditions = status.and_then(|status| status.conditions.as_ref())?;
@@ -203,9 +203,9 @@ pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) 
     ObservedPod {
         uid: pod.uid().unwrap_or_default(),
         has_client_tls: volumes.is_some_and(|volumes| volumes.iter().any(|volume| volume.name == client_tls::VOLUME)),
-        hash: note(names::POD_HASH),
-        credentials: note(names::CREDENTIALS),
-        restarted_at: note(names::RESTARTED_AT),
+        hash: annotation(names::POD_HASH),
+        credentials: annotation(names::CREDENTIALS),
+        restarted_at: annotation(names::RESTARTED_AT),
         is_ready: ready.is_some(),
         ready_since: ready.and_then(|condition| Some(condition.last_transition_time.as_ref()?.0)),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
@@ -213,11 +213,11 @@ pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) 
             .get(&names::claim(&pod.name_any()))
             .is_some_and(|claim| claim.is_lost)
             || unscheduled.contains("volume node affinity conflict"),
-        is_retire_wanted: note(names::RETIRE).as_deref() == Some("true"),
+        is_retire_wanted: annotation(names::RETIRE).as_deref() == Some("true"),
         ip: status
             .and_then(|status| status.pod_ip.clone())
             .filter(|ip| !ip.is_empty()),
-        last_words: termination_message(pod).or_else(|| (!unscheduled.is_empty()).then(|| cut(unscheduled))),
+        failure_message: termination_message(pod).or_else(|| (!unscheduled.is_empty()).then(|| truncated(unscheduled))),
     }
 }
 
@@ -229,13 +229,13 @@ fn termination_message(pod: &Pod) -> Option<String> {
         let terminated = state.as_ref()?.terminated.as_ref()?;
         let said = terminated.message.as_deref().unwrap_or_default().trim();
         let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
-        (terminated.exit_code != 0).then(|| cut(last))
+        (terminated.exit_code != 0).then(|| truncated(last))
     };
     let waiting = ours.state.as_ref().and_then(|state| {
         let waiting = state.waiting.as_ref()?;
         let reason = waiting.reason.as_deref().unwrap_or_default();
         let is_trouble = !["ContainerCreating", "PodInitializing", "CrashLoopBackOff"].contains(&reason);
-        is_trouble.then(|| cut(&format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default())))
+        is_trouble.then(|| truncated(&format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default())))
     });
     waiting
         .or_else(|| ended(&ours.state))
@@ -243,6 +243,6 @@ fn termination_message(pod: &Pod) -> Option<String> {
 }
 
 /// Bounds a foreign message for the status.
-fn cut(text: &str) -> String {
+fn truncated(text: &str) -> String {
     text.chars().take(400).collect()
 }

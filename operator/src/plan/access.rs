@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::ledger::{ExistingSecret, Ledger, OPERATOR, TokenProblem, grants};
 use crate::names;
 use crate::objects::token;
-use crate::observe::state::{Observed, is_understood};
+use crate::observe::state::{Observed, nodes_support_access};
 use crate::observe::tokens::TokenSecrets;
 use crate::plan::jwt;
 use crate::token::Token;
@@ -24,7 +24,7 @@ use crate::token::Token;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessState {
     /// Whether the nodes' settings include access control; false while any node is too old to parse it.
-    pub is_told: bool,
+    pub is_configured: bool,
     /// Nodes that enforce the current policy.
     pub have: usize,
     /// Desired number of nodes.
@@ -32,7 +32,7 @@ pub struct AccessState {
     /// Secrets whose token the nodes accept.
     pub issued: BTreeSet<String>,
     /// By `namespace/name` of the Secret.
-    pub troubles: BTreeMap<String, TokenProblem>,
+    pub problems: BTreeMap<String, TokenProblem>,
     /// Secrets whose new token is not accepted by every node yet.
     pub waiting: usize,
     /// Configured JWT grants that cannot work.
@@ -77,58 +77,58 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let (Some(access), Some(read)) = (&cluster.spec.auth.access, &observed.token_secrets) else {
         return AccessPlan::default();
     };
-    let is_told = read.is_in_settings || is_understood(observed);
+    let is_configured = read.is_in_settings || nodes_support_access(observed);
     if access.mode == AccessMode::Open {
         // Tokens are kept in case access control is enabled again.
         let settings = Ledger::default().settings(AccessMode::Open, &[]);
         let (have, of) = in_force(&settings, observed);
         return AccessPlan {
             state: AccessState {
-                is_told,
+                is_configured,
                 have,
                 of,
                 ..AccessState::default()
             },
-            settings: is_told.then_some(settings),
+            settings: is_configured.then_some(settings),
             ..AccessPlan::default()
         };
     }
     let grants = grants(cluster, &observed.lookups.candidates);
     let found = read.found(cluster, &grants);
-    let is_told = is_told || had_policy(cluster, read, &found);
+    let is_configured = is_configured || had_policy(cluster, read, &found);
     let mut ledger = read.ledger.clone();
-    let troubles = ledger.update(&grants, &found, observed.now, fresh);
+    let problems = ledger.update(&grants, &found, observed.now, fresh);
     let mut settings = ledger.settings(access.mode, &grants);
     let issuer = observed.service_accounts.as_ref();
     let jwt = jwt::add(&mut settings, cluster, &observed.lookups.candidates, issuer);
     let (have, of) = in_force(&settings, observed);
     let is_in_force = of > 0 && have == of;
     let mut state = AccessState {
-        is_told,
+        is_configured,
         have,
         of,
-        troubles,
+        problems,
         jwt,
         ..AccessState::default()
     };
     state.count(&ledger);
     let shown = grants.iter().filter_map(|grant| {
-        let place = grant.place();
-        let (ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))) = found.get(&place)? else {
+        let secret_id = grant.secret_id();
+        let (ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))) = found.get(&secret_id)? else {
             return None;
         };
-        let is_good = ledger.shown(&place, false) == Some(token) && !state.troubles.contains_key(&place);
-        is_good.then(|| (place, token.clone()))
+        let is_good = ledger.shown(&secret_id, false) == Some(token) && !state.problems.contains_key(&secret_id);
+        is_good.then(|| (secret_id, token.clone()))
     });
     let ca = observed.client_ca();
     let secrets = grants.iter().filter_map(|grant| {
-        let place = grant.place();
+        let secret_id = grant.secret_id();
         let is_ours = !matches!(
-            found.get(&place),
+            found.get(&secret_id),
             Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken)
         );
-        let token = ledger.shown(&place, is_in_force).filter(|_| is_ours)?;
-        Some((place, token::secret(cluster, grant, token, ca.as_ref())))
+        let token = ledger.shown(&secret_id, is_in_force).filter(|_| is_ours)?;
+        Some((secret_id, token::secret(cluster, grant, token, ca.as_ref())))
     });
     AccessPlan {
         tokens: shown.collect(),
@@ -138,7 +138,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
             is_in_force,
         }),
         state,
-        settings: is_told.then_some(settings),
+        settings: is_configured.then_some(settings),
     }
 }
 
@@ -146,19 +146,21 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
 /// proves it, because tokens are published only after every node accepts them.
 fn had_policy(cluster: &Cluster, read: &TokenSecrets, found: &BTreeMap<String, ExistingSecret>) -> bool {
     let secret = names::cluster_token(&cluster.name, OPERATOR);
-    let place = format!("{}/{secret}", cluster.namespace);
-    match found.get(&place) {
+    let secret_id = format!("{}/{secret}", cluster.namespace);
+    match found.get(&secret_id) {
         Some(ExistingSecret::Own(Some(_))) => true,
         Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken) => false,
-        _ => read.ledger.was_handed_out(&place),
+        _ => read.ledger.was_published(&secret_id),
     }
 }
 
 impl AccessState {
     /// Recomputes `issued` and `waiting` from the ledger.
     pub(crate) fn count(&mut self, ledger: &Ledger) {
-        let sound = ledger.places().filter(|place| !self.troubles.contains_key(*place));
-        let (issued, waiting): (Vec<&String>, Vec<&String>) = sound.partition(|place| ledger.is_settled(place));
+        let sound = ledger
+            .secret_ids()
+            .filter(|secret_id| !self.problems.contains_key(*secret_id));
+        let (issued, waiting): (Vec<&String>, Vec<&String>) = sound.partition(|secret_id| ledger.is_settled(secret_id));
         self.waiting = waiting.len();
         self.issued = issued.into_iter().cloned().collect();
     }
@@ -168,5 +170,5 @@ impl AccessState {
 fn in_force(policy: &AccessSettings, observed: &Observed) -> (usize, usize) {
     let wanted = AccessView::Policy(policy.hash());
     let have = observed.nodes.values().filter(|node| node.access == wanted).count();
-    (have, observed.memory.pods() as usize)
+    (have, observed.saved.pods() as usize)
 }

@@ -22,7 +22,7 @@ const DEAD_BAND: u64 = 10;
 /// Highest projected load of the remaining nodes after a scale-down, in percent of the target.
 const PROJECTED_MAX: u64 = 80;
 /// Most recommendations in the status.
-const KEPT_MAX: usize = 64;
+const RECOMMENDATIONS_MAX: usize = 64;
 
 /// One signal: name, load per node, target.
 type Signal = (&'static str, u64, u64);
@@ -37,19 +37,19 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     let least = count(scaling.min_replicas).max(u64::from(cluster.floor()));
     let most = count(scaling.max_replicas).max(least);
     let now = observed.now;
-    let mut wish = observed.memory.autoscaling.clone().unwrap_or_default();
-    let known = u64::try_from(wish.desired_replicas).unwrap_or_default();
+    let mut state = observed.saved.autoscaling.clone().unwrap_or_default();
+    let known = u64::try_from(state.desired_replicas).unwrap_or_default();
     let nodes = if known == 0 { u64::from(cluster.replicas) } else { known }.clamp(least, most);
-    wish.desired_replicas = replicas(nodes);
-    let pods = u64::from(observed.memory.pods());
-    if observed.memory.operation.kind != OperationKind::None || pods != nodes {
-        wish.reason = Some("nodes are being added, removed or restarted".to_owned());
-        return Some(wish);
+    state.desired_replicas = replicas(nodes);
+    let pods = u64::from(observed.saved.pods());
+    if observed.saved.operation.kind != OperationKind::None || pods != nodes {
+        state.reason = Some("nodes are being added, removed or restarted".to_owned());
+        return Some(state);
     }
     let (signals, refused, fresh) = signals(cluster, observed);
     if fresh * 5 < nodes * 4 {
-        wish.reason = Some(format!("{fresh} of {nodes} nodes have fresh numbers"));
-        return Some(wish);
+        state.reason = Some(format!("{fresh} of {nodes} nodes have fresh numbers"));
+        return Some(state);
     }
     let asked = signals
         .iter()
@@ -57,14 +57,14 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         .max()
         .unwrap_or(nodes);
     let asked = if refused { asked.max(nodes + 1) } else { asked }.clamp(least, most);
-    remember(
-        &mut wish.recommendations,
+    record(
+        &mut state.recommendations,
         asked,
         now,
         longest(&scaling.scale_up.stabilization, &scaling.scale_down.stabilization),
     );
-    let before = std::mem::take(&mut wish.signals);
-    wish.signals = signals
+    let before = std::mem::take(&mut state.signals);
+    state.signals = signals
         .iter()
         .map(|(name, load, target)| SignalStatus {
             name: (*name).to_owned(),
@@ -85,52 +85,52 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         let first = kept.first().and_then(|first| first.at.as_ref());
         first.is_some_and(|at| now.duration_since(at.0) >= window)
     };
-    let through = if covers(length(&up.stabilization), &wish.recommendations) {
-        within(&wish.recommendations, now, length(&up.stabilization))
+    let sustained = if covers(length(&up.stabilization), &state.recommendations) {
+        within(&state.recommendations, now, length(&up.stabilization))
             .min()
             .unwrap_or(nodes)
     } else {
         nodes
     };
-    let wants_up = if refused { asked } else { through };
-    if wants_up > nodes && has_cooled(&up.cooldown, since(&wish.last_scale_up_time)) {
+    let wants_up = if refused { asked } else { sustained };
+    if wants_up > nodes && has_cooled(&up.cooldown, since(&state.last_scale_up_time)) {
         let next = wants_up.min(nodes + count(up.max_step)).min(most);
-        wish.desired_replicas = replicas(next);
-        wish.last_scale_time = Some(Time(now));
-        wish.last_scale_up_time = Some(Time(now));
-        wish.reason = Some(if refused {
+        state.desired_replicas = replicas(next);
+        state.last_scale_time = Some(Time(now));
+        state.last_scale_up_time = Some(Time(now));
+        state.reason = Some(if refused {
             "nodes refuse spans".to_owned()
         } else {
             format!("the load asks for {wants_up} nodes")
         });
-        return Some(wish);
+        return Some(state);
     }
     let down = &scaling.scale_down;
     let window = length(&down.stabilization);
-    let is_covered = covers(window, &wish.recommendations);
-    let highest = within(&wish.recommendations, now, window).max().unwrap_or(nodes);
+    let is_covered = covers(window, &state.recommendations);
+    let highest = within(&state.recommendations, now, window).max().unwrap_or(nodes);
     let next = nodes.saturating_sub(count(down.max_step)).max(highest).max(least);
     let fits = signals
         .iter()
         .all(|(_, load, target)| load * nodes * 100 <= target * PROJECTED_MAX * next);
-    let is_calm = since(&wish.last_scale_up_time).is_none_or(|last| last >= window);
+    let has_settled = since(&state.last_scale_up_time).is_none_or(|last| last >= window);
     if down.enabled
         && is_covered
         && next < nodes
         && fits
-        && is_calm
-        && has_cooled(&down.cooldown, since(&wish.last_scale_time))
+        && has_settled
+        && has_cooled(&down.cooldown, since(&state.last_scale_time))
     {
-        wish.desired_replicas = replicas(next);
-        wish.last_scale_time = Some(Time(now));
-        wish.reason = Some(format!(
+        state.desired_replicas = replicas(next);
+        state.last_scale_time = Some(Time(now));
+        state.reason = Some(format!(
             "the load asked for at most {highest} nodes for {}",
             down.stabilization.0
         ));
-        return Some(wish);
+        return Some(state);
     }
-    wish.reason = Some("the load is as aimed at".to_owned());
-    Some(wish)
+    state.reason = Some("the load is as aimed at".to_owned());
+    Some(state)
 }
 
 /// A load in tenths of its target. Hysteresis: the reported value stays until the load is half a tenth outside it, so
@@ -181,7 +181,7 @@ fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
         .nodes
         .values()
         .filter_map(|node| node.signals)
-        .filter(|said| said.age_seconds <= FRESH_SECONDS)
+        .filter(|signals| signals.age_seconds <= FRESH_SECONDS)
         .collect();
     let nodes = u64::try_from(fresh.len()).unwrap_or(u64::MAX);
     let mean = |of: fn(&crate::admin::Signals) -> u64| fresh.iter().map(of).sum::<u64>() / nodes.max(1);
@@ -220,7 +220,7 @@ fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
 }
 
 /// Records the current recommendation; each entry holds until the next one begins.
-fn remember(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: SignedDuration) {
+fn record(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: SignedDuration) {
     let asked = replicas(asked);
     if kept.last().is_none_or(|last| last.high != asked) {
         kept.push(Recommendation {
@@ -235,7 +235,7 @@ fn remember(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: 
         kept.remove(0);
     }
     // Merge the two oldest entries into one that covers both.
-    while kept.len() > KEPT_MAX {
+    while kept.len() > RECOMMENDATIONS_MAX {
         let second = kept.remove(1);
         kept[0].low = kept[0].low.min(second.low);
         kept[0].high = kept[0].high.max(second.high);

@@ -47,8 +47,8 @@ pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
 /// Bootstrap is due again if the cluster id is not saved (the status was lost), or if a standalone node has become
 /// clustered and reports its ring's id.
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
-    let is_alone_no_more = view.was_alone() && our_nodes(view).next().is_some();
-    if view.observed.memory.cluster_id.is_some() && !is_alone_no_more {
+    let became_clustered = view.was_standalone() && our_nodes(view).next().is_some();
+    if view.observed.saved.cluster_id.is_some() && !became_clustered {
         return Due::No;
     }
     Due::begin(OperationKind::Bootstrap, "the nodes make their ring")
@@ -59,19 +59,19 @@ fn our_nodes<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a str, &'
     slots.filter_map(|slot| Some((slot.pod.as_str(), view.node(&slot.pod)?)))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let ids: BTreeSet<&String> = our_nodes(view)
         .filter_map(|(_, node)| node.cluster_id.as_ref())
         .collect();
     match ids.first() {
-        Some(id) if ids.len() == 1 => adopt(view, memory, id),
+        Some(id) if ids.len() == 1 => adopt(view, saved, id),
         Some(_) => Next::stall(
             "ClusterIDMismatch",
             format!(
                 "volumes of different clusters are mixed: {ids:?}; delete the claims of all pods but one cluster's"
             ),
         ),
-        None => (volumes_lost_before_ring(view, memory).or_else(|| rebuild::step(view)))
+        None => (volumes_lost_before_ring(view, saved).or_else(|| rebuild::step(view)))
             .or_else(|| claims::stall(view).map(Next::Stall))
             .unwrap_or_else(|| {
                 let founder = super::founder(view.cluster);
@@ -88,44 +88,44 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
 }
 
 /// Saves the cluster id that the nodes report, unless it contradicts the saved one.
-fn adopt(view: &ClusterView<'_>, memory: &SavedState, id: &String) -> Next {
-    match &memory.cluster_id {
-        Some(known) if known != id && !view.was_alone() => Next::stall(
+fn adopt(view: &ClusterView<'_>, saved: &SavedState, id: &String) -> Next {
+    match &saved.cluster_id {
+        Some(known) if known != id && !view.was_standalone() => Next::stall(
             "ClusterIDMismatch",
             format!("the volumes belong to cluster {id}, the status to {known}; delete the claims, or the resource"),
         ),
-        known if known.as_ref() != Some(id) || !memory.bootstrapped => {
+        known if known.as_ref() != Some(id) || !saved.bootstrapped => {
             if !view.cluster.is_single && view.ring().is_none() {
                 return Next::wait_for_leader();
             }
-            let mut memory = memory.clone();
-            memory.cluster_id = Some(id.clone());
-            memory.bootstrapped = true;
-            Next::Remember("Adopt", Box::new(memory))
+            let mut saved = saved.clone();
+            saved.cluster_id = Some(id.clone());
+            saved.bootstrapped = true;
+            Next::Save("Adopt", Box::new(saved))
         }
         // A node that has not joined by now joins later; waiting for it here would hold up its replacement.
-        _ => Next::done(memory),
+        _ => Next::done(saved),
     }
 }
 
 /// Replaces a volume that was lost before the ring was formed. No span can have been acknowledged by then.
-fn volumes_lost_before_ring(view: &ClusterView<'_>, memory: &SavedState) -> Option<Next> {
+fn volumes_lost_before_ring(view: &ClusterView<'_>, saved: &SavedState) -> Option<Next> {
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
-    let pod = slots.find(|pod| replace::is_long_gone(view, pod))?;
-    (!memory.bootstrapped && !view.cluster.is_single).then(|| replace::give_up(view, pod))
+    let pod = slots.find(|pod| replace::is_lost_too_long(view, pod))?;
+    (!saved.bootstrapped && !view.cluster.is_single).then(|| replace::delete_claim_and_pod(view, pod))
 }
 
 /// A ring member in a pod beyond its group's count: the StatefulSet was scaled manually and the node has joined. The
 /// pod is adopted into the group and then removed by a normal scale-down.
 pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
-    let memory = &view.observed.memory;
+    let saved = &view.observed.saved;
     let members = view.ring()?.members.iter();
     members
-        .filter(|member| !memory.retired.contains(&member.raft_id))
+        .filter(|member| !saved.retired.contains(&member.raft_id))
         .find_map(|member| {
             view.cluster.groups.iter().find_map(|group| {
                 let ordinal = names::ordinal(&view.cluster.name, &group.name, &member.pod)?;
-                let pods = memory.groups.get(&group.name).copied().unwrap_or_default();
+                let pods = saved.groups.get(&group.name).copied().unwrap_or_default();
                 (ordinal >= pods).then(|| (group.name.clone(), ordinal + 1))
             })
         })
@@ -135,7 +135,7 @@ pub(super) fn surplus_member(view: &ClusterView<'_>) -> Option<(String, u32)> {
 /// node can never rejoin.
 pub(super) fn stale_claim<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let ring = view.ring()?;
-    let retired = &view.observed.memory.retired;
+    let retired = &view.observed.saved.retired;
     let slots = view.slots().iter();
     let mut left = slots.filter(|slot| {
         let Some(node) = view.node(&slot.pod) else {

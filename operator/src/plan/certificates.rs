@@ -51,11 +51,11 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
         .leaf_not_after
         .is_some_and(|end| is_leaf_due(end, renew_before, now));
     // A leaf of the current CA is trusted by all nodes, even while the previous CA is still in the bundle.
-    let is_believed = !state.has_previous || state.is_leaf_of_current;
+    let is_trusted = !state.has_previous || state.is_leaf_of_current;
     let leaf = match (&secrets.leaf, &secrets.ca) {
         (None, _) => LeafUpkeep::Renew,
         (Some(_), None) => LeafUpkeep::UpdateTrust,
-        (Some(_), Some(_)) if is_due && is_believed => LeafUpkeep::Renew,
+        (Some(_), Some(_)) if is_due && is_trusted => LeafUpkeep::Renew,
         (Some(leaf), Some(ca)) if text(leaf, "ca.crt").as_deref() != Some(&bundle(ca)) => LeafUpkeep::UpdateTrust,
         _ => LeafUpkeep::Keep,
     };

@@ -28,7 +28,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
             let uid = set.uid.clone();
             return Some(PlannedAction::OrphanSet { set: set_name, uid });
         }
-        let claim = claim.filter(|claim| !claim.is_terminating && claim.made_at < set.made_at)?;
+        let claim = claim.filter(|claim| !claim.is_terminating && claim.created_at < set.created_at)?;
         Some(PlannedAction::RemakeClaim {
             claim: names::claim(&slot.pod),
             uid: claim.uid.clone(),
@@ -46,7 +46,7 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
             "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or delete this TracingCluster and create it \
              with another spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
         ),
-        Pending::Said(words) => format!("volume claim {name} gets no volume: {words}"),
+        Pending::Provisioner(words) => format!("volume claim {name} gets no volume: {words}"),
     })
 }
 

@@ -67,8 +67,8 @@ pub fn renewal(cluster: &Cluster, observed: &Observed) -> Option<ClientCertifica
         return None;
     }
     let renew_before = cluster.spec.tls.renew_before.duration().unwrap_or_default();
-    let there_is = observed.client_tls_secrets.certificates();
-    there_is.next(&host_names(cluster), renew_before, observed.now)
+    let existing = observed.client_tls_secrets.certificates();
+    existing.next(&host_names(cluster), renew_before, observed.now)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl<'a> ClusterView<'a> {
     pub fn new(cluster: &'a Cluster, observed: &'a Observed, hashes: &'a Hashes) -> Self {
         let mut slots = Vec::new();
         for group in &cluster.groups {
-            for ordinal in 0..observed.memory.groups.get(&group.name).copied().unwrap_or_default() {
+            for ordinal in 0..observed.saved.groups.get(&group.name).copied().unwrap_or_default() {
                 slots.push(Slot {
                     pod: names::pod(&cluster.name, &group.name, ordinal),
                     group: group.name.clone(),
@@ -85,7 +85,7 @@ impl<'a> ClusterView<'a> {
     /// Explains why the ring's state is unknown: the leader did not answer, or no node did. `None` if the ring is
     /// known, or if the nodes report that there is no leader.
     pub fn ring_unknown_reason(&self) -> Option<String> {
-        if self.ring.is_some() || self.cluster.is_single || !self.observed.memory.bootstrapped {
+        if self.ring.is_some() || self.cluster.is_single || !self.observed.saved.bootstrapped {
             return None;
         }
         let nodes = &self.observed.nodes;
@@ -123,21 +123,21 @@ impl<'a> ClusterView<'a> {
         };
         // Prefer the container's own message. For an unbound claim the scheduler reports only that no nodes are
         // available.
-        let last_words = pod.last_words.as_ref();
-        last_words
-            .filter(|words| !words.contains("nodes are available"))
+        let failure_message = pod.failure_message.as_ref();
+        failure_message
+            .filter(|cause| !cause.contains("nodes are available"))
             .cloned()
             .or_else(|| super::claims::pending_reason(self, &slot.pod))
-            .or_else(|| last_words.cloned())
+            .or_else(|| failure_message.cloned())
     }
 
     /// Why the API server rejected a pod or its claim.
     fn refusal(&self, slot: &Slot) -> Option<String> {
         let set = self.observed.sets.get(&names::set(&self.cluster.name, &slot.group))?;
-        let words = set.refusal.clone()?;
-        let is_quota = words.contains("exceeded quota");
-        let way_out = "; raise the quota, or lower spec.persistence.size or spec.resources";
-        Some(if is_quota { words + way_out } else { words })
+        let cause = set.refusal.clone()?;
+        let is_quota = cause.contains("exceeded quota");
+        let remedy = "; raise the quota, or lower spec.persistence.size or spec.resources";
+        Some(if is_quota { cause + remedy } else { cause })
     }
 
     /// The status of the pod's node, if it answered.
@@ -147,8 +147,8 @@ impl<'a> ClusterView<'a> {
 
     /// Whether a standalone node is being converted into a cluster. Its saved cluster id is then still the resource's
     /// uid (`admin::standalone`).
-    pub fn was_alone(&self) -> bool {
-        !self.cluster.is_single && was_alone(self.cluster, self.observed)
+    pub fn was_standalone(&self) -> bool {
+        !self.cluster.is_single && was_standalone(self.cluster, self.observed)
     }
 
     pub fn member(&self, id: RaftId) -> Option<&'a Member> {
@@ -208,22 +208,22 @@ impl<'a> ClusterView<'a> {
 
     /// The saved state, updated with the times at which volumes were lost and the autoscaling recommendation.
     pub(super) fn updated_state(&self) -> SavedState {
-        let mut memory = self.observed.memory.clone();
+        let mut saved = self.observed.saved.clone();
         let now = self.observed.now;
         let mut lost: BTreeMap<String, Timestamp> = BTreeMap::new();
         for slot in &self.slots {
-            let known = memory.lost_since.get(&slot.pod).copied();
+            let known = saved.lost_since.get(&slot.pod).copied();
             // Without an observation the entry stays: a missing pod is no sign that its volume is back.
             let is_seen = self.pod(&slot.pod).is_some() || self.claim(&slot.pod).is_some();
             if self.is_volume_lost(&slot.pod) || (known.is_some() && !is_seen) {
                 lost.insert(slot.pod.clone(), known.unwrap_or(now));
             }
         }
-        memory.lost_since = lost;
+        saved.lost_since = lost;
         if self.autoscaling.is_some() {
-            memory.autoscaling.clone_from(&self.autoscaling);
+            saved.autoscaling.clone_from(&self.autoscaling);
         }
-        memory
+        saved
     }
 
     /// Whether every pod is ready and up to date, and every node is a caught-up member.
@@ -261,11 +261,11 @@ impl<'a> ClusterView<'a> {
 /// The view of this cluster's leader with a quorum. If two claim to lead, the later term wins.
 fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     // Until an id is saved, any cluster id is accepted.
-    let is_unknown = observed.memory.cluster_id.is_none() || was_alone(cluster, observed);
+    let is_unknown = observed.saved.cluster_id.is_none() || was_standalone(cluster, observed);
     let ours = observed
         .nodes
         .values()
-        .filter(|node| is_unknown || node.cluster_id == observed.memory.cluster_id);
+        .filter(|node| is_unknown || node.cluster_id == observed.saved.cluster_id);
     ours.filter_map(|node| {
         let view = node.view.as_ref()?;
         (view.has_quorum && view.leader.is_some() && view.leader == node.raft_id).then_some(view)
@@ -273,6 +273,6 @@ fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     .max_by_key(|view| (view.term, view.commit_index))
 }
 
-fn was_alone(cluster: &Cluster, observed: &Observed) -> bool {
-    observed.memory.cluster_id.as_ref() == Some(&cluster.uid)
+fn was_standalone(cluster: &Cluster, observed: &Observed) -> bool {
+    observed.saved.cluster_id.as_ref() == Some(&cluster.uid)
 }

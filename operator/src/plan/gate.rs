@@ -8,9 +8,9 @@ use crate::admin::{Drain, MemberState, StorageProblem, StorageView};
 ///
 /// The gate is closed while there is no quorum, a voter lags, a shard is under-replicated or moving, the bucket is
 /// unusable, or another member is unhealthy. Pods that have not joined hold no data and are ignored.
-pub fn closed(view: &ClusterView<'_>, except: Option<&str>) -> Option<String> {
+pub(super) fn blocker(view: &ClusterView<'_>, except: Option<&str>) -> Option<String> {
     // A standalone node restarts once to become clustered; there are no other nodes to protect.
-    if view.cluster.is_single || (view.was_alone() && view.ring().is_none()) {
+    if view.cluster.is_single || (view.was_standalone() && view.ring().is_none()) {
         return None;
     }
     let Some(ring) = view.ring() else {

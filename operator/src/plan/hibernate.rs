@@ -1,7 +1,7 @@
 //! Hibernation: scales a cluster to zero pods. Volumes, bucket and saved state are kept, including a running operation,
 //! which resumes from the observed state on wake-up.
 
-use super::{ClusterView, Decision, PlannedAction, RARELY, SOON, SavedState, acting};
+use super::{ClusterView, Decision, PlannedAction, REQUEUE_BUSY, REQUEUE_IDLE, SavedState, with_action};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -17,7 +17,7 @@ pub fn applied_pods(cluster: &Cluster, wanted: u32, seen: Option<u32>) -> u32 {
 }
 
 /// The next step toward hibernation.
-pub(super) fn step(view: &ClusterView<'_>, memory: SavedState) -> Decision {
+pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
     let cluster = view.cluster;
     let awake = cluster.groups.iter().find_map(|group| {
         let set = names::set(&cluster.name, &group.name);
@@ -25,16 +25,16 @@ pub(super) fn step(view: &ClusterView<'_>, memory: SavedState) -> Decision {
         let uid = seen.uid.clone();
         Some(PlannedAction::ShrinkSet { set, uid, pods: 0 })
     });
-    if let Some(act) = awake {
+    if let Some(action) = awake {
         return Decision {
             message: "the nodes are stopped, and keep their volumes".to_owned(),
-            ..acting(memory, "Hibernate", act, view.observed)
+            ..with_action(saved, "Hibernate", action, view.observed)
         };
     }
     let left = view.observed.pods.len();
     Decision {
-        memory,
-        act: None,
+        saved,
+        action: None,
         message: match left {
             0 => {
                 "hibernated: volumes and bucket are kept, and spec.hibernated: false starts the nodes again".to_owned()
@@ -44,6 +44,6 @@ pub(super) fn step(view: &ClusterView<'_>, memory: SavedState) -> Decision {
         stalled: None,
         is_due: left > 0,
         held: None,
-        requeue_after: if left > 0 { SOON } else { RARELY },
+        requeue_after: if left > 0 { REQUEUE_BUSY } else { REQUEUE_IDLE },
     }
 }

@@ -16,7 +16,7 @@ use crds::tenant::TenantAccess;
 use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role};
 
 use crate::cluster::Cluster;
-use crate::cluster::tenants::{Candidate, Verdict, oldest_first, place};
+use crate::cluster::tenants::{Candidate, Verdict, namespaced_name, oldest_first};
 use crate::ledger::{role, settings_name};
 use crate::names;
 use crate::objects::{issuer_ca_file, service_account_keys};
@@ -167,7 +167,7 @@ pub(super) fn add(
             let checked = check(&jwt);
             // Object names cannot contain `@`, so this name collides with no other grant.
             let grant = Grant {
-                name: settings_name(format!("{}@{name}", place(verdict))),
+                name: settings_name(format!("{}@{name}", namespaced_name(verdict))),
                 jwt: Some(jwt),
                 // Grants of a single-tenant cluster name no tenant.
                 tenants: is_multitenant.then(|| verdict.tenant_id.clone()).into_iter().collect(),
@@ -183,7 +183,7 @@ pub(super) fn add(
                     settings.grants.push(grant);
                 }
                 Err(problem) => {
-                    problems.tenants.entry(place(verdict)).or_insert(problem);
+                    problems.tenants.entry(namespaced_name(verdict)).or_insert(problem);
                 }
             }
         }

@@ -11,7 +11,7 @@ use crate::admin::{Command, Drain, MemberState};
 pub(super) fn stray_drain(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let ring = view.ring()?;
     ring.members.iter().find_map(|member| {
-        let undrain = |pod: &str| PlannedAction::Tell {
+        let undrain = |pod: &str| PlannedAction::SendCommand {
             pod: pod.to_owned(),
             command: Command::Undrain { member: member.raft_id },
         };

@@ -8,9 +8,9 @@ use crate::plan::certificates::CertificateStep;
 use crate::quantity::written;
 
 /// The message for an action in progress.
-pub(super) fn doing(act: &PlannedAction) -> String {
-    match act {
-        PlannedAction::Tell { pod, command } => match command {
+pub(super) fn describe_action(action: &PlannedAction) -> String {
+    match action {
+        PlannedAction::SendCommand { pod, command } => match command {
             Command::Remove { member, .. } => format!("member {member} is taken out of the ring"),
             Command::Drain {
                 mode: DrainMode::Restart,

@@ -13,13 +13,13 @@ use crate::observe::state::Observed;
 use crate::quantity::written;
 
 pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &AccessPlan) -> ObjectInputs {
-    let memory = &observed.memory;
+    let saved = &observed.saved;
     let mut pods = Vec::new();
     let (mut templates, mut pod_hashes) = (BTreeMap::new(), BTreeMap::new());
     for group in &cluster.groups {
         let set = names::set(&cluster.name, &group.name);
         let seen = observed.sets.get(&set);
-        let wanted = memory.groups.get(&group.name).copied().unwrap_or_default();
+        let wanted = saved.groups.get(&group.name).copied().unwrap_or_default();
         pods.push(applied_pods(cluster, wanted, seen.map(|set| set.replicas)));
         if let Some(hash) = seen.and_then(|set| set.pod_hash.clone()) {
             pod_hashes.insert(set.clone(), hash);
@@ -40,7 +40,7 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         pod_hashes,
         served: external_state.served,
         has_sidecar_label: external_state.has_sidecar_label,
-        restarted_at: memory.restarted_at.clone(),
+        restarted_at: saved.restarted_at.clone(),
         operator_namespace: cluster.operator_namespace.clone(),
         store: external_state.store,
         access: access.settings.clone(),

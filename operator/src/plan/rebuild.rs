@@ -14,7 +14,7 @@ use crate::observe::state::Observed;
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
 /// (`server::node::membership::bootstrap_mode`).
-const WAY_OUT: &str = "vivace catalog rebuild";
+const REBUILD_ADVICE: &str = "vivace catalog rebuild";
 
 /// The advice in a node's error when the catalog checkpoint in the bucket is unusable.
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
@@ -22,24 +22,24 @@ const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 /// The approved rebuild: the annotation names the uid of the founder's claim, and no node belongs to a cluster.
 pub fn asked(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
-    let written = super::asked(cluster, names::REBUILD)?;
+    let written = super::annotation(cluster, names::REBUILD)?;
     let (uid, without_root) = match written.strip_suffix(names::REBUILD_WITHOUT_ROOT) {
         Some(uid) => (uid, true),
         None => (written, false),
     };
-    let is_nowhere = observed.nodes.values().all(|node| node.cluster_id.is_none());
-    (is_nowhere && uid == claim.uid).then_some(Rebuild { without_root })
+    let has_no_cluster = observed.nodes.values().all(|node| node.cluster_id.is_none());
+    (has_no_cluster && uid == claim.uid).then_some(Rebuild { without_root })
 }
 
 /// Whether the founder exited because it could not reach the bucket's cluster.
 fn is_lost(view: &ClusterView<'_>, founder: &str) -> bool {
-    view.node(founder).is_none() && has_logged(view, founder, WAY_OUT)
+    view.node(founder).is_none() && has_logged(view, founder, REBUILD_ADVICE)
 }
 
 /// Whether the founder's termination message contains this text.
-fn has_logged(view: &ClusterView<'_>, founder: &str, words: &str) -> bool {
-    let last = view.pod(founder).and_then(|pod| pod.last_words.as_deref());
-    last.is_some_and(|last| last.contains(words))
+fn has_logged(view: &ClusterView<'_>, founder: &str, text: &str) -> bool {
+    let last = view.pod(founder).and_then(|pod| pod.failure_message.as_deref());
+    last.is_some_and(|last| last.contains(text))
 }
 
 /// A rebuild is due if the status records a ring that the founder cannot find.

@@ -98,7 +98,7 @@ fn volume_lost(view: &ClusterView<'_>, member: &Member, reason: &str) -> super::
 
 /// Without a quorum the data loss cannot be assessed and no step is possible: manual recovery is needed.
 fn without_ring(view: &ClusterView<'_>) -> Due {
-    if view.cluster.is_single || view.was_alone() || !view.observed.memory.bootstrapped {
+    if view.cluster.is_single || view.was_standalone() || !view.observed.saved.bootstrapped {
         return Due::No;
     }
     let slots = view.slots().iter().map(|slot| slot.pod.as_str());
@@ -123,7 +123,7 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
 }
 
 /// Whether a pod's volume has been lost for `autoReplaceAfter`, or the user has forced its removal.
-pub(super) fn is_long_gone(view: &ClusterView<'_>, pod: &str) -> bool {
+pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
     let after = view
         .cluster
         .spec
@@ -131,9 +131,9 @@ pub(super) fn is_long_gone(view: &ClusterView<'_>, pod: &str) -> bool {
         .auto_replace_after
         .duration()
         .unwrap_or_default();
-    let since = view.observed.memory.lost_since.get(pod).copied();
+    let since = view.observed.saved.lost_since.get(pod).copied();
     // The saved time may refer to an earlier volume.
-    let since = since.max(since.and(view.claim(pod)).and_then(|claim| claim.made_at));
+    let since = since.max(since.and(view.claim(pod)).and_then(|claim| claim.created_at));
     let is_long = since.is_some_and(|since| {
         let age = view.observed.now.duration_since(since);
         !after.is_zero() && std::time::Duration::try_from(age).is_ok_and(|age| age >= after)
@@ -147,19 +147,20 @@ fn empty_without_volume<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     let slots = view.slots().iter().map(|slot| slot.pod.as_str());
     slots
         .into_iter()
-        .find(|pod| !ring.members.iter().any(|member| member.pod == *pod) && is_long_gone(view, pod))
+        .find(|pod| !ring.members.iter().any(|member| member.pod == *pod) && is_lost_too_long(view, pod))
 }
 
 /// Unreachable members whose volume has been lost for long enough.
 fn without_volume<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Member> {
     let members = view.ring().into_iter().flat_map(|ring| &ring.members);
-    members.filter(|member| !member.reachable && view.slot(&member.pod).is_some() && is_long_gone(view, &member.pod))
+    members
+        .filter(|member| !member.reachable && view.slot(&member.pod).is_some() && is_lost_too_long(view, &member.pod))
 }
 
-pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
-    let operation = &memory.operation;
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+    let operation = &saved.operation;
     let Some(pod) = operation.target.as_deref() else {
-        return Next::done(memory);
+        return Next::done(saved);
     };
     let id = operation.target_id.as_deref().and_then(|id| id.parse().ok());
     let Some(id) = id.map(RaftId) else {
@@ -172,25 +173,25 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         };
         let is_member = ring.members.iter().any(|member| member.pod == pod);
         if is_old && is_left_behind {
-            return give_up(view, pod);
+            return delete_claim_and_pod(view, pod);
         }
         if view.node(pod).is_some() || !is_old || is_member {
-            return Next::done(memory);
+            return Next::done(saved);
         }
-        return delete_lost_claim(view, memory, pod);
+        return delete_lost_claim(view, saved, pod);
     };
     let (Some(ring), Some(leader)) = (view.ring(), view.leader()) else {
         return Next::wait_for_leader();
     };
     let Some(old) = view.member(id) else {
-        let mut memory = memory.clone();
-        memory.retire(id);
-        return Next::Done(Box::new(memory));
+        let mut saved = saved.clone();
+        saved.retire(id);
+        return Next::Done(Box::new(saved));
     };
     let node = view.node(pod);
     if node.is_some_and(|node| node.incarnation == old.incarnation) {
         // The volume has come back by itself.
-        return Next::done(memory);
+        return Next::done(saved);
     }
     let new = ring
         .members
@@ -201,7 +202,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     if old.state == MemberState::Lost {
         // The lost node's shards are re-replicated elsewhere; the lock is held meanwhile.
         return match node {
-            None if view.is_volume_lost(pod) => delete_lost_claim(view, memory, pod),
+            None if view.is_volume_lost(pod) => delete_lost_claim(view, saved, pod),
             _ => Next::Wait("Remove", format!("{} shards that {pod} had are made anew", old.shards)),
         };
     }
@@ -238,23 +239,23 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
                 names::claim(pod)
             ),
         ),
-        (None, _) => delete_lost_claim(view, memory, pod),
+        (None, _) => delete_lost_claim(view, saved, pod),
     }
 }
 
 /// Deletes the claim if it is still the targeted one and still lost.
-fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> Next {
-    let old_uid = memory.operation.target_uid.as_deref();
+fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> Next {
+    let old_uid = saved.operation.target_uid.as_deref();
     let claim = view.claim(pod);
-    if let Some(claim) = claim.filter(|claim| Some(claim.uid.as_str()) != old_uid && is_long_gone(view, pod)) {
+    if let Some(claim) = claim.filter(|claim| Some(claim.uid.as_str()) != old_uid && is_lost_too_long(view, pod)) {
         // The replacement volume is lost too.
-        let mut memory = memory.clone();
-        memory.operation.target_uid = Some(claim.uid.clone());
-        return Next::Remember("WaitingForNode", Box::new(memory));
+        let mut saved = saved.clone();
+        saved.operation.target_uid = Some(claim.uid.clone());
+        return Next::Save("WaitingForNode", Box::new(saved));
     }
     if claim.is_some_and(|claim| Some(claim.uid.as_str()) == old_uid) {
         // The volume may have come back since the operation began, and be missing again only briefly.
-        if !is_long_gone(view, pod) {
+        if !is_lost_too_long(view, pod) {
             return Next::Wait(
                 "WaitingForNode",
                 format!(
@@ -262,13 +263,13 @@ fn delete_lost_claim(view: &ClusterView<'_>, memory: &SavedState, pod: &str) -> 
                 ),
             );
         }
-        return give_up(view, pod);
+        return delete_claim_and_pod(view, pod);
     }
     Next::Wait("WaitingForNode", format!("{pod} comes up with a new volume"))
 }
 
 /// Deletes a claim and then its pod: a claim in use is removed only once the pod is gone.
-pub(super) fn give_up(view: &ClusterView<'_>, pod: &str) -> Next {
+pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> Next {
     match (view.claim(pod), view.pod(pod)) {
         (Some(claim), _) if !claim.is_terminating => {
             let (claim, uid) = (names::claim(pod), claim.uid.clone());

@@ -8,7 +8,7 @@ use crate::names;
 use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 
 /// Bound claims of desired pods that request less than the desired size.
-fn small<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, &'a ObservedClaim)> {
+fn undersized_claims<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, &'a ObservedClaim)> {
     let wanted = view.cluster.volume_bytes;
     let slots = view.slots().iter();
     slots
@@ -41,7 +41,7 @@ fn growing<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
 }
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
-    let has_small = small(view).next().is_some();
+    let has_small = undersized_claims(view).next().is_some();
     if !has_small && old_templates(view).next().is_none() {
         return Due::No;
     }
@@ -66,17 +66,17 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     )
 }
 
-pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let bytes = view.cluster.volume_bytes;
-    if let Some((claim, seen)) = small(view).next() {
+    if let Some((claim, seen)) = undersized_claims(view).next() {
         if view.observed.expandable == Some(false) {
-            return Next::done(memory);
+            return Next::done(saved);
         }
         let uid = seen.uid.clone();
         return Next::Do("GrowClaim", PlannedAction::GrowClaim { claim, uid, bytes });
     }
     if growing(view).is_some() {
-        return Next::done(memory);
+        return Next::done(saved);
     }
     if let Some((set, seen)) = old_templates(view).next() {
         if seen.is_terminating {
@@ -94,5 +94,5 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
     if !missing.is_empty() {
         return Next::Wait("OrphanSet", format!("{missing:?} are made anew"));
     }
-    Next::done(memory)
+    Next::done(saved)
 }

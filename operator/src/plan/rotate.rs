@@ -20,17 +20,17 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
 /// The answering nodes whose reported hash differs from `wanted`.
 fn behind<'a>(
     view: &'a ClusterView<'_>,
-    said: impl Fn(&crate::admin::NodeStatus) -> Option<&String>,
+    reported: impl Fn(&crate::admin::NodeStatus) -> Option<&String>,
     wanted: &str,
 ) -> Vec<&'a str> {
     let nodes = view.observed.nodes.iter();
     nodes
-        .filter(|(_, node)| said(node).is_none_or(|said| said != wanted))
+        .filter(|(_, node)| reported(node).is_none_or(|reported| reported != wanted))
         .map(|(pod, _)| pod.as_str())
         .collect()
 }
 
-pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let CertificateState {
         is_ca_due,
         has_previous,
@@ -40,13 +40,13 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         ..
     } = &view.observed.certificates;
     if !view.cluster.has_certificates() {
-        return Next::done(memory);
+        return Next::done(saved);
     }
     if *is_ca_due && !has_previous {
         return Next::Do("NewCA", PlannedAction::Certificates(CertificateStep::NewCa));
     }
     if !has_previous {
-        return Next::done(memory);
+        return Next::done(saved);
     }
     let Some(ring) = view.ring() else {
         return Next::wait_for_leader();

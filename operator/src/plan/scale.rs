@@ -24,7 +24,7 @@ const CLAIM_GRACE: Duration = Duration::from_secs(3600);
 
 pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
     let cluster = view.cluster;
-    let pods = view.observed.memory.pods();
+    let pods = view.observed.saved.pods();
     if cluster.is_single && pods == view.replicas {
         return Due::No;
     }
@@ -32,7 +32,7 @@ pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
         return Due::No;
     }
     if pods < view.replicas {
-        if let Some(stall) = next(view, &view.observed.memory).and_then(|next| volume_kept(view, &next.pod)) {
+        if let Some(stall) = next(view, &view.observed.saved).and_then(|next| volume_kept(view, &next.pod)) {
             return Due::Blocked(stall);
         }
         return Due::begin(
@@ -43,23 +43,23 @@ pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
     Due::No
 }
 
-pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
+pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     if view.ring().is_none() {
         return Next::wait_for_leader();
     }
     // Manually added pods whose nodes are not members are removed first.
-    if let Some(act) = surplus_pods(view, memory) {
-        return Next::Do("ShrinkSet", act);
+    if let Some(action) = surplus_pods(view, saved) {
+        return Next::Do("ShrinkSet", action);
     }
     let cluster = view.cluster;
     let step = u32::try_from(cluster.spec.autoscaling.scale_up.max_step)
         .unwrap_or(1)
         .max(1);
-    let missing = view.replicas.saturating_sub(memory.pods()).min(step);
+    let missing = view.replicas.saturating_sub(saved.pods()).min(step);
     if missing == 0 {
-        return Next::done(memory);
+        return Next::done(saved);
     }
-    let mut grown = memory.clone();
+    let mut grown = saved.clone();
     for _ in 0..missing {
         // A retained volume needs a manual decision; other operations may take the lock meanwhile.
         let Some(next) = next(view, &grown).filter(|next| volume_kept(view, &next.pod).is_none()) else {
@@ -75,15 +75,15 @@ pub(super) fn up(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         }
         grown.groups.insert(next.group, next.ordinal + 1);
     }
-    if grown.groups == memory.groups {
+    if grown.groups == saved.groups {
         return Next::Done(Box::new(grown));
     }
-    Next::Remember("Grow", Box::new(grown))
+    Next::Save("Grow", Box::new(grown))
 }
 
 /// The next pod to add: in the group with the fewest pods, the first such group on a tie.
-fn next(view: &ClusterView<'_>, memory: &SavedState) -> Option<Slot> {
-    let pods = |name: &str| memory.groups.get(name).copied().unwrap_or_default();
+fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
+    let pods = |name: &str| saved.groups.get(name).copied().unwrap_or_default();
     let groups = view.cluster.groups.iter();
     let least = groups.min_by_key(|group| pods(&group.name))?;
     let ordinal = pods(&least.name);
@@ -112,7 +112,7 @@ fn volume_kept(view: &ClusterView<'_>, pod: &str) -> Option<Stall> {
 
 pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     let cluster = view.cluster;
-    let pods = view.observed.memory.pods();
+    let pods = view.observed.saved.pods();
     if pods <= view.replicas.max(cluster.floor()) || view.ring().is_none() {
         return Due::No;
     }
@@ -122,7 +122,7 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     let member = view.member_in(&slot.pod);
     // A node that never joined holds no data and may be removed regardless of the others' health.
     if member.is_some()
-        && let Some(reason) = gate::closed(view, Some(&slot.pod))
+        && let Some(reason) = gate::blocker(view, Some(&slot.pod))
     {
         return Due::Waits(format!("{} goes when the others are well: {reason}", slot.pod));
     }
@@ -141,7 +141,7 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
 /// The pod to remove: the last pod of the largest group. On a tie, a pod with the `retire` annotation wins, then the
 /// last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
-    let groups = &view.observed.memory.groups;
+    let groups = &view.observed.saved.groups;
     let most = view
         .cluster
         .groups
@@ -156,24 +156,24 @@ fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
     last.max_by_key(|slot| view.pod(&slot.pod).is_some_and(|pod| pod.is_retire_wanted))
 }
 
-pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
-    let Some(pod) = memory.operation.target.as_deref() else {
-        return Next::done(memory);
+pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+    let Some(pod) = saved.operation.target.as_deref() else {
+        return Next::done(saved);
     };
     let Some(slot) = view.slot(pod) else {
         // The group has already shrunk; only the pod remains to be deleted.
-        return match (surplus_pods(view, memory), view.pod(pod)) {
-            (Some(act), _) => Next::Do("ShrinkSet", act),
+        return match (surplus_pods(view, saved), view.pod(pod)) {
+            (Some(action), _) => Next::Do("ShrinkSet", action),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
-            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(memory),
+            (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(saved),
             (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} ends")),
-            (None, None) => Next::done(memory),
+            (None, None) => Next::done(saved),
         };
     };
     let Some(leader) = view.leader() else {
         return Next::wait_for_leader();
     };
-    let id = memory
+    let id = saved
         .operation
         .target_id
         .as_deref()
@@ -185,14 +185,14 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             .ring()
             .is_some_and(|ring| ring.members.iter().any(|member| member.pod == pod))
         {
-            return Next::done(memory);
+            return Next::done(saved);
         }
-        return shrink(view, memory, slot, id);
+        return shrink(view, saved, slot, id);
     };
-    if memory.pods() <= view.replicas && member.state != MemberState::Lost {
+    if saved.pods() <= view.replicas && member.state != MemberState::Lost {
         return match member.state {
             MemberState::Leaving => Next::send(leader, "Undrain", Command::Undrain { member: member.raft_id }),
-            _ => Next::done(memory),
+            _ => Next::done(saved),
         };
     }
     if member.state == MemberState::Lost {
@@ -201,8 +201,8 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
             format!("{pod} was given up; its shards are made anew elsewhere"),
         );
     }
-    let is_given_up = is_forced(view.cluster, pod) && !member.reachable;
-    if is_given_up {
+    let is_forced_out = is_forced(view.cluster, pod) && !member.reachable;
+    if is_forced_out {
         let command = Command::Remove {
             member: member.raft_id,
             lost: true,
@@ -251,37 +251,37 @@ pub(super) fn down(view: &ClusterView<'_>, memory: &SavedState) -> Next {
 }
 
 /// After the node has left the ring: marks its claim as retired, then shrinks its group.
-fn shrink(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, id: Option<RaftId>) -> Next {
-    if memory.groups.get(&slot.group).copied().unwrap_or_default() != slot.ordinal + 1 {
-        return Next::done(memory);
+fn shrink(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, id: Option<RaftId>) -> Next {
+    if saved.groups.get(&slot.group).copied().unwrap_or_default() != slot.ordinal + 1 {
+        return Next::done(saved);
     }
-    if memory.pods() <= view.replicas && id.is_none() {
-        return Next::done(memory);
+    if saved.pods() <= view.replicas && id.is_none() {
+        return Next::done(saved);
     }
     if let Some(claim) = view.claim(&slot.pod).filter(|claim| claim.retired.is_none()) {
-        let act = PlannedAction::RetireClaim {
+        let action = PlannedAction::RetireClaim {
             claim: names::claim(&slot.pod),
             uid: claim.uid.clone(),
             member: id,
         };
-        return Next::Do("RetireClaim", act);
+        return Next::Do("RetireClaim", action);
     }
-    let mut memory = memory.clone();
-    memory.groups.insert(slot.group.clone(), slot.ordinal);
+    let mut saved = saved.clone();
+    saved.groups.insert(slot.group.clone(), slot.ordinal);
     if let Some(id) = id {
-        memory.retire(id);
+        saved.retire(id);
     }
-    Next::Remember("Shrink", Box::new(memory))
+    Next::Save("Shrink", Box::new(saved))
 }
 
 /// Shrinks a StatefulSet that has more pods than its group, after a removal or manual scaling, but only while the ring
 /// has no member in the surplus pods.
-pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Option<PlannedAction> {
+pub(super) fn surplus_pods(view: &ClusterView<'_>, saved: &SavedState) -> Option<PlannedAction> {
     let cluster = view.cluster;
     cluster.groups.iter().find_map(|group| {
         let name = names::set(&cluster.name, &group.name);
         let set = view.observed.sets.get(&name)?;
-        let pods = memory.groups.get(&group.name).copied()?;
+        let pods = saved.groups.get(&group.name).copied()?;
         let mut going = (pods..set.replicas).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
         // A ready pod counts as a member, because the ring view may be older than the pod, unless its claim is retired.
         let has_joined = |pod: &str| {
@@ -304,7 +304,7 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, memory: &SavedState) -> Optio
 /// bootstrap adopts the claims ([`super::bootstrap::groups`]).
 pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let cluster = view.cluster;
-    let memory = &view.observed.memory;
+    let saved = &view.observed.saved;
     let (name, claim) = view.observed.claims.iter().find(|(name, claim)| {
         let Some(pod) = name.strip_prefix("data-") else {
             return false;
@@ -312,7 +312,7 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
         // A StatefulSet that was not observed, or still has this replica, may recreate the pod.
         let is_beyond = cluster.groups.iter().any(|group| {
             let set = view.observed.sets.get(&names::set(&cluster.name, &group.name));
-            let (Some(set), Some(pods)) = (set, memory.groups.get(&group.name).copied()) else {
+            let (Some(set), Some(pods)) = (set, saved.groups.get(&group.name).copied()) else {
                 return false;
             };
             names::ordinal(&cluster.name, &group.name, pod)

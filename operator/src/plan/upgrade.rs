@@ -12,7 +12,7 @@ use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 use jiff::Timestamp;
 
 use super::cluster_view::Slot;
-use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, asked, gate, window};
+use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role};
 use crate::names;
 use crate::observe::state::SavedState;
@@ -23,11 +23,11 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(60);
 
 /// The restart requested by annotation, if it differs from the saved one.
 pub(super) fn restart_asked(view: &ClusterView<'_>) -> Option<String> {
-    let ours = asked(view.cluster, names::RESTART);
-    let kubectl = asked(view.cluster, names::KUBECTL_RESTART);
+    let ours = annotation(view.cluster, names::RESTART);
+    let kubectl = annotation(view.cluster, names::KUBECTL_RESTART);
     // Both values are usually timestamps, and the later one wins; any other text works as long as it changes.
     let wanted = ours.into_iter().chain(kubectl).max()?;
-    (view.observed.memory.restarted_at.as_deref() != Some(wanted)).then(|| wanted.to_owned())
+    (view.observed.saved.restarted_at.as_deref() != Some(wanted)).then(|| wanted.to_owned())
 }
 
 /// Recreates a pod that is outdated and already down, regardless of the lock, so that a bad image can be replaced. This
@@ -37,8 +37,9 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
         let pod = view.pod(&slot.pod)?;
         let is_down = !pod.is_ready && !pod.is_terminating && view.node(&slot.pod).is_none();
         // A node that is only replaying its log reloads the new credentials by itself.
-        let has_old_keys =
-            pod.last_words.is_some() && pod.credentials.is_some() && pod.credentials != view.cluster.credentials_hash;
+        let has_old_keys = pod.failure_message.is_some()
+            && pod.credentials.is_some()
+            && pod.credentials != view.cluster.credentials_hash;
         let is_old = view.is_current(slot) == Some(false) || has_old_keys;
         (is_down && is_old).then(|| PlannedAction::DeletePod {
             pod: slot.pod.clone(),
@@ -61,7 +62,7 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
         UpgradeStrategy::Automatic => true,
         // Only pods that predate the requested restart.
         UpgradeStrategy::Manual => {
-            let wanted = view.observed.memory.restarted_at.as_ref();
+            let wanted = view.observed.saved.restarted_at.as_ref();
             wanted.is_some()
                 && view
                     .pod(&slot.pod)
@@ -93,7 +94,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     }
     let is_broken = is_broken(view, next);
     if !is_broken {
-        match kept(view, outdated.len()) {
+        match deferral(view, outdated.len()) {
             Ok(None) => {}
             Ok(Some(_)) => return Due::No,
             Err(message) => {
@@ -103,7 +104,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
                 });
             }
         }
-        if let Some(reason) = gate::closed(view, Some(&next.pod)) {
+        if let Some(reason) = gate::blocker(view, Some(&next.pod)) {
             return Due::Waits(format!("{} is restarted when the others are well: {reason}", next.pod));
         }
     }
@@ -128,7 +129,7 @@ fn kind(view: &ClusterView<'_>) -> OperationKind {
 }
 
 /// The field of `spec.upgrade` that defers the rollout, if any. Errors: an invalid maintenance window.
-fn kept(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static str>, String> {
+fn deferral(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static str>, String> {
     let upgrade = &view.cluster.spec.upgrade;
     if outdated <= usize::try_from(upgrade.partition).unwrap_or_default() {
         return Ok(Some("spec.upgrade.partition keeps them back"));
@@ -154,7 +155,7 @@ pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
     let outdated = old.iter().filter(|slot| is_outdated(view, slot)).count();
     let why = match outdated {
         0 => "spec.upgrade.strategy is Manual, and the annotation tracing.vivace.dev/restart restarts them",
-        _ => kept(view, outdated).ok()??,
+        _ => deferral(view, outdated).ok()??,
     };
     let pods: Vec<&str> = old.iter().map(|slot| slot.pod.as_str()).collect();
     Some(format!("{} run with earlier settings: {why}", pods.join(", ")))
@@ -169,16 +170,16 @@ fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
         .values()
         .map(|node| node.version.as_str())
         .min_by_key(|text| version::order(text))?;
-    let finalized = view.observed.memory.finalized_version.as_deref();
+    let finalized = view.observed.saved.finalized_version.as_deref();
     version::refused(running, wanted, finalized).map(|message| Stall {
         reason: "UpgradeBlocked",
         message,
     })
 }
 
-pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
-    let Some(slot) = memory.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
-        return Next::done(memory);
+pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+    let Some(slot) = saved.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
+        return Next::done(saved);
     };
     let deadline = view
         .cluster
@@ -187,7 +188,7 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         .progress_deadline
         .duration()
         .unwrap_or(Duration::from_secs(1_800));
-    let late = |what: String| {
+    let wait_or_stall = |what: String| {
         if view.observed.operation_age() <= deadline {
             return Next::Wait("Restart", what);
         }
@@ -200,29 +201,29 @@ pub(super) fn step(view: &ClusterView<'_>, memory: &SavedState) -> Next {
         )
     };
     let Some(pod) = view.pod(&slot.pod) else {
-        return late(format!("{} is being made anew", slot.pod));
+        return wait_or_stall(format!("{} is being made anew", slot.pod));
     };
     if pod.is_terminating {
-        return late(format!("{} ends", slot.pod));
+        return wait_or_stall(format!("{} ends", slot.pod));
     }
     match view.is_current(slot) {
-        Some(false) => replace(view, memory, slot, &pod.uid),
-        _ => wait_until_ready(view, memory, slot, pod.ready_since, pod.is_ready, late),
+        Some(false) => replace(view, saved, slot, &pod.uid),
+        _ => wait_until_ready(view, saved, slot, pod.ready_since, pod.is_ready, wait_or_stall),
     }
 }
 
 /// Drains and restarts an outdated pod.
-fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) -> Next {
+fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -> Next {
     let node = view.node(&slot.pod);
     let member = view.member_in(&slot.pod);
     if !is_broken(view, slot) && !view.cluster.is_single {
         // Check the gate again: this is the last point at which the restart can be cancelled.
-        if gate::closed(view, Some(&slot.pod)).is_some() || blocked(view).is_some() {
+        if gate::blocker(view, Some(&slot.pod)).is_some() || blocked(view).is_some() {
             return match (node.map(|node| node.drain), member) {
                 (Some(Drain::Restart | Drain::RestartReady), Some(member)) => {
                     Next::send(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
                 }
-                _ => Next::done(memory),
+                _ => Next::done(saved),
             };
         }
         if let Some(member) = member {
@@ -256,45 +257,45 @@ fn replace(view: &ClusterView<'_>, memory: &SavedState, slot: &Slot, uid: &str) 
 /// Waits until an updated pod is healthy and has stayed so for a while.
 fn wait_until_ready(
     view: &ClusterView<'_>,
-    memory: &SavedState,
+    saved: &SavedState,
     slot: &Slot,
     ready_since: Option<Timestamp>,
     is_ready: bool,
-    late: impl Fn(String) -> Next,
+    wait_or_stall: impl Fn(String) -> Next,
 ) -> Next {
     let answers = view.node(&slot.pod).is_some();
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
         // The node has not joined or has another disk, so it cannot become ready. Release the lock for a replacement.
-        return Next::done(memory);
+        return Next::done(saved);
     }
-    if !view.cluster.is_single && super::replace::is_long_gone(view, &slot.pod) {
+    if !view.cluster.is_single && super::replace::is_lost_too_long(view, &slot.pod) {
         // The pod's volume is lost. Release the lock for a replacement.
-        return Next::done(memory);
+        return Next::done(saved);
     }
     if !is_ready {
-        return late(format!("{} is not ready", slot.pod));
+        return wait_or_stall(format!("{} is not ready", slot.pod));
     }
     if !view.cluster.is_single {
         if !answers {
-            return late(format!("{} does not answer", slot.pod));
+            return wait_or_stall(format!("{} does not answer", slot.pod));
         }
         match view.member_in(&slot.pod) {
             Some(member) if member.is_caught_up() && member.shards_behind == 0 => {}
             Some(Member { lag, shards_behind, .. }) => {
-                return late(format!(
+                return wait_or_stall(format!(
                     "{} is {lag} entries and {shards_behind} shards behind",
                     slot.pod
                 ));
             }
-            None => return late("the ring has no leader that hears a majority".to_owned()),
+            None => return wait_or_stall("the ring has no leader that hears a majority".to_owned()),
         }
     }
     let soak = Duration::from_secs(u64::try_from(view.cluster.spec.upgrade.min_ready_seconds).unwrap_or_default());
-    let well = ready_since.and_then(|since| Duration::try_from(view.observed.now.duration_since(since)).ok());
-    if well.is_none_or(|well| well < soak) {
+    let ready_for = ready_since.and_then(|since| Duration::try_from(view.observed.now.duration_since(since)).ok());
+    if ready_for.is_none_or(|ready_for| ready_for < soak) {
         return Next::Wait("Soak", format!("{} is watched for {} s", slot.pod, soak.as_secs()));
     }
-    Next::done(memory)
+    Next::done(saved)
 }
 
 /// The leader's pod and the format level to enable, once every node supports it and runs the desired version, and
@@ -304,7 +305,7 @@ pub(super) fn finalize_due(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let ring = view.ring().filter(|_| !cluster.is_single)?;
     let is_wanted = match cluster.spec.upgrade.finalize {
         Finalize::Automatic => true,
-        Finalize::Manual => asked(cluster, names::FINALIZE) == Some(cluster.version.as_str()),
+        Finalize::Manual => annotation(cluster, names::FINALIZE) == Some(cluster.version.as_str()),
     };
     let mut nodes = ring.members.iter().map(|member| view.node(&member.pod));
     let least = nodes.try_fold(u32::MAX, |least, node| {

@@ -20,11 +20,11 @@ pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> 
         .context("cannot start kubectl, which forwards the port")?;
     let output = kubectl.stdout.take().context("kubectl has no output")?;
     // kubectl prints a line for each address it listens on, and again for each connection.
-    let mut is_told = false;
+    let mut is_printed = false;
     for line in BufReader::new(output).lines() {
-        if let Some(port) = port_of(&line?).filter(|_| !is_told) {
+        if let Some(port) = port_of(&line?).filter(|_| !is_printed) {
             println!("{scheme}://localhost:{port}/ shows {cluster} until Ctrl+C");
-            is_told = true;
+            is_printed = true;
         }
     }
     let status = kubectl.wait()?;

@@ -111,21 +111,21 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
 
 /// The events for the transitions between two statuses.
 pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<NewEvent> {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let operation = |status: &TracingClusterStatus| status.operation.clone().unwrap_or_default();
     let (was, is) = (operation(before), operation(after));
     if (was.kind, &was.target, &was.started_at) != (is.kind, &is.target, &is.started_at) {
-        told.extend(ended(&was));
-        told.extend(begun(&is, after));
+        reported.extend(ended(&was));
+        reported.extend(begun(&is, after));
     }
     if let (Some(old), Some(new)) = (&before.version, &after.version)
         && old != new
         && after.target_version.is_none()
     {
         let message = format!("every node runs version {new}; it was {old}");
-        told.push(event(false, "VersionChanged", "Observe", &message));
+        reported.push(event(false, "VersionChanged", "Observe", &message));
     }
-    told.extend(members(before, after));
+    reported.extend(members(before, after));
     let (old, new) = (by_type(&before.conditions), by_type(&after.conditions));
     for (kind, condition) in &new {
         let former = old.get(kind);
@@ -154,9 +154,9 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
             "Ready" if is_true => (false, "Ready", "Observe"),
             _ => continue,
         };
-        told.push(event(is_warning, reason, action, text_of(&after.conditions, condition)));
+        reported.push(event(is_warning, reason, action, text_of(&after.conditions, condition)));
     }
-    told
+    reported
 }
 
 /// One event when a tenant is rejected, unless it is only waiting for the nodes.
@@ -269,12 +269,15 @@ mod tests {
             between(&before, &status(OperationKind::None, &["1", "2", "3"], &[])),
             []
         );
-        let told = between(&before, &status(OperationKind::None, &["1", "2", "4"], &["3"]));
-        let told: Vec<_> = told
+        let reported = between(&before, &status(OperationKind::None, &["1", "2", "4"], &["3"]));
+        let reported: Vec<_> = reported
             .iter()
             .map(|event| (event.reason.as_str(), event.message.split(' ').next().unwrap()))
             .collect();
-        assert_eq!(told, [("NodeJoined", "main-node-4"), ("NodeRemoved", "main-node-3")]);
+        assert_eq!(
+            reported,
+            [("NodeJoined", "main-node-4"), ("NodeRemoved", "main-node-3")]
+        );
     }
 
     #[test]
@@ -294,8 +297,8 @@ mod tests {
             retired: vec!["7".to_owned()],
             ..before.clone()
         };
-        let told = between(&before, &after);
-        let about: Vec<_> = told
+        let reported = between(&before, &after);
+        let about: Vec<_> = reported
             .iter()
             .map(|event| (event.reason.as_str(), event.pod.as_deref()))
             .collect();

@@ -17,7 +17,7 @@ pub(super) fn set_conditions(
     observed: &Observed,
     decision: &Decision,
 ) -> &'static str {
-    let is_asleep = observed.pods.is_empty() && decision.act.is_none();
+    let is_asleep = observed.pods.is_empty() && decision.action.is_none();
     let phase = if is_asleep { "Hibernated" } else { "Hibernating" };
     let message = decision.message.as_str();
     conditions.set("Ready", false, phase, message);
@@ -28,9 +28,9 @@ pub(super) fn set_conditions(
     } else if !is_asleep {
         conditions.set("Reconciling", true, phase, message);
     }
-    let memory = &decision.memory;
-    if memory.bootstrapped {
-        let id = memory.cluster_id.as_deref().unwrap_or_default();
+    let saved = &decision.saved;
+    if saved.bootstrapped {
+        let id = saved.cluster_id.as_deref().unwrap_or_default();
         conditions.set("Bootstrapped", true, "RingMade", format!("cluster {id}"));
     } else {
         conditions.set("Bootstrapped", false, phase, message);

@@ -103,7 +103,7 @@ pub(super) fn members(
                     ready: view.pod(&slot.pod).is_some_and(|pod| pod.is_ready),
                     version: node.map(|node| node.version.clone()).or_else(|| former.version.clone()),
                     pvc: observed.claims.contains_key(&claim).then_some(claim),
-                    lost_since: decision.memory.lost_since.get(&slot.pod).map(|at| Time(*at)),
+                    lost_since: decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at)),
                     ..former.clone()
                 };
             }
@@ -141,7 +141,7 @@ pub(super) fn members(
                 shards: member.map(|member| i32::try_from(member.shards).unwrap_or(i32::MAX)),
                 wal_bytes: member.map(|member| whole(member.wal_bytes / WAL_STEP * WAL_STEP)),
                 pvc: observed.claims.contains_key(&claim).then_some(claim),
-                lost_since: decision.memory.lost_since.get(&slot.pod).map(|at| Time(*at)),
+                lost_since: decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at)),
             }
         })
         .collect()
@@ -184,10 +184,10 @@ pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec
             .as_ref()
             .is_some_and(|name| name.ends_with("-datasources"))
     });
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (target, is_used) in [("operator", by_operator), ("sidecar", by_sidecar)] {
         let sources = objects.datasources.iter().filter(|_| is_used);
-        told.extend(sources.map(|source| DatasourceStatus {
+        reported.extend(sources.map(|source| DatasourceStatus {
             target: target.to_owned(),
             tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
             uid: source.uid.clone(),
@@ -195,9 +195,9 @@ pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec
             message: None,
         }));
     }
-    told.extend(by_api.iter().cloned());
-    told.truncate(512);
-    told
+    reported.extend(by_api.iter().cloned());
+    reported.truncate(512);
+    reported
 }
 
 pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {
@@ -219,7 +219,7 @@ pub fn synced(cluster: &Cluster, observed: &Observed) -> (usize, usize) {
         .values()
         .filter(|node| node.limits.as_ref() == Some(&wanted))
         .count();
-    (have, observed.memory.pods() as usize)
+    (have, observed.saved.pods() as usize)
 }
 
 /// Copies the leader's view. Without a leader the last view stays, marked with `unseen_since`.

@@ -19,7 +19,7 @@ use crate::names;
 use crate::plan::Plan;
 use crate::status::events::{self, NewEvent};
 use crate::status::rollouts::publish_failures;
-use crate::status::{is_news, refused_by_api, tenant_status};
+use crate::status::{has_changed, refused_by_api, tenant_status};
 
 /// Writes a changed status, conditional on the version that was read; returns false on a conflict.
 pub(crate) async fn write_status(
@@ -28,7 +28,7 @@ pub(crate) async fn write_status(
     resource: &TracingCluster,
     status: crds::TracingClusterStatus,
 ) -> Result<bool, kube::Error> {
-    if !is_news(resource.status.as_ref(), &status) {
+    if !has_changed(resource.status.as_ref(), &status) {
         return Ok(true);
     }
     let before = resource.status.clone().unwrap_or_default();
@@ -83,7 +83,7 @@ async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
 pub(crate) async fn write_refusal(
     context: &Context,
     resource: &TracingCluster,
-    words: &str,
+    cause: &str,
 ) -> Result<(), kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let api = Api::<TracingCluster>::namespaced(context.client.clone(), &namespace);
@@ -91,7 +91,7 @@ pub(crate) async fn write_refusal(
     let Some(resource) = api.get_opt(&resource.name_any()).await? else {
         return Ok(());
     };
-    let status = refused_by_api(&resource, words, jiff::Timestamp::now());
+    let status = refused_by_api(&resource, cause, jiff::Timestamp::now());
     write_status(context, &api, &resource, status).await.map(drop)
 }
 
@@ -139,8 +139,8 @@ pub(crate) async fn write_tenant_statuses(
         let verdict = verdicts.find(|verdict| {
             tenant.name_any() == verdict.name && tenant.namespace().as_deref() == Some(&verdict.namespace)
         });
-        let hold = tenant_finalizer::hold(tenant, verdict, Some(observed), observed.now);
-        if tenant_finalizer::apply(&context.client, tenant, hold).await? {
+        let step = tenant_finalizer::decide(tenant, verdict, Some(observed), observed.now);
+        if tenant_finalizer::apply(&context.client, tenant, step).await? {
             context.counters.writes.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -164,7 +164,7 @@ pub(crate) async fn write_tenant_status(
     tenant: &TracingTenant,
     status: &TracingTenantStatus,
 ) -> Result<(), kube::Error> {
-    if !is_news(tenant.status.as_ref(), status) {
+    if !has_changed(tenant.status.as_ref(), status) {
         return Ok(());
     }
     let namespace = tenant.namespace().unwrap_or_default();

@@ -25,29 +25,33 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     if mode == AccessMode::Open {
         return None;
     }
-    let by_jwt = access.jwt.tenants.get(&tenants::place(verdict)).map(|problem| {
-        let said = format!("spec.access does not let in everybody whom it names: {problem}");
-        (false, problem.reason(), said)
-    });
+    let by_jwt = access
+        .jwt
+        .tenants
+        .get(&tenants::namespaced_name(verdict))
+        .map(|problem| {
+            let text = format!("spec.access does not let in everybody whom it names: {problem}");
+            (false, problem.reason(), text)
+        });
     if cluster.spec.auth.mode != AuthMode::Header {
         return by_jwt;
     }
     let names = [WRITE, READ].map(|name| names::tenant_token(&verdict.name, name));
     let mut wait = false;
     for name in &names {
-        let place = format!("{}/{name}", verdict.namespace);
-        if let Some(trouble) = access.troubles.get(&place) {
+        let namespaced_name = format!("{}/{name}", verdict.namespace);
+        if let Some(trouble) = access.problems.get(&namespaced_name) {
             return Some((false, trouble.reason(), format!("Secret {name} {trouble}")));
         }
-        wait |= !access.issued.contains(&place);
+        wait |= !access.issued.contains(&namespaced_name);
     }
     if by_jwt.is_some() {
         return by_jwt;
     }
     let [write, read] = names;
     Some(if wait {
-        let said = format!("Secrets {write} and {read} follow when every node takes their tokens");
-        (false, "Issuing", said)
+        let text = format!("Secrets {write} and {read} follow when every node takes their tokens");
+        (false, "Issuing", text)
     } else {
         (
             true,
@@ -127,12 +131,12 @@ pub fn of_tenant(
                 },
                 message,
             );
-            let said = format!("{have} of {of} nodes have its limits");
+            let text = format!("{have} of {of} nodes have its limits");
             conditions.set(
                 "Synced",
                 is_synced,
                 if is_synced { "Synced" } else { "Pushing" },
-                said.clone(),
+                text.clone(),
             );
             if applied.objects().is_some() {
                 let wants_source = verdict.grafana.enabled && datasource_uid.is_some();
@@ -153,8 +157,8 @@ pub fn of_tenant(
             let workloads = &tenant.spec.rollouts.workloads;
             rollouts = rollouts::report(&mut conditions, &observed.rollouts, &verdict.uid, workloads);
             let tokens = tokens(verdict, cluster, applied.access());
-            if let Some((are_ready, reason, said)) = &tokens {
-                conditions.set("TokensReady", *are_ready, reason, said.clone());
+            if let Some((are_ready, reason, text)) = &tokens {
+                conditions.set("TokensReady", *are_ready, reason, text.clone());
             }
             let wrong_rule = retention_rules::problem(&tenant.spec.retention);
             match &wrong_rule {
@@ -163,9 +167,9 @@ pub fn of_tenant(
             }
             match wrong_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
                 // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
-                Some((false, reason, said)) if is_synced => conditions.set("Ready", false, reason, said),
+                Some((false, reason, text)) if is_synced => conditions.set("Ready", false, reason, text),
                 _ if is_synced => conditions.set("Ready", true, "Synced", "nothing is left to do for it"),
-                _ => conditions.set("Ready", false, "Pushing", said),
+                _ => conditions.set("Ready", false, "Pushing", text),
             }
         }
         Err((rejection, message)) => {

@@ -26,7 +26,7 @@ pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 const SEEDS: u32 = 3;
 
 /// Settings that `spec.config` must not set, each with the alternative.
-const OURS: &[(&str, &str)] = &[
+const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("node", "names and folders are the operator's"),
     (
         "listen.otlp_grpc",
@@ -124,7 +124,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     problems.extend(rules.into_iter().map(|problem| Problem {
         field: match problem.field.strip_prefix("limits.defaults.") {
             Some(rule) => format!("spec.retention.{rule}"),
-            None => said_in(&problem.field),
+            None => spec_field(&problem.field),
         },
         message: problem.message,
     }));
@@ -132,7 +132,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
         // Missing certificates are reported above, in terms of the resource.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");
         problems.extend(other.map(|problem| Problem {
-            field: said_in(&problem.field),
+            field: spec_field(&problem.field),
             message: problem.message.clone(),
         }));
     }
@@ -179,7 +179,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
 }
 
 /// The spec field that corresponds to a field of the node settings.
-fn said_in(field: &str) -> String {
+fn spec_field(field: &str) -> String {
     let known = [
         ("listen.allowed_origins", "spec.receivers.otlp.http.allowedOrigins"),
         ("receivers.jaeger.tenant", "spec.receivers.jaeger.tenant"),
@@ -283,7 +283,7 @@ fn overlaid(
         return settings;
     }
     let overlay = Value::Object(overlay.clone());
-    for (path, whose) in OURS {
+    for (path, whose) in RESERVED_SETTINGS {
         let pointer = format!("/{}", path.replace('.', "/"));
         if overlay.pointer(&pointer).is_some() {
             problems.push(Problem {

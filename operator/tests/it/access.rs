@@ -50,8 +50,8 @@ fn protected(more: &str) -> (Cluster, Input) {
     cluster.check_access(&access).unwrap();
     input.given.access = Some(access);
     for grant in &grants {
-        let token = ledger.usable(&grant.place()).unwrap().clone();
-        input.given.tokens.insert(grant.place(), token);
+        let token = ledger.usable(&grant.secret_id()).unwrap().clone();
+        input.given.tokens.insert(grant.secret_id(), token);
     }
     (cluster, input)
 }
@@ -118,7 +118,7 @@ fn nodes_keep_their_policy_when_their_config_map_is_deleted() {
     let (_, _, mut observed) = at_rest();
     observed.nodes.pop_first();
     observed.lookups = input.lookups.clone();
-    let is_told = |observed: &Observed| {
+    let is_configured = |observed: &Observed| {
         let plan = access::plan(&cluster, observed, &mut Token::random);
         plan.settings.is_some()
     };
@@ -128,10 +128,10 @@ fn nodes_keep_their_policy_when_their_config_map_is_deleted() {
         .ledger
         .update(&grants, &BTreeMap::new(), observed.now, &mut Token::random);
     observed.token_secrets = Some(secrets.clone());
-    assert!(!is_told(&observed));
-    secrets.ledger.hand_out("tracing/trc-main-operator", observed.now);
+    assert!(!is_configured(&observed));
+    secrets.ledger.mark_published("tracing/trc-main-operator", observed.now);
     observed.token_secrets = Some(secrets);
-    assert!(is_told(&observed));
+    assert!(is_configured(&observed));
 }
 
 #[test]

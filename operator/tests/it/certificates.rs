@@ -99,7 +99,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
     let (mut cluster, hashes, mut observed) = at_rest();
     // One pod waits for a machine all the time, and holds nothing up.
     cluster.replicas += 1;
-    *observed.memory.groups.values_mut().next().unwrap() += 1;
+    *observed.saved.groups.values_mut().next().unwrap() += 1;
     let vault = Shared::default();
     let client = client(&vault).await;
     let now_is = |vault: &Shared| vault.lock().unwrap().secrets[&names::peer_tls("main")].clone();
@@ -125,8 +125,8 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
         let run = async {
             observed.certificates = keep(&client, &cluster, observed.now).await?;
             let decision = decide(&cluster, &observed, &hashes);
-            observed.memory = decision.memory;
-            match decision.act {
+            observed.saved = decision.saved;
+            match decision.action {
                 Some(PlannedAction::Certificates(step)) => ca::step(&client, &cluster, step, observed.now).await?,
                 Some(other) => panic!("{other:?}"),
                 // While the operator waits, one more node loads the current Secret.

@@ -19,7 +19,7 @@ use vivace_operator::names;
 use vivace_operator::objects::client_tls::ClientCa;
 use vivace_operator::objects::{DiscoveredKinds, Objects, build};
 use vivace_operator::observe::client_tls;
-use vivace_operator::observe::state::{Observed, is_too_early};
+use vivace_operator::observe::state::{Observed, must_defer_client_tls};
 use vivace_operator::observe::tokens::TokenSecrets;
 use vivace_operator::plan::access;
 use vivace_operator::plan::client_certificates::renewal;
@@ -102,8 +102,8 @@ async fn clients_go_on_to_believe_the_nodes() {
                 assert_eq!(believes(&first, &certificate, name, now), is_good, "{name}");
             }
         }
-        let is_believed = believes(&believed, &certificate, "main-ingest.tracing.svc", now);
-        assert!(is_believed, "day {day}");
+        let is_trusted = believes(&believed, &certificate, "main-ingest.tracing.svc", now);
+        assert!(is_trusted, "day {day}");
         assert!(!believed.contains("PRIVATE KEY"));
         observed.now += SignedDuration::from_hours(3 * 24);
     }
@@ -219,21 +219,21 @@ fn only_who_asks_for_tls_has_nodes_restarted() {
 #[test]
 fn nodes_that_run_are_told_when_they_can_follow() {
     let (_, _, mut observed) = at_rest();
-    assert!(is_too_early(&observed), "there is no certificate");
+    assert!(must_defer_client_tls(&observed), "there is no certificate");
     observed.client_tls.has_certificate = true;
-    assert!(!is_too_early(&observed));
+    assert!(!must_defer_client_tls(&observed));
     assert_eq!(observed.client_ca(), None, "no pod speaks TLS yet");
     let silent = observed.nodes.pop_first().unwrap();
-    assert!(is_too_early(&observed), "{} may be too old", silent.0);
+    assert!(must_defer_client_tls(&observed), "{} may be too old", silent.0);
     // TLS that is already in the settings is not withdrawn because a node is down.
     observed.client_tls.is_in_settings = true;
-    assert!(!is_too_early(&observed));
+    assert!(!must_defer_client_tls(&observed));
     observed.pods.values_mut().for_each(|pod| pod.has_client_tls = true);
     assert_eq!(observed.client_ca(), Some(ClientCa(None)));
     // A new cluster has it from the beginning.
     observed.client_tls = Default::default();
     observed.pods.clear();
-    assert!(!is_too_early(&observed));
+    assert!(!must_defer_client_tls(&observed));
 }
 
 /// Nodes mount authorities of clients that are there, and start without those that are not.

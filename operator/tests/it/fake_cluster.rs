@@ -92,7 +92,7 @@ impl Certificates {
 struct Claim {
     uid: u64,
     disk: u64,
-    made_at: Timestamp,
+    created_at: Timestamp,
     is_lost: bool,
     /// The volume is unavailable for this many steps, as when its machine is down.
     away: u32,
@@ -160,9 +160,9 @@ fn incarnation(disk: u64) -> String {
 #[derive(Debug, Clone)]
 pub(crate) struct FakeCluster {
     pub(crate) now: Timestamp,
-    /// Counts writes of the resource; its status is [`FakeCluster::memory`].
+    /// Counts writes of the resource; its status is [`FakeCluster::saved`].
     pub(crate) version: u64,
-    pub(crate) memory: SavedState,
+    pub(crate) saved: SavedState,
     sets: BTreeMap<String, Set>,
     pods: BTreeMap<String, Pod>,
     claims: BTreeMap<String, Claim>,
@@ -197,7 +197,7 @@ impl FakeCluster {
         Self {
             now: "2026-11-22T00:00:00Z".parse().unwrap(),
             version: 1,
-            memory: SavedState::default(),
+            saved: SavedState::default(),
             sets: BTreeMap::new(),
             pods: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -249,7 +249,7 @@ impl FakeCluster {
             "{all}\n  leader {:?} quorum {} retired {:?} {:?}",
             self.ring.leader,
             self.has_quorum(),
-            self.memory.retired,
+            self.saved.retired,
             self.sets
         )
     }
@@ -366,7 +366,7 @@ impl FakeCluster {
                 is_retire_wanted: false,
                 ip: None,
                 has_client_tls: false,
-                last_words: self
+                failure_message: self
                     .looks_in_vain(name)
                     .then(|| "try `vivace catalog rebuild`".to_owned()),
             };
@@ -374,7 +374,7 @@ impl FakeCluster {
         });
         let claims = self.claims.iter().map(|(name, claim)| {
             let seen = ObservedClaim {
-                made_at: Some(claim.made_at),
+                created_at: Some(claim.created_at),
                 uid: claim.uid.to_string(),
                 version: String::new(),
                 has_volume: true,
@@ -392,7 +392,7 @@ impl FakeCluster {
         let sets = self.sets.iter().map(|(name, set)| {
             let seen = ObservedSet {
                 uid: set.uid.to_string(),
-                made_at: None,
+                created_at: None,
                 replicas: set.replicas,
                 template_bytes: Some(set.template_bytes),
                 pod_hash: Some(set.template.clone()),
@@ -410,7 +410,7 @@ impl FakeCluster {
         Observed {
             now: self.now,
             rollouts: Vec::new(),
-            memory: self.memory.clone(),
+            saved: self.saved.clone(),
             sets: sets.collect(),
             pods: pods.collect(),
             claims: claims.collect(),
@@ -586,7 +586,7 @@ impl FakeCluster {
                     self.sets.remove(set);
                 }
             }
-            PlannedAction::Tell { pod, command } => self.tell(pod, command),
+            PlannedAction::SendCommand { pod, command } => self.tell(pod, command),
             PlannedAction::Certificates(step) => self.certify(*step),
         }
     }
@@ -678,7 +678,7 @@ impl FakeCluster {
                     wrong.insert(Violation::DataLost);
                 }
             }
-            PlannedAction::Tell { command, .. } => match command {
+            PlannedAction::SendCommand { command, .. } => match command {
                 Command::Drain {
                     member,
                     mode: DrainMode::Remove,
@@ -880,7 +880,7 @@ impl FakeCluster {
     /// Kubernetes and the nodes go on a little.
     pub(crate) fn tick(&mut self) {
         self.now += SignedDuration::from_secs(7);
-        let known = &self.memory.lost_since;
+        let known = &self.saved.lost_since;
         for (name, claim) in &mut self.claims {
             claim.away = claim.away.saturating_sub(1);
             // A return between two observations goes unnoticed.
@@ -935,11 +935,11 @@ impl FakeCluster {
                     let made = Claim {
                         uid,
                         disk,
-                        made_at: self.now,
+                        created_at: self.now,
                         is_lost: false,
                         away: 0,
                         // An operator that recorded the previous volume's loss has yet to observe this one.
-                        gone_since: self.memory.lost_since.contains_key(pod).then_some(self.now),
+                        gone_since: self.saved.lost_since.contains_key(pod).then_some(self.now),
                         is_terminating: false,
                         bytes: *bytes,
                         retired: None,

@@ -197,7 +197,7 @@ impl Run {
 
     fn misled(&self, mut observed: Observed) -> Observed {
         match self.plant {
-            Some(Plant::NoLock) => observed.memory.operation = Default::default(),
+            Some(Plant::NoLock) => observed.saved.operation = Default::default(),
             Some(Plant::NothingToHandOver) => {
                 for view in observed.nodes.values_mut().filter_map(|node| node.view.as_mut()) {
                     for member in view
@@ -227,7 +227,7 @@ impl Run {
             Some(Plant::LostAtOnce) => {
                 let long_ago = observed.now - jiff::SignedDuration::from_hours(1);
                 let lost = observed.pods.iter().filter(|(_, pod)| pod.is_volume_lost);
-                observed.memory.lost_since = lost.map(|(name, _)| (name.clone(), long_ago)).collect();
+                observed.saved.lost_since = lost.map(|(name, _)| (name.clone(), long_ago)).collect();
             }
             Some(Plant::AllIsWell) => {
                 for pod in observed.pods.values_mut() {
@@ -275,7 +275,7 @@ impl Run {
         self.world.is_rebuild_asked = rebuild_asked(&cluster, &observed).is_some();
 
         for group in &cluster.groups {
-            let Some(pods) = observed.memory.groups.get(&group.name).copied() else {
+            let Some(pods) = observed.saved.groups.get(&group.name).copied() else {
                 continue;
             };
             let set = names::set(&cluster.name, &group.name);
@@ -299,14 +299,14 @@ impl Run {
             }
         }
 
-        let Decision { memory, act, .. } = decide(&cluster, &observed, &hashes);
-        let is_remembered = memory == observed.memory;
+        let Decision { saved, act, .. } = decide(&cluster, &observed, &hashes);
+        let is_remembered = saved == observed.saved;
         if !is_remembered || act.is_some() {
             is_written = true;
             if self.world.version != version && self.plant != Some(Plant::NoCompare) {
                 return true;
             }
-            if memory.operation != observed.memory.operation {
+            if saved.operation != observed.saved.operation {
                 let Operation {
                     kind,
                     target,
@@ -314,7 +314,7 @@ impl Run {
                     step,
                     attempts,
                     ..
-                } = &memory.operation;
+                } = &saved.operation;
                 let about = format!(
                     "{} {}",
                     target.as_deref().unwrap_or(""),
@@ -324,17 +324,17 @@ impl Run {
                 let now = self.world.now;
                 self.world.log.push(format!(
                     "{now} operator {who}: {kind:?} {about} {step} {attempts} {:?}",
-                    memory.groups
+                    saved.groups
                 ));
             }
             self.world.version += 1;
-            self.world.memory = memory;
+            self.world.saved = saved;
         }
         if self.killed() {
             return true;
         }
         if let Some(act) = act {
-            self.world.act(&act, &began);
+            self.world.action(&act, &began);
         }
         is_written
     }
@@ -426,7 +426,7 @@ impl Run {
             self.reconcile(0);
             self.world.tick();
             waited = self.help(waited);
-            let is_idle = self.world.memory.operation == Default::default();
+            let is_idle = self.world.saved.operation == Default::default();
             if is_idle && self.world.unrest(replicas, &self.wish.template).is_none() {
                 break;
             }
@@ -464,7 +464,7 @@ impl Run {
         let advice = said.as_deref().and_then(advice);
         let Some((key, value)) = advice else {
             // Remove the annotation afterwards, or it would apply to a later node of the same name.
-            let is_over = self.world.memory.operation.kind != OperationKind::Bootstrap;
+            let is_over = self.world.saved.operation.kind != OperationKind::Bootstrap;
             if !self.wish.annotations.is_empty() && said.is_none() && is_over {
                 self.wish.annotations.clear();
             }
@@ -522,7 +522,7 @@ fn decide_message(run: &Run) -> String {
     let decision = decide(&cluster, &run.misled(run.world.observe()), &run.wish.hashes(&cluster));
     format!(
         "{:?} {} {:?}",
-        decision.memory.operation, decision.message, decision.stalled
+        decision.saved.operation, decision.message, decision.stalled
     )
 }
 
@@ -587,7 +587,7 @@ fn planted_bugs_are_found() {
 fn a_cluster_sleeps_and_comes_back_as_it_was() {
     let mut run = Run::new(1, None);
     run.come_to_rest();
-    let (pods, memory, before) = (run.world.pod_names(), run.world.memory.clone(), run.world.disk_count());
+    let (pods, saved, before) = (run.world.pod_names(), run.world.saved.clone(), run.world.disk_count());
     run.wish.is_hibernated = true;
     for _ in 0..20 {
         run.reconcile(0);
@@ -605,8 +605,8 @@ fn a_cluster_sleeps_and_comes_back_as_it_was() {
         (run.world.pod_names(), run.world.made(), run.world.disk_count()),
         (pods, 1, before)
     );
-    let now = &run.world.memory;
-    assert_eq!((&now.groups, &now.cluster_id), (&memory.groups, &memory.cluster_id));
+    let now = &run.world.saved;
+    assert_eq!((&now.groups, &now.cluster_id), (&saved.groups, &saved.cluster_id));
 }
 
 #[test]
@@ -617,7 +617,7 @@ fn a_ring_is_not_made_again_where_one_lived() {
         assert!(run.world.violations.is_empty(), "{:?}", run.world.violations);
         run.world.lose_everything();
         if status_is_lost {
-            run.world.memory = Default::default();
+            run.world.saved = Default::default();
             run.world.version += 1;
         }
         let pods = run.world.pod_names();
@@ -636,17 +636,17 @@ fn a_lost_cluster_is_made_again_when_a_person_says_so() {
     for status_is_lost in [false, true] {
         let mut run = Run::new(1, None);
         run.come_to_rest();
-        let cluster = run.world.memory.cluster_id.clone();
+        let cluster = run.world.saved.cluster_id.clone();
         run.world.lose_everything();
         if status_is_lost {
-            run.world.memory = Default::default();
+            run.world.saved = Default::default();
             run.world.version += 1;
         }
         // The user follows the operator's advice.
         run.come_to_rest();
         assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
         assert_eq!(run.world.made(), 2, "{}", run.world.log.join("\n"));
-        assert_eq!(run.world.memory.cluster_id, cluster);
+        assert_eq!(run.world.saved.cluster_id, cluster);
         // The annotation applied to that loss only.
         run.wish.annotations = run.written.clone();
         run.world.lose_everything();
@@ -682,7 +682,7 @@ fn a_lost_majority_has_a_way_back_that_is_said() {
 #[test]
 fn a_volume_that_was_kept_waits_for_a_person_and_holds_up_nobody() {
     let (mut cluster, hashes, mut observed) = at_rest();
-    let (group, pods) = observed.memory.groups.iter().min_by_key(|(_, pods)| **pods).unwrap();
+    let (group, pods) = observed.saved.groups.iter().min_by_key(|(_, pods)| **pods).unwrap();
     let claim = names::claim(&names::pod("main", group, *pods));
     let mut kept = observed.claims.values().next().unwrap().clone();
     kept.retired = Some("7".to_owned());
@@ -696,11 +696,11 @@ fn a_volume_that_was_kept_waits_for_a_person_and_holds_up_nobody() {
         "{}",
         stall.message
     );
-    assert_eq!(decision.memory.operation, Operation::default());
+    assert_eq!(decision.saved.operation, Operation::default());
     // The operation continues once the volume may be deleted.
     cluster.spec.persistence.when_scaled = VolumePolicy::Delete;
     let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.memory.operation.kind, OperationKind::ScaleUp);
+    assert_eq!(decision.saved.operation.kind, OperationKind::ScaleUp);
 }
 
 #[test]

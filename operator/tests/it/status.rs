@@ -24,7 +24,7 @@ use vivace_operator::plan::certificates::CertificateRenewal;
 use vivace_operator::plan::{Plan, decide};
 use vivace_operator::status::events::between;
 use vivace_operator::status::tenant_status::of_tenant;
-use vivace_operator::status::{self, by_type, is_news};
+use vivace_operator::status::{self, by_type, has_changed};
 
 use crate::kubernetes::{Kubernetes, merge};
 use crate::sim::at_rest;
@@ -74,7 +74,7 @@ impl Operator {
     async fn look(&mut self) -> (bool, Vec<String>) {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
-            pods: self.observed.memory.groups.values().copied().collect(),
+            pods: self.observed.saved.groups.values().copied().collect(),
             // There is a Grafana with a sidecar.
             has_sidecar_label: self.has_grafana,
             served: self.observed.external_state.served.clone(),
@@ -96,13 +96,13 @@ impl Operator {
         let applied = apply(self.kubernetes.context(), &plan).await.unwrap();
         let status = status::after_apply(&self.resource, &plan, &applied);
         check(&status);
-        let is_written = is_news(self.resource.status.as_ref(), &status);
+        let is_written = has_changed(self.resource.status.as_ref(), &status);
         let before = self.resource.status.clone().unwrap_or_default();
         let reasons = between(&before, &status).into_iter().map(|event| event.reason);
         // As it comes back from an API server.
         self.resource.status = Some(serde_json::from_value(serde_json::to_value(&status).unwrap()).unwrap());
         let of_tenant = of_tenant(&self.tenant, &verdict(), &self.cluster, &self.observed, &applied);
-        self.tenant_writes += u32::from(is_news(self.tenant.status.as_ref(), &of_tenant));
+        self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
         let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
         merge(&mut merged, &serde_json::to_value(&of_tenant).unwrap());
         self.tenant.status = serde_json::from_value(merged).unwrap();
@@ -330,7 +330,7 @@ async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
     assert_eq!(operator.said_to_tenant().span_metrics, None);
     let mut writes = operator.tenant_writes;
     // Each row: two nodes' reports on the tenant, the resulting status, and whether it changed.
-    for (nodes, expected, is_news) in [
+    for (nodes, expected, has_changed) in [
         (
             [
                 json!({"labelSets": 12, "overflowed": 1_234, "lastWritten": "2026-12-21T10:09:00Z"}),
@@ -369,7 +369,7 @@ async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
         operator.look().await;
         let said = serde_json::to_value(&operator.said_to_tenant().span_metrics).unwrap();
         assert_eq!(said, expected);
-        writes += u32::from(is_news);
+        writes += u32::from(has_changed);
         assert_eq!(operator.tenant_writes, writes, "{expected}");
     }
     // Metrics are made no more: that is written once.
@@ -503,7 +503,7 @@ async fn a_pod_that_was_not_admitted_is_said_before_its_claim() {
     operator.observed.pods.remove(&name);
     let claim = operator.observed.claims.get_mut(&names::claim(&name)).unwrap();
     claim.has_volume = false;
-    claim.pending = Some(Pending::Said("no persistent volumes available".to_owned()));
+    claim.pending = Some(Pending::Provisioner("no persistent volumes available".to_owned()));
     operator.look().await;
     let message = &operator.condition("Ready").message;
     assert!(message.contains("no persistent volumes"), "{message}");
@@ -572,7 +572,7 @@ async fn other_settings_are_no_upgrade() {
     operator.look().await;
     operator.hashes.values_mut().for_each(|hash| hash.push('x'));
     let begun = async |operator: &mut Operator| {
-        operator.observed.memory = decide(&operator.cluster, &operator.observed, &operator.hashes).memory;
+        operator.observed.saved = decide(&operator.cluster, &operator.observed, &operator.hashes).saved;
         operator.look().await;
         let operation = operator.said().operation.clone().unwrap();
         (
@@ -583,7 +583,7 @@ async fn other_settings_are_no_upgrade() {
     };
     let restart = (OperationKind::Restart, "Restarting".to_owned(), "Restart".to_owned());
     assert_eq!(begun(&mut operator).await, restart);
-    operator.observed.memory.operation = Default::default();
+    operator.observed.saved.operation = Default::default();
     operator.cluster.version = "0.4.2".to_owned();
     let upgrade = (OperationKind::Upgrade, "Upgrading".to_owned(), "Upgrade".to_owned());
     assert_eq!(begun(&mut operator).await, upgrade);
@@ -664,13 +664,13 @@ async fn a_cluster_that_sleeps_is_not_in_trouble() {
 async fn a_first_start_is_no_lost_quorum() {
     let mut operator = Operator::new().await;
     let nodes = std::mem::take(&mut operator.observed.nodes);
-    operator.observed.memory.bootstrapped = false;
+    operator.observed.saved.bootstrapped = false;
     operator.look().await;
     assert_eq!(operator.condition("QuorumHealthy").reason, "Bootstrapping");
     operator.observed.nodes = nodes;
     operator.look().await;
     assert_eq!(operator.condition("QuorumHealthy").reason, "AllVotersCaughtUp");
-    operator.observed.memory.bootstrapped = true;
+    operator.observed.saved.bootstrapped = true;
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         (view.leader, view.has_quorum) = (None, false);

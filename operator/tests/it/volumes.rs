@@ -13,19 +13,19 @@ fn volumes_grow_before_nodes_restart() {
     cluster.volume_bytes *= 5;
     hashes.values_mut().for_each(|hash| hash.push('x'));
     let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.memory.operation.kind, OperationKind::Resize, "{decision:?}");
-    observed.memory = decision.memory;
+    assert_eq!(decision.saved.operation.kind, OperationKind::Resize, "{decision:?}");
+    observed.saved = decision.saved;
     let decision = decide(&cluster, &observed, &hashes);
     assert!(
-        matches!(decision.act, Some(PlannedAction::GrowClaim { .. })),
+        matches!(decision.action, Some(PlannedAction::GrowClaim { .. })),
         "{decision:?}"
     );
     assert!(decision.message.contains("grows to"), "{}", decision.message);
     // If the storage class forbids expansion, other operations proceed.
-    observed.memory.operation = Default::default();
+    observed.saved.operation = Default::default();
     observed.expandable = Some(false);
     let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.memory.operation.kind, OperationKind::Restart, "{decision:?}");
+    assert_eq!(decision.saved.operation.kind, OperationKind::Restart, "{decision:?}");
 }
 
 #[test]

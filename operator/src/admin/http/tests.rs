@@ -131,8 +131,11 @@ async fn a_refusal_says_why_and_silence_is_told_from_it() {
     );
     let admin = plain(serve(app).await);
     let member = RaftId(7);
-    admin.tell(&node(), &Command::Undrain { member }).await.unwrap();
-    match admin.tell(&node(), &Command::Remove { member, lost: false }).await {
+    admin.send_command(&node(), &Command::Undrain { member }).await.unwrap();
+    match admin
+        .send_command(&node(), &Command::Remove { member, lost: false })
+        .await
+    {
         Err(AdminError::Refused { pod, message }) => {
             assert_eq!((pod.as_str(), message.as_str()), ("main-a-0", "drain it first"));
         }

@@ -65,7 +65,7 @@ impl Scenario {
         };
         Observed {
             now: self.now,
-            memory: SavedState {
+            saved: SavedState {
                 groups: [("node".to_owned(), nodes)].into(),
                 autoscaling: self.scaling.clone(),
                 ..SavedState::default()
@@ -123,7 +123,7 @@ fn refused_spans_count_at_once_and_bounds_hold() {
 fn nothing_is_decided_without_fresh_numbers() {
     let play = Scenario::new();
     let mut observed = play.observed(5, 100_000, 9);
-    observed.memory.groups = [("node".to_owned(), 3)].into();
+    observed.saved.groups = [("node".to_owned(), 3)].into();
     for node in observed.nodes.values_mut() {
         node.signals = node.signals.map(|signals| Signals {
             age_seconds: 46,

@@ -36,13 +36,13 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
         );
         return (false, way.map_or("Open", |_| OPEN_TO_OUTSIDE), message);
     }
-    if !state.is_told {
+    if !state.is_configured {
         let message =
             "a node runs a version without access control, or does not answer: it begins when all can follow it";
         return (false, "NodesTooOld", message.to_owned());
     }
-    let secrets = state.troubles.iter();
-    let secrets = secrets.map(|(place, trouble)| format!("; Secret {place} {trouble}"));
+    let secrets = state.problems.iter();
+    let secrets = secrets.map(|(secret_id, trouble)| format!("; Secret {secret_id} {trouble}"));
     let grants = state.jwt.grants.iter();
     let grants = grants.map(|(name, problem)| format!("; grant {name} lets nobody in: {problem}"));
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);

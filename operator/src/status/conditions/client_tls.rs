@@ -30,7 +30,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
     let ClientTlsState { has_certificate, .. } = &observed.client_tls;
     if !has_certificate {
         let secret = client_tls::secret(cluster.locator());
-        let who = match mode {
+        let remedy = match mode {
             ClientTlsMode::CertManager if !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE) => {
                 let message = "there is no cert-manager that would make the certificate for clients: install it, or write \
                                spec.clientTls.mode: SelfSigned";
@@ -47,7 +47,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
             ClientTlsMode::Secret | ClientTlsMode::Disabled => "make it".to_owned(),
         };
         let message = format!(
-            "there is no Secret {secret} with tls.crt and tls.key in {}: {who}",
+            "there is no Secret {secret} with tls.crt and tls.key in {}: {remedy}",
             cluster.namespace
         );
         return Some((false, "SecretNotFound", message));
@@ -72,14 +72,14 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
         return Some((false, "Restarting", message));
     }
     let host = client_tls::hosts(cluster).ingest;
-    let whom = match &observed.client_tls.ca {
+    let ca_hint = match &observed.client_tls.ca {
         Some(_) => format!("; its CA is in ConfigMap {}", names::cluster_ca(&cluster.name)),
         None => String::new(),
     };
     Some(match cluster.spec.client_tls.plaintext {
-        ClientPlaintext::Refuse => (true, "Required", format!("clients use https://{host}{whom}")),
+        ClientPlaintext::Refuse => (true, "Required", format!("clients use https://{host}{ca_hint}")),
         ClientPlaintext::Allow => {
-            let message = format!("clients can use https://{host}, and plain text on the same ports{whom}");
+            let message = format!("clients can use https://{host}, and plain text on the same ports{ca_hint}");
             (true, "Offered", message)
         }
     })

@@ -3,7 +3,7 @@
 
 use crds::cluster::status::OperationKind;
 
-use super::storage::{NOT_LOOKED, storage_condition};
+use super::storage::{NOT_CHECKED, storage_condition};
 use super::{Conditions, UNSEEN, certificates};
 use crate::apply::Applied;
 use crate::ownership;
@@ -47,7 +47,7 @@ impl<'a> Health<'a> {
             view,
             decision,
             ready_pods,
-            is_settled: is_current && decision.memory.operation.kind == OperationKind::None && !decision.is_due,
+            is_settled: is_current && decision.saved.operation.kind == OperationKind::None && !decision.is_due,
             is_available,
             unseen: view.ring_unknown_reason().filter(|_| !is_available),
             stall: name_conflict.or_else(|| decision.stalled.clone()),
@@ -64,7 +64,7 @@ impl<'a> Health<'a> {
 
     /// The current step, and the error of its last action.
     fn progress(&self) -> String {
-        match &self.decision.memory.operation.trouble {
+        match &self.decision.saved.operation.trouble {
             Some(error) => format!("{}: {error}", self.decision.message),
             None => self.decision.message.clone(),
         }
@@ -85,11 +85,11 @@ impl<'a> Health<'a> {
             conditions.set("Ready", true, "Running", message);
         } else if let Some(message) = &self.unseen {
             conditions.set_unknown("Ready", UNSEEN, message);
-        } else if !has_storage && (self.is_settled || *storage_reason != NOT_LOOKED) {
+        } else if !has_storage && (self.is_settled || *storage_reason != NOT_CHECKED) {
             conditions.set("Ready", false, storage_reason, storage_message);
         } else if let Some((false, reason, message)) = self.certificates.as_ref().filter(|_| !self.is_available) {
             conditions.set("Ready", false, reason, message);
-        } else if !self.decision.memory.bootstrapped {
+        } else if !self.decision.saved.bootstrapped {
             conditions.set("Ready", false, "Bootstrapping", self.waiting_for());
         } else if self.is_available && self.view.cluster.is_paused() && self.pod_failure.is_none() {
             let message = "changes of the resource wait for the end of the pause";
@@ -113,7 +113,7 @@ impl<'a> Health<'a> {
 
     /// Never sets both: kstatus reads the first of the two, and would wait for a step that needs manual intervention.
     pub(super) fn set_stalled_or_reconciling(&self, conditions: &mut Conditions<'_>) {
-        let kind = self.decision.memory.operation.kind;
+        let kind = self.decision.saved.operation.kind;
         // Unreachable nodes alone are no sign of work in progress.
         let is_unseen = self.unseen.is_some() && kind == OperationKind::None;
         if let Some(stall) = &self.stall {
@@ -128,9 +128,9 @@ impl<'a> Health<'a> {
     }
 
     pub(super) fn set_bootstrapped(&self, conditions: &mut Conditions<'_>) {
-        let memory = &self.decision.memory;
-        if memory.bootstrapped {
-            let id = memory.cluster_id.as_deref().unwrap_or_default();
+        let saved = &self.decision.saved;
+        if saved.bootstrapped {
+            let id = saved.cluster_id.as_deref().unwrap_or_default();
             conditions.set("Bootstrapped", true, "RingMade", format!("cluster {id}"));
         } else {
             conditions.set("Bootstrapped", false, "WaitingForNodes", self.waiting_for());
@@ -139,7 +139,7 @@ impl<'a> Health<'a> {
 
     pub(super) fn set_storage_ready(&self, conditions: &mut Conditions<'_>) {
         let (is_usable, reason, message) = &self.storage;
-        if self.view.observed.nodes.is_empty() && self.unseen.is_some() && *reason == NOT_LOOKED {
+        if self.view.observed.nodes.is_empty() && self.unseen.is_some() && *reason == NOT_CHECKED {
             let message = "the nodes look at the bucket, and none answers the operator";
             conditions.set_unknown("StorageReady", UNSEEN, message);
         } else {
@@ -148,7 +148,7 @@ impl<'a> Health<'a> {
     }
 
     pub(super) fn phase(&self) -> &'static str {
-        match self.decision.memory.operation.kind {
+        match self.decision.saved.operation.kind {
             _ if self.view.cluster.is_paused() => "Paused",
             _ if self.stall.is_some() => "Stalled",
             OperationKind::Bootstrap => "Bootstrapping",

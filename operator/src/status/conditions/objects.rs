@@ -14,7 +14,7 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
         .failed()
         .iter()
         .map(String::as_str)
-        .find(|said| is_of_grafana(said));
+        .find(|text| is_of_grafana(text));
     let has_grafana = !datasources(objects, applied.grafana()).is_empty();
     let unsynced = applied.grafana().iter().find_map(|source| source.message.as_deref());
     if let Some(kind) = objects.missing.iter().find(|kind| is_of_grafana(kind)) {
@@ -33,8 +33,8 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
 }
 
 /// Whether a kind, or a message about one, is Grafana's.
-fn is_of_grafana(said: &str) -> bool {
-    said.starts_with("grafana.")
+fn is_of_grafana(text: &str) -> bool {
+    text.starts_with("grafana.")
 }
 
 /// Whether data sources lack the token that they need, because they are written to objects that are not secret.
@@ -54,12 +54,12 @@ pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &Appli
         return conditions.keep("ObjectsRefused");
     };
     let missing = objects.missing.iter().find(|kind| !is_of_grafana(kind));
-    if let Some(said) = applied.failed().iter().find(|said| !is_of_grafana(said)) {
+    if let Some(text) = applied.failed().iter().find(|text| !is_of_grafana(text)) {
         conditions.set(
             "ObjectsRefused",
             true,
             "Refused",
-            format!("{said}; correct what it names"),
+            format!("{text}; correct what it names"),
         );
     } else if let Some(kind) = missing.filter(|kind| **kind != DiscoveredKinds::CERTIFICATE) {
         conditions.set("ObjectsRefused", true, "KindNotServed", not_served(kind));

@@ -20,7 +20,7 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
         return;
     }
     let Some(ring) = view.ring() else {
-        if !view.observed.memory.bootstrapped {
+        if !view.observed.saved.bootstrapped {
             // No quorum existed yet, so none was lost.
             conditions.set("QuorumHealthy", false, "Bootstrapping", "the nodes have not met yet");
             conditions.set_unknown("ReplicationHealthy", "Bootstrapping", "there are no shards yet");

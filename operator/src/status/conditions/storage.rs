@@ -4,7 +4,7 @@ use crate::admin::{StorageProblem, StorageView, names_prefix_owner};
 use crate::observe::state::Observed;
 
 /// The reason while the bucket's health is unknown; not a storage fault.
-pub(super) const NOT_LOOKED: &str = "WaitingForNodes";
+pub(super) const NOT_CHECKED: &str = "WaitingForNodes";
 /// Prefix of a node's storage errors, which already include a remedy (`server::storage::advice`).
 const BY_NODE: &str = "object store: ";
 
@@ -27,7 +27,7 @@ fn remedy(problem: StorageProblem) -> &'static str {
 }
 
 /// Status, reason and message of `StorageReady`.
-pub(super) fn storage_condition(observed: &Observed, last_words: Option<&str>) -> (bool, &'static str, String) {
+pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&str>) -> (bool, &'static str, String) {
     if let Some((reason, message)) = &observed.lookups.credentials_problem {
         return (false, reason, message.clone());
     }
@@ -40,15 +40,15 @@ pub(super) fn storage_condition(observed: &Observed, last_words: Option<&str>) -
             StorageView::Unknown => {}
         }
     }
-    if is_usable || last_words.is_some_and(names_prefix_owner) {
+    if is_usable || failure_message.is_some_and(names_prefix_owner) {
         return (true, "Usable", "the object store answers the nodes".to_owned());
     }
-    match last_words.and_then(|words| Some((StorageProblem::of(words)?, words))) {
+    match failure_message.and_then(|words| Some((StorageProblem::of(words)?, words))) {
         Some((problem, words)) if words.contains(BY_NODE) => (false, storage_reason(problem), words.to_owned()),
         Some((problem, words)) => (false, storage_reason(problem), format!("{words}; {}", remedy(problem))),
         None => (
             false,
-            NOT_LOOKED,
+            NOT_CHECKED,
             "no node has looked at the object store yet".to_owned(),
         ),
     }

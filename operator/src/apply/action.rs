@@ -50,7 +50,7 @@ pub enum Outcome {
     NotNow(String),
 }
 
-pub async fn act(context: &Context, plan: &Plan<'_>, act: &PlannedAction) -> Result<Outcome, ActionError> {
+pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction) -> Result<Outcome, ActionError> {
     let (client, cluster, observed) = (&context.client, plan.cluster, plan.observed);
     let namespace = &cluster.namespace;
     let pods = || Api::<Pod>::namespaced(client.clone(), namespace);
@@ -67,12 +67,14 @@ pub async fn act(context: &Context, plan: &Plan<'_>, act: &PlannedAction) -> Res
         field_manager: Some(names::MANAGER.to_owned()),
         ..PatchParams::default()
     };
-    let result = match act {
-        PlannedAction::Tell { pod, command } => {
+    let result = match action {
+        PlannedAction::SendCommand { pod, command } => {
             let ip = observed.pods.get(pod).and_then(|pod| pod.ip.clone());
             let ip = ip.ok_or_else(|| ActionError::Unseen(pod.clone()))?;
             let nodes = Nodes::of(cluster.locator(), context.nodes.clone(), observed);
-            nodes.tell(&address(cluster.locator(), pod, &ip), command).await?;
+            nodes
+                .send_command(&address(cluster.locator(), pod, &ip), command)
+                .await?;
             return Ok(Outcome::Done);
         }
         PlannedAction::Certificates(step) => {
