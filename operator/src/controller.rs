@@ -54,7 +54,7 @@ pub enum ReconcileError {
     #[error(transparent)]
     Observe(#[from] ObserveError),
     /// Validation problems. Reported in the status; not counted as a failure.
-    #[error("the resource cannot be acted upon")]
+    #[error("the resource is invalid")]
     Invalid(Vec<Problem>),
     #[error(transparent)]
     Apply(#[from] ApplyError),
@@ -63,7 +63,7 @@ pub enum ReconcileError {
     /// The cluster's own status is written by then.
     #[error(transparent)]
     Tenant(kube::Error),
-    #[error("it took longer than {RUN_TIMEOUT:?}")]
+    #[error("the reconciliation took longer than {RUN_TIMEOUT:?}")]
     Late,
 }
 
@@ -195,7 +195,7 @@ async fn perform(
     action: &PlannedAction,
 ) -> Result<(), ReconcileError> {
     let Cluster { name, namespace, .. } = plan.cluster;
-    tracing::info!(cluster = name, namespace, ?action, "acting");
+    tracing::info!(cluster = name, namespace, ?action, "performing the planned action");
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
     let outcome = action::perform(context, plan, action).await;
     let trouble = match &outcome {
@@ -253,7 +253,7 @@ async fn seed_replicas(api: &Api<TracingCluster>, resource: &TracingCluster) -> 
 
 pub(crate) fn on_error(resource: Arc<TracingCluster>, error: &ReconcileError, context: Arc<Context>) -> Action {
     let failures = context.counters.failures.fetch_add(1, Ordering::Relaxed);
-    tracing::warn!(cluster = resource.name_any(), namespace = resource.namespace(), %error, "a run failed");
+    tracing::warn!(cluster = resource.name_any(), namespace = resource.namespace(), %error, "reconciliation failed");
     // Jitter, so that clusters that failed together do not retry together.
     Action::requeue(Duration::from_secs(5 + failures % 5))
 }

@@ -205,7 +205,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     }
     let running = pods.list_metadata(&nodes).await?.items.len();
     if !found.items.is_empty() || running > 0 {
-        return Ok(Blocker::InProgress(format!("{running} pods are ending")));
+        return Ok(Blocker::InProgress(format!("{running} pods are terminating")));
     }
     let claimed = claims.list_metadata(&nodes).await?.items;
     for claim in claimed.iter().filter(|claim| owner.owns(&claim.metadata)) {

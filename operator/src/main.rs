@@ -88,7 +88,9 @@ async fn is_openshift(client: &kube::Client) -> Result<bool, kube::Error> {
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     log(&args);
-    let config = Config::infer().await.context("no way to the Kubernetes API")?;
+    let config = Config::infer()
+        .await
+        .context("cannot configure the Kubernetes client")?;
     let client = api::client(config)?;
     let assigns_ids = match args.assigned_ids {
         AssignedIds::Always => true,
@@ -158,7 +160,7 @@ async fn main() -> anyhow::Result<()> {
             Ok(())
         }
         // A replica that has lost the lease must not act any more, not even to finish something.
-        () = leader.hold() => anyhow::bail!("the lease is lost; somebody else leads"),
+        () = leader.hold() => anyhow::bail!("the lease is lost; another replica is the leader"),
     }
 }
 
@@ -197,7 +199,7 @@ async fn discover(context: Arc<Context>) {
     loop {
         match served(&context.client).await {
             Ok(found) => *context.served.write().await = found,
-            Err(error) => tracing::warn!(%error, "kinds of others cannot be looked up"),
+            Err(error) => tracing::warn!(%error, "API discovery of third-party kinds failed"),
         }
         tokio::time::sleep(DISCOVER).await;
     }

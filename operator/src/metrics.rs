@@ -17,10 +17,10 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
     let mut page = Page::default();
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     for (name, help, value) in [
-        ("reconcile_total", "Runs of the loop.", load(&counters.runs)),
+        ("reconcile_total", "Reconciliations started.", load(&counters.runs)),
         (
             "reconcile_errors_total",
-            "Runs that ended early.",
+            "Reconciliations that failed.",
             load(&counters.failures),
         ),
         (
@@ -31,8 +31,12 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
     ] {
         page.family(name, "counter", help).add(name, "", value);
     }
-    page.family("leader", "gauge", "1 on the operator that acts, 0 on those that wait.")
-        .add("leader", "", u64::from(leads));
+    page.family(
+        "leader",
+        "gauge",
+        "1 on the replica that holds the lease, 0 on standbys.",
+    )
+    .add("leader", "", u64::from(leads));
     let clusters: Vec<LabelledCluster<'_>> = clusters.into_iter().map(LabelledCluster::of).collect();
     page.family(
         "cluster_condition",
@@ -46,12 +50,16 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
         );
         page.add("cluster_condition", &cluster.with(&labels), 1);
     }
-    page.family("cluster_operation", "gauge", "What is going on in a cluster, always 1.");
+    page.family(
+        "cluster_operation",
+        "gauge",
+        "The running operation of a cluster, always 1.",
+    );
     for (cluster, operation) in each(&clusters, |status| status.operation.as_slice()) {
         let labels = format!("operation=\"{:?}\"", operation.kind);
         page.add("cluster_operation", &cluster.with(&labels), 1);
     }
-    page.family("cluster_pods", "gauge", "Pods that there are.");
+    page.family("cluster_pods", "gauge", "Existing pods.");
     for cluster in &clusters {
         page.add("cluster_pods", &cluster.labels, whole(cluster.status.replicas));
     }
@@ -63,7 +71,7 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
             whole(cluster.status.ready_replicas),
         );
     }
-    page.family("cluster_shards", "gauge", "Shards by how they are.");
+    page.family("cluster_shards", "gauge", "Shards by health.");
     for (cluster, ring) in each(&clusters, |status| status.ring.as_slice()) {
         for (state, shards) in [
             ("healthy", ring.healthy),
@@ -80,7 +88,7 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
     page.family(
         "certificate_expiry_timestamp_seconds",
         "gauge",
-        "When a certificate of a cluster ends, as Unix time.",
+        "When a certificate of a cluster expires, as Unix time.",
     );
     for (cluster, certificate) in each(&clusters, |status| &status.certificates) {
         if let Some(end) = &certificate.not_after {

@@ -41,7 +41,7 @@ pub enum ObserveError {
     #[error("{}", ownership::advice(std::slice::from_ref(.0)))]
     Taken(NameConflict),
     // Omit the parser's message, which may quote the Secret.
-    #[error("Secret {0} cannot be read: delete it, and tokens are taken over from the Secrets that show them")]
+    #[error("Secret {0} cannot be read: delete it, and the operator recovers the tokens from their Secrets")]
     DamagedLedger(String),
 }
 

@@ -101,6 +101,6 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
 }
 
 pub(crate) fn on_error(tenant: Arc<TracingTenant>, error: &Error, _: Arc<Context>) -> Action {
-    tracing::warn!(tenant = tenant.name_any(), namespace = tenant.namespace(), %error, "a tenant without a cluster");
+    tracing::warn!(tenant = tenant.name_any(), namespace = tenant.namespace(), %error, "reconciliation of an orphaned tenant failed");
     Action::requeue(DELETED)
 }

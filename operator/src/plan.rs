@@ -229,10 +229,7 @@ impl Next {
     }
 
     fn wait_for_leader() -> Self {
-        Self::Wait(
-            "WaitingForLeader",
-            "the ring has no leader that hears a majority".to_owned(),
-        )
+        Self::Wait("WaitingForLeader", "the ring has no leader with a quorum".to_owned())
     }
 
     fn done(saved: &SavedState) -> Self {
@@ -268,14 +265,14 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
             autoscaling: saved.autoscaling,
             ..observed.saved.clone()
         };
-        let message = "paused: nothing is changed until spec.paused or the annotation is taken back";
+        let message = "paused: nothing is changed until spec.paused or the annotation is removed";
         return Decision::new(unchanged, message, REQUEUE_IDLE);
     }
     if saved.groups.is_empty() {
         saved.groups = bootstrap::groups(&view);
         saved.shards = saved.shards.or(Some(cluster.shards));
         saved.begin(OperationKind::Bootstrap, None, now);
-        return save_only(saved, "taking stock of what is there".to_owned());
+        return save_only(saved, "adopting existing pods and volumes".to_owned());
     }
     if cluster.spec.hibernated {
         return hibernate::step(&view, saved);
@@ -336,14 +333,17 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     let now = view.observed.now;
     if let Some(restart) = upgrade::restart_asked(view) {
         saved.restarted_at = Some(restart);
-        return save_only(saved, "restarting every node, as asked".to_owned());
+        return save_only(saved, "restarting every node, as requested".to_owned());
     }
     if let Some(action) = membership::stray_drain(view) {
         return with_action(saved, "Undrain", action, view.observed);
     }
     if let Some((group, pods)) = bootstrap::surplus_member(view) {
         saved.groups.insert(group, pods);
-        return save_only(saved, "a node joined in a pod that nobody asked for".to_owned());
+        return save_only(
+            saved,
+            "adopting a node that joined after manual scaling of its StatefulSet".to_owned(),
+        );
     }
     // In order of urgency. Volumes are expanded before nodes restart with settings that need the space.
     let candidates = [
@@ -398,7 +398,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     Decision {
         saved,
         action: None,
-        message: message.unwrap_or_else(|| "every node is as it should be".to_owned()),
+        message: message.unwrap_or_else(|| "every node is up to date".to_owned()),
         stalled,
         held,
         requeue_after: if view.is_settled() && waits.is_none() {

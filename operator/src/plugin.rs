@@ -70,9 +70,9 @@ pub fn status(cluster: &TracingCluster) -> String {
             or_dash(operation.step.clone())
         );
         if let Some(trouble) = &operation.trouble {
-            text.push_str(&format!(", which came to nothing: {trouble}"));
+            text.push_str(&format!(", which failed: {trouble}"));
         }
-        facts.push(row(["Going on".to_owned(), text]));
+        facts.push(row(["Operation".to_owned(), text]));
     }
     if let Some(endpoints) = &status.endpoints {
         facts.push(row(["Spans".to_owned(), or_dash(endpoints.otlp_grpc.clone())]));
@@ -156,13 +156,13 @@ pub fn ring(cluster: &TracingCluster) -> String {
     let mut text = table(&rows);
     if let Some(ring) = status.ring {
         text.push_str(&format!(
-            "\n{} shards: {} healthy, {} lack a copy, {} lack a majority, {} on their way\n",
+            "\n{} shards: {} healthy, {} lack a copy, {} lack a majority, {} moving\n",
             ring.shards, ring.healthy, ring.under_replicated, ring.unavailable, ring.moving
         ));
     }
     if let Some(since) = unseen_since {
         text.push_str(&format!(
-            "\nNo leader has been seen since {}: this is how things were then\n",
+            "\nNo leader has been seen since {}: this is the state at that time\n",
             since.0
         ));
     }

@@ -47,7 +47,7 @@ pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) 
 /// The status after the API server refused a request or a Secret was unusable; `words` is the cause.
 pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
-        "{cause}. Nothing else is changed until that is put right, here or in what it names; it is tried again every minute"
+        "{cause}. Nothing else is changed until that is corrected, in this resource or in the named object; the operator retries every minute"
     );
     stuck(resource, "Stalled", "ObjectRefused", &text, now)
 }

@@ -97,7 +97,7 @@ fn check_prefix_conflict(lookups: &Lookups, problems: &mut Vec<Problem>) {
     if let Some(other) = &lookups.conflicting_cluster {
         let message = format!(
             "TracingCluster {other} keeps its spans there, and two would delete each other's blocks: delete this resource \
-             and make it anew with another prefix"
+             and recreate it with another prefix"
         );
         problems.push(Problem::new(PREFIX, message));
     }

@@ -130,7 +130,7 @@ pub async fn run(
         .run(reconcile, on_error, context)
         .for_each(|result| async move {
             if let Err(error) = result {
-                tracing::debug!(%error, "the loop");
+                tracing::debug!(%error, "controller error");
             }
         });
     futures::join!(clusters_loop, tenants_loop);

@@ -24,7 +24,7 @@ pub enum ActionError {
     Api(#[from] Error),
     #[error(transparent)]
     Node(#[from] AdminError),
-    #[error("{0} is not to be seen any more")]
+    #[error("{0} no longer has an IP address")]
     Unseen(String),
     #[error(transparent)]
     Authority(#[from] ca::CaError),

@@ -30,7 +30,7 @@ const TAIL: i64 = 100;
     name = "kubectl-tracing",
     bin_name = "kubectl tracing",
     version,
-    about = "Looks after TracingClusters"
+    about = "Inspects and operates TracingClusters"
 )]
 struct Args {
     /// Namespace [default: that of the context]
@@ -133,7 +133,7 @@ async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let client = Client::try_default()
         .await
-        .context("no way to the Kubernetes API; is there a context?")?;
+        .context("cannot configure the Kubernetes client; check the kubeconfig and its context")?;
     let namespace = args
         .namespace
         .clone()
@@ -207,7 +207,7 @@ impl Session {
                 }
                 let patch = json!({"metadata": {"annotations": {names::RETIRE: "true"}}});
                 pods.patch(&pod, &PatchParams::default(), &Patch::Merge(&patch)).await?;
-                format!("{pod} goes with the next step down: lower spec.replicas\n")
+                format!("{pod} is removed by the next scale-down: lower spec.replicas\n")
             }
             Command::Restart { cluster } => {
                 let now = jiff::Timestamp::now().to_string();
@@ -220,7 +220,7 @@ impl Session {
             }
             Command::Resume { cluster } => {
                 self.annotate(&cluster, names::PAUSED, None).await?;
-                format!("{cluster} goes on\n")
+                format!("{cluster} is resumed\n")
             }
             Command::Hibernate { cluster } => {
                 self.patch(&cluster, json!({"spec": {"hibernated": true}})).await?;
@@ -419,7 +419,7 @@ impl Session {
         let value = format!("{}{rest}", claim.uid().unwrap_or_default());
         self.annotate(name, names::REBUILD, Some(value)).await?;
         Ok(format!(
-            "{name} is made again from its bucket: kubectl wait trc/{name} --for=condition=Ready --timeout=10m\n"
+            "{name} is being rebuilt from its bucket: kubectl wait trc/{name} --for=condition=Ready --timeout=10m\n"
         ))
     }
 

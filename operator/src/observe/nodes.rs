@@ -96,7 +96,7 @@ pub(super) async fn ask(
         for (pod, answer) in futures::future::join_all(asking).await {
             match answer {
                 Ok(status) => drop(answers.insert(pod.clone(), status)),
-                Err(error) => tracing::debug!(%error, pod, "no answer"),
+                Err(error) => tracing::debug!(%error, pod, "a node did not answer"),
             }
         }
     }
@@ -136,7 +136,7 @@ pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Cl
                     observed.nodes.insert(name, status);
                     break;
                 }
-                Err(error) => tracing::debug!(%error, pod = name, "no answer"),
+                Err(error) => tracing::debug!(%error, pod = name, "a node did not answer"),
             }
         }
     }

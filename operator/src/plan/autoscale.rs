@@ -48,7 +48,7 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     }
     let (signals, refused, fresh) = signals(cluster, observed);
     if fresh * 5 < nodes * 4 {
-        state.reason = Some(format!("{fresh} of {nodes} nodes have fresh numbers"));
+        state.reason = Some(format!("{fresh} of {nodes} nodes report fresh load signals"));
         return Some(state);
     }
     let asked = signals
@@ -101,7 +101,7 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         state.reason = Some(if refused {
             "nodes refuse spans".to_owned()
         } else {
-            format!("the load asks for {wants_up} nodes")
+            format!("the load needs {wants_up} nodes")
         });
         return Some(state);
     }
@@ -124,12 +124,12 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         state.desired_replicas = replicas(next);
         state.last_scale_time = Some(Time(now));
         state.reason = Some(format!(
-            "the load asked for at most {highest} nodes for {}",
+            "the load needed at most {highest} nodes for {}",
             down.stabilization.0
         ));
         return Some(state);
     }
-    state.reason = Some("the load is as aimed at".to_owned());
+    state.reason = Some("the load is on target".to_owned());
     Some(state)
 }
 

@@ -51,7 +51,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if view.observed.saved.cluster_id.is_some() && !became_clustered {
         return Due::No;
     }
-    Due::begin(OperationKind::Bootstrap, "the nodes make their ring")
+    Due::begin(OperationKind::Bootstrap, "the nodes form their ring")
 }
 
 fn our_nodes<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a str, &'a NodeStatus)> {
@@ -81,7 +81,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 };
                 Next::Wait(
                     "WaitingForNodes",
-                    format!("{founder} {before}makes the ring, and the others join it"),
+                    format!("{founder} {before}founds the ring, and the other nodes join it"),
                 )
             }),
     }

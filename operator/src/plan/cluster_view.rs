@@ -99,7 +99,7 @@ impl<'a> ClusterView<'a> {
         let leader = view.members.iter().find(|member| Some(member.raft_id) == view.leader)?;
         (!nodes.contains_key(&leader.pod)).then(|| {
             format!(
-                "{} leads, as other nodes say, and does not answer the operator",
+                "{} is the leader according to other nodes, and does not answer the operator",
                 leader.pod
             )
         })
@@ -239,7 +239,7 @@ impl<'a> ClusterView<'a> {
                 return Some(format!("{name} is not created yet"));
             };
             if pod.is_terminating {
-                return Some(format!("{name} is ending"));
+                return Some(format!("{name} is terminating"));
             }
             if !pod.is_ready {
                 return Some(format!("{name} is not ready"));
@@ -251,7 +251,7 @@ impl<'a> ClusterView<'a> {
                 Some(member) if member.is_caught_up() => None,
                 Some(member) if !member.reachable => Some(format!("{name} does not answer the leader")),
                 Some(member) => Some(format!("{name} is {} entries behind", member.lag)),
-                None if self.ring.is_none() => Some("no leader that hears a majority was seen".to_owned()),
+                None if self.ring.is_none() => Some("no leader with a quorum answered".to_owned()),
                 None => Some(format!("{name} has not joined the ring")),
             }
         })

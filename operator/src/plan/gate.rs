@@ -14,7 +14,7 @@ pub(super) fn blocker(view: &ClusterView<'_>, except: Option<&str>) -> Option<St
         return None;
     }
     let Some(ring) = view.ring() else {
-        return Some("no leader hears a majority".to_owned());
+        return Some("no leader has a quorum".to_owned());
     };
     let is_other = |pod: &str| except != Some(pod);
     if let Some(voter) = view
@@ -26,7 +26,7 @@ pub(super) fn blocker(view: &ClusterView<'_>, except: Option<&str>) -> Option<St
     let shards = &ring.shards;
     if shards.unavailable > 0 || shards.under_replicated > 0 || shards.moving > 0 {
         return Some(format!(
-            "of {} shards {} lack a copy, {} a majority, and {} are on their way",
+            "of {} shards {} are under-replicated, {} are unavailable, and {} are moving",
             shards.total, shards.under_replicated, shards.unavailable, shards.moving
         ));
     }
@@ -36,11 +36,11 @@ pub(super) fn blocker(view: &ClusterView<'_>, except: Option<&str>) -> Option<St
             return Some(format!("pod {} is not ready", member.pod));
         }
         if member.state != MemberState::Active || !member.reachable || !view.has_disk(member) {
-            return Some(format!("node {} is not at work", member.pod));
+            return Some(format!("node {} is not active", member.pod));
         }
         match view.node(&member.pod) {
             None => return Some(format!("node {} does not answer", member.pod)),
-            Some(node) if node.drain != Drain::None => return Some(format!("node {} is handing over", member.pod)),
+            Some(node) if node.drain != Drain::None => return Some(format!("node {} is draining", member.pod)),
             Some(node) => {
                 // Rejected keys are fixed by restarting nodes with new ones, so they must not close the gate.
                 if let StorageView::Unusable { problem, message } = &node.storage

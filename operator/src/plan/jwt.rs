@@ -63,8 +63,7 @@ impl fmt::Display for AccessProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoKeys => f.write_str(
-                "the API server does not tell the operator who signs the tokens of ServiceAccounts: bind ClusterRole \
-                 system:service-account-issuer-discovery to it",
+                "the operator cannot read the issuer of ServiceAccount tokens: bind ClusterRole system:service-account-issuer-discovery to its ServiceAccount",
             ),
             Self::IssuerTwice(name) => write!(
                 f,

@@ -11,14 +11,14 @@ use crate::quantity::written;
 pub(super) fn describe_action(action: &PlannedAction) -> String {
     match action {
         PlannedAction::SendCommand { pod, command } => match command {
-            Command::Remove { member, .. } => format!("member {member} is taken out of the ring"),
+            Command::Remove { member, .. } => format!("member {member} is removed from the ring"),
             Command::Drain {
                 mode: DrainMode::Restart,
                 ..
-            } => format!("{pod} gives its leaderships away before it restarts"),
-            Command::Drain { member, .. } => format!("member {member} hands over what it holds"),
-            Command::Undrain { .. } => format!("{pod} is told that nothing is to be handed over any more"),
-            Command::Finalize { format } => format!("formats of level {format} are switched on"),
+            } => format!("{pod} transfers its leaderships before it restarts"),
+            Command::Drain { member, .. } => format!("member {member} is drained"),
+            Command::Undrain { .. } => format!("the drain of {pod} is cancelled"),
+            Command::Finalize { format } => format!("format level {format} is enabled"),
             Command::SetLimits { .. } => format!("{pod} is given the tenants' limits"),
         },
         PlannedAction::Evict { pod, .. } => format!("{pod} restarts"),
@@ -27,14 +27,14 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
         PlannedAction::RemakeClaim { claim, .. } => {
             format!("volume claim {claim} never got a volume and is created again")
         }
-        PlannedAction::RetireClaim { claim, .. } => format!("volume claim {claim} is marked as left behind"),
+        PlannedAction::RetireClaim { claim, .. } => format!("volume claim {claim} is marked as retired"),
         PlannedAction::GrowClaim { claim, bytes, .. } => format!("volume claim {claim} grows to {}", written(*bytes)),
         PlannedAction::ShrinkSet { set, pods, .. } => format!("StatefulSet {set} shrinks to {pods} pods"),
-        PlannedAction::OrphanSet { set, .. } => format!("StatefulSet {set} is created again around its pods"),
+        PlannedAction::OrphanSet { set, .. } => format!("StatefulSet {set} is recreated; its pods keep running"),
         PlannedAction::Certificates(step) => match step {
             CertificateStep::NewCa => "a new certificate authority is created",
             CertificateStep::NewLeaf => "the nodes get a certificate of the new authority",
-            CertificateStep::ForgetPrevious => "the old certificate authority is trusted no more",
+            CertificateStep::ForgetPrevious => "the old certificate authority is removed from the trust bundle",
         }
         .to_owned(),
     }
@@ -44,12 +44,12 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
 pub(super) fn describe_operation(operation: &Operation) -> String {
     let pod = operation.target.as_deref().unwrap_or("a node");
     match operation.kind {
-        OperationKind::None => "the nodes are looked at".to_owned(),
-        OperationKind::Bootstrap => "the nodes make their ring".to_owned(),
+        OperationKind::None => "the nodes are checked".to_owned(),
+        OperationKind::Bootstrap => "the nodes form their ring".to_owned(),
         OperationKind::ScaleUp => "nodes are added".to_owned(),
         OperationKind::ScaleDown => format!("{pod} leaves the cluster"),
         OperationKind::Upgrade => format!("{pod} restarts with another version"),
-        OperationKind::Restart => format!("{pod} restarts with what has changed"),
+        OperationKind::Restart => format!("{pod} restarts with changed settings or resources"),
         OperationKind::Replace => format!("{pod} gets a new volume"),
         OperationKind::Resize => "volumes grow".to_owned(),
         OperationKind::RotateCA => "the certificate authority is renewed".to_owned(),

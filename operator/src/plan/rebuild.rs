@@ -48,7 +48,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         return Due::No;
     }
     match asked(view.cluster, view.observed) {
-        Some(_) => Due::begin(OperationKind::Bootstrap, "the cluster is made again from its bucket"),
+        Some(_) => Due::begin(OperationKind::Bootstrap, "the cluster is rebuilt from its bucket"),
         None => Due::Blocked(stall(view)),
     }
 }
@@ -82,8 +82,7 @@ fn damaged(view: &ClusterView<'_>) -> Stall {
     Stall {
         reason: "CatalogDamaged",
         message: format!(
-            "the copy of the catalog in the bucket, under {}, cannot be used; the node's log says why. Without it the blocks are had \
-             again all the same, and spans that were merged shortly before the loss are counted twice: kubectl annotate trc {} \
+            "the copy of the catalog in the bucket, under {}, is unusable; see the node's log. A rebuild without it recovers all blocks, but counts spans twice that were merged shortly before the loss: kubectl annotate trc {} \
              {}={}{} --overwrite",
             view.cluster.prefix,
             view.cluster.name,
@@ -99,8 +98,7 @@ fn stall(view: &ClusterView<'_>) -> Stall {
     Stall {
         reason: "VolumesLost",
         message: format!(
-            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back. If all are lost for good, what was \
-             in the bucket can be had again: kubectl annotate trc {} {}={uid}",
+            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back. If all are lost permanently, rebuild the cluster from the bucket: kubectl annotate trc {} {}={uid}",
             view.cluster.prefix,
             view.cluster.name,
             names::REBUILD

@@ -24,7 +24,10 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             uid: view.claim(&member.pod).map(|claim| claim.uid.clone()),
         };
         if is_forced(view.cluster, &member.pod) {
-            let message = format!("{} is replaced as asked, with what was only on it given up", member.pod);
+            let message = format!(
+                "{} is replaced as requested; spans that only this node held are lost",
+                member.pod
+            );
             return Due::about(OperationKind::Replace, target, message);
         }
         match replacement_blocker(view, ring, member) {
@@ -69,14 +72,14 @@ fn replacement_blocker(view: &ClusterView<'_>, ring: &RingView, member: &Member)
         .count();
     let votes = view.voters().count();
     if view.cluster.replication_factor < 2 && member.shards > 0 {
-        Some("there is no second copy of what was on it".to_owned())
+        Some("its unflushed spans have no second copy".to_owned())
     } else if ring.shards.unavailable > 0 {
         Some(format!(
             "{} shards have no majority without it",
             ring.shards.unavailable
         ))
     } else if others * 2 <= votes && member.role == Role::Voter {
-        Some(format!("only {others} of {votes} voters are there without it"))
+        Some(format!("only {others} of {votes} voters are reachable without it"))
     } else {
         None
     }
@@ -111,9 +114,8 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
     Due::Blocked(super::Stall {
         reason: "QuorumLost",
         message: format!(
-            "the ring has no majority, and the volumes of {gone:?} cannot be had: bring back enough of them. If they are gone for \
-             good, the cluster can be made again from its bucket, without what the other volumes alone have (keep a copy of one for \
-             `vivace salvage`): kubectl delete pvc,pod -l {}={},{}={}, and then what is said here",
+            "the ring has no majority, and the volumes of {gone:?} are lost: bring back enough of them. If they are gone for good, the cluster can be rebuilt from its bucket, without the unflushed spans on the other volumes (keep a copy of one for \
+             `vivace salvage`): kubectl delete pvc,pod -l {}={},{}={}, and then follow this condition",
             names::CLUSTER,
             view.cluster.name,
             names::COMPONENT,
@@ -203,7 +205,10 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         // The lost node's shards are re-replicated elsewhere; the lock is held meanwhile.
         return match node {
             None if view.is_volume_lost(pod) => delete_lost_claim(view, saved, pod),
-            _ => Next::Wait("Remove", format!("{} shards that {pod} had are made anew", old.shards)),
+            _ => Next::Wait(
+                "Remove",
+                format!("{} shards of {pod} are being re-replicated", old.shards),
+            ),
         };
     }
     match (node, new) {
@@ -282,6 +287,6 @@ pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> Next {
                 uid: seen.uid.clone(),
             },
         ),
-        _ => Next::Wait("DeletePod", format!("{pod} and its claim are going")),
+        _ => Next::Wait("DeletePod", format!("{pod} and its claim are being deleted")),
     }
 }

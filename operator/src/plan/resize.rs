@@ -49,7 +49,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         return Due::Blocked(Stall {
             reason: "VolumeResizeFailed",
             message: "the storage class does not let volumes grow: set allowVolumeExpansion on it, or leave spec.persistence.size out. \
-                      Until then the nodes use the room that there is"
+                      Until then the nodes use the present size"
                 .to_owned(),
         });
     }
@@ -57,7 +57,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if let Some(pod) = growing(view).filter(|_| !has_small) {
         let claim = names::claim(pod);
         return Due::Waits(format!(
-            "{claim} grows; kubectl describe pvc {claim} says how far it is"
+            "{claim} grows; kubectl describe pvc {claim} shows the progress"
         ));
     }
     Due::begin(
@@ -80,7 +80,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     }
     if let Some((set, seen)) = old_templates(view).next() {
         if seen.is_terminating {
-            return Next::Wait("OrphanSet", format!("{set} is made anew"));
+            return Next::Wait("OrphanSet", format!("{set} is being recreated"));
         }
         let (set, uid) = (set.clone(), seen.uid.clone());
         return Next::Do("OrphanSet", PlannedAction::OrphanSet { set, uid });
@@ -92,7 +92,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         .map(|group| names::set(&view.cluster.name, &group.name));
     let missing: Vec<String> = missing.filter(|set| !view.observed.sets.contains_key(set)).collect();
     if !missing.is_empty() {
-        return Next::Wait("OrphanSet", format!("{missing:?} are made anew"));
+        return Next::Wait("OrphanSet", format!("{missing:?} are being recreated"));
     }
     Next::done(saved)
 }

@@ -61,13 +61,13 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     if !is_leaf_of_current {
         let behind = behind(view, |node| node.trust.as_ref(), bundle_hash);
         if !behind.is_empty() {
-            return Next::Wait("Trust", format!("{behind:?} do not believe the new CA yet"));
+            return Next::Wait("Trust", format!("{behind:?} do not trust the new CA yet"));
         }
         return Next::Do("NewLeaf", PlannedAction::Certificates(CertificateStep::NewLeaf));
     }
     let behind = behind(view, |node| node.certificate.as_ref(), leaf_hash);
     if !behind.is_empty() {
-        return Next::Wait("Show", format!("{behind:?} do not show the new certificate yet"));
+        return Next::Wait("Show", format!("{behind:?} do not present the new certificate yet"));
     }
     Next::Do(
         "ForgetOld",

@@ -68,7 +68,7 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         // Delete the claim of a previously removed node, or the new pod would start on its disk.
         if let Some(claim) = view.claim(&next.pod).filter(|claim| claim.retired.is_some()) {
             if claim.is_terminating {
-                return Next::Wait("DeleteClaim", format!("the old claim of {} is going", next.pod));
+                return Next::Wait("DeleteClaim", format!("the old claim of {} is being deleted", next.pod));
             }
             let (claim, uid) = (names::claim(&next.pod), claim.uid.clone());
             return Next::Do("DeleteClaim", PlannedAction::DeleteClaim { claim, uid });
@@ -124,7 +124,10 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     if member.is_some()
         && let Some(reason) = gate::blocker(view, Some(&slot.pod))
     {
-        return Due::Waits(format!("{} goes when the others are well: {reason}", slot.pod));
+        return Due::Waits(format!(
+            "{} is removed when the other nodes are healthy: {reason}",
+            slot.pod
+        ));
     }
     let target = Target {
         pod: Some(slot.pod.clone()),
@@ -132,7 +135,7 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
         uid: None,
     };
     let message = format!(
-        "from {pods} to {} nodes: {} hands over and goes",
+        "from {pods} to {} nodes: {} is drained and removed",
         view.replicas, slot.pod
     );
     Due::about(OperationKind::ScaleDown, target, message)
@@ -166,7 +169,7 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             (Some(action), _) => Next::Do("ShrinkSet", action),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
             (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(saved),
-            (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} ends")),
+            (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} is terminating")),
             (None, None) => Next::done(saved),
         };
     };
@@ -198,7 +201,7 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     if member.state == MemberState::Lost {
         return Next::Wait(
             "Remove",
-            format!("{pod} was given up; its shards are made anew elsewhere"),
+            format!("{pod} was declared lost; its shards are being re-replicated"),
         );
     }
     let is_forced_out = is_forced(view.cluster, pod) && !member.reachable;
@@ -221,14 +224,14 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     }
     if !member.is_drained() || member.role == Role::Voter {
         let left = format!(
-            "{pod} hands over: {} shards, {} of log and {} blocks are left",
+            "{pod} is draining: {} shards, {} of log and {} blocks are left",
             member.shards,
             roughly(member.wal_bytes),
             member.uploads
         );
         if view.observed.operation_age() > DRAIN_MAX {
             let hint = format!(
-                "{left}; look at its log. If it is gone for good, give up what is on it: kubectl annotate trc {} {}={pod}",
+                "{left}; look at its log. If it is gone for good, give up its unflushed spans: kubectl annotate trc {} {}={pod}",
                 view.cluster.name,
                 names::FORCE_REMOVE
             );

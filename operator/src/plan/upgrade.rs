@@ -105,7 +105,10 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             }
         }
         if let Some(reason) = gate::blocker(view, Some(&next.pod)) {
-            return Due::Waits(format!("{} is restarted when the others are well: {reason}", next.pod));
+            return Due::Waits(format!(
+                "{} is restarted when the other nodes are healthy: {reason}",
+                next.pod
+            ));
         }
     }
     let target = Target {
@@ -132,7 +135,7 @@ fn kind(view: &ClusterView<'_>) -> OperationKind {
 fn deferral(view: &ClusterView<'_>, outdated: usize) -> Result<Option<&'static str>, String> {
     let upgrade = &view.cluster.spec.upgrade;
     if outdated <= usize::try_from(upgrade.partition).unwrap_or_default() {
-        return Ok(Some("spec.upgrade.partition keeps them back"));
+        return Ok(Some("spec.upgrade.partition holds them back"));
     }
     match &upgrade.maintenance_window {
         Some(spec) if !window::is_open(spec, view.observed.now)? => {
@@ -201,10 +204,10 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         )
     };
     let Some(pod) = view.pod(&slot.pod) else {
-        return wait_or_stall(format!("{} is being made anew", slot.pod));
+        return wait_or_stall(format!("{} is being recreated", slot.pod));
     };
     if pod.is_terminating {
-        return wait_or_stall(format!("{} ends", slot.pod));
+        return wait_or_stall(format!("{} is terminating", slot.pod));
     }
     match view.is_current(slot) {
         Some(false) => replace(view, saved, slot, &pod.uid),
@@ -239,7 +242,7 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
                     );
                 }
                 Some(Drain::Restart) if view.observed.step_age() < HAND_OVER_MAX => {
-                    return Next::Wait("Drain", format!("{} gives its leaderships away", slot.pod));
+                    return Next::Wait("Drain", format!("{} transfers its leaderships", slot.pod));
                 }
                 _ => {}
             }
@@ -287,7 +290,7 @@ fn wait_until_ready(
                     slot.pod
                 ));
             }
-            None => return wait_or_stall("the ring has no leader that hears a majority".to_owned()),
+            None => return wait_or_stall("the ring has no leader with a quorum".to_owned()),
         }
     }
     let soak = Duration::from_secs(u64::try_from(view.cluster.spec.upgrade.min_ready_seconds).unwrap_or_default());

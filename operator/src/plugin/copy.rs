@@ -13,7 +13,9 @@ use serde_json::Value;
 pub fn restored_copy(cluster: &TracingCluster, name: &str, is_drill: bool) -> Result<TracingCluster, String> {
     let (old, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     if name == old {
-        return Err(format!("{name} is the cluster's own name: another one needs another"));
+        return Err(format!(
+            "{name} is the cluster's own name: choose a different name for the copy"
+        ));
     }
     let mut spec = cluster.spec.clone();
     if spec.storage.r#type == StorageType::Filesystem {

@@ -193,7 +193,7 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
 
 fn config_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {
     if cluster.is_overridden {
-        let message = "spec.config is merged over the operator's settings; take it back when the field you need exists";
+        let message = "spec.config is merged over the operator's settings; remove it when the field you need exists";
         conditions.set("ConfigOverridden", true, "Overlay", message);
     }
 }
@@ -207,7 +207,7 @@ fn tenants_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observe
                 "TenantsSynced",
                 false,
                 "Pushing",
-                format!("{have} of {of} nodes have the limits as they are written"),
+                format!("{have} of {of} nodes have the current limits"),
             );
         }
         Some(verdict) => {

@@ -49,9 +49,9 @@ fn begun(operation: &Operation, status: &TracingClusterStatus) -> Option<NewEven
     };
     match (operation.kind, &status.target_version) {
         (OperationKind::None, _) => None,
-        (OperationKind::Bootstrap, _) => all("Bootstrapping", "the nodes make their ring"),
+        (OperationKind::Bootstrap, _) => all("Bootstrapping", "the nodes form their ring"),
         (OperationKind::ScaleUp, _) => all("ScalingUp", "nodes are added"),
-        (OperationKind::ScaleDown, _) => one("ScalingDown", "hands over what it holds and leaves"),
+        (OperationKind::ScaleDown, _) => one("ScalingDown", "is drained and removed"),
         (OperationKind::Upgrade, Some(version)) => one("UpgradeStarted", &format!("restarts with version {version}")),
         (OperationKind::Upgrade, None) => one("UpgradeStarted", "restarts with another version"),
         (OperationKind::Restart, _) => one("RestartStarted", "restarts with changed settings or resources"),
@@ -67,12 +67,12 @@ fn ended(operation: &Operation) -> Option<NewEvent> {
     let action = format!("{:?}", operation.kind);
     let all = |reason: &str, message: &str| Some(event(false, reason, &action, message));
     match operation.kind {
-        OperationKind::Bootstrap => all("Bootstrapped", "the ring is made"),
+        OperationKind::Bootstrap => all("Bootstrapped", "the ring is formed"),
         OperationKind::Upgrade | OperationKind::Restart => {
             let pod = operation.target.as_deref()?;
             Some(about(pod, "RestartEnded", &action, "is done with its restart"))
         }
-        OperationKind::Resize => all("ResizeEnded", "volumes have been asked to grow"),
+        OperationKind::Resize => all("ResizeEnded", "volume expansion was requested"),
         OperationKind::RotateCA => all("CertificateRenewed", "nodes trust the new certificate authority alone"),
         _ => None,
     }
@@ -103,7 +103,7 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
             &pod,
             "NodeRemoved",
             "Observe",
-            "left the ring for good; what it held is elsewhere",
+            "left the ring permanently; its shards are on other nodes",
         )
     });
     joined.chain(left).collect()

@@ -36,7 +36,7 @@ pub(super) fn set_conditions(
         conditions.set("Bootstrapped", false, phase, message);
     }
     for kind in ["QuorumHealthy", "ReplicationHealthy", "StorageReady", "TenantsSynced"] {
-        conditions.set_unknown(kind, phase, "nodes know it, and none runs");
+        conditions.set_unknown(kind, phase, "only nodes report this, and none is running");
     }
     phase
 }

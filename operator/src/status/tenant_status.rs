@@ -30,7 +30,7 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
         .tenants
         .get(&tenants::namespaced_name(verdict))
         .map(|problem| {
-            let text = format!("spec.access does not let in everybody whom it names: {problem}");
+            let text = format!("spec.access names an identity that cannot authenticate: {problem}");
             (false, problem.reason(), text)
         });
     if cluster.spec.auth.mode != AuthMode::Header {
@@ -168,7 +168,7 @@ pub fn of_tenant(
             match wrong_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
                 // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
                 Some((false, reason, text)) if is_synced => conditions.set("Ready", false, reason, text),
-                _ if is_synced => conditions.set("Ready", true, "Synced", "nothing is left to do for it"),
+                _ if is_synced => conditions.set("Ready", true, "Synced", "every node has the tenant's settings"),
                 _ => conditions.set("Ready", false, "Pushing", text),
             }
         }

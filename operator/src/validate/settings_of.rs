@@ -80,7 +80,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
         if !cluster.has_certificates() {
             problems.push(Problem {
                 field: "spec.tls.mode".to_owned(),
-                message: "Disabled is for one node: several speak with each other over TLS, so write SelfSigned, CertManager or Secret"
+                message: "Disabled is for one node: several nodes need TLS between each other, so write SelfSigned, CertManager or Secret"
                     .to_owned(),
             });
         }

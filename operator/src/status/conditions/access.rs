@@ -37,8 +37,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
         return (false, way.map_or("Open", |_| OPEN_TO_OUTSIDE), message);
     }
     if !state.is_configured {
-        let message =
-            "a node runs a version without access control, or does not answer: it begins when all can follow it";
+        let message = "a node runs a version without access control, or does not answer: the setting takes effect when all nodes support it";
         return (false, "NodesTooOld", message.to_owned());
     }
     let secrets = state.problems.iter();
@@ -70,7 +69,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
         );
     }
     let waits = if *waiting > 0 {
-        format!("; {waiting} tokens are on their way")
+        format!("; {waiting} tokens are not published yet")
     } else {
         String::new()
     };

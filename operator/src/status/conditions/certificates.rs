@@ -35,7 +35,7 @@ pub(super) fn evaluate(
             (true, "Valid", format!("until {end}, renewed before"))
         }
         (TlsMode::SelfSigned, _) => {
-            let message = "the nodes' certificate is missing or has ended; look at the operator's log";
+            let message = "the nodes' certificate is missing or has expired; look at the operator's log";
             (false, "Missing", message.to_owned())
         }
         (_, _) if has_no_maker => {
@@ -54,7 +54,7 @@ pub(super) fn evaluate(
         _ => (
             true,
             "External",
-            "somebody else keeps the nodes' certificate".to_owned(),
+            "the nodes' certificate is managed externally".to_owned(),
         ),
     })
 }

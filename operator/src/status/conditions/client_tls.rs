@@ -23,7 +23,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
     if mode == ClientTlsMode::Disabled {
         let access = cluster.spec.auth.access.as_ref();
         let has_tokens = access.is_some_and(|access| access.mode != AccessMode::Open);
-        let message = "tokens and spans can be read on their way: write spec.clientTls.mode: SelfSigned, which restarts the nodes \
+        let message = "tokens and spans travel in plaintext: write spec.clientTls.mode: SelfSigned, which restarts the nodes \
                        one by one";
         return has_tokens.then(|| (false, "TokensReadable", message.to_owned()));
     }
@@ -53,8 +53,7 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
         return Some((false, "SecretNotFound", message));
     }
     if cluster.settings.listen.tls.is_none() {
-        let message =
-            "a node runs a version without TLS for clients, or does not answer: it begins when all can follow it";
+        let message = "a node runs a version without TLS for clients, or does not answer: the setting takes effect when all nodes support it";
         return Some((false, "NodesTooOld", message.to_owned()));
     }
     let authorities = cluster.spec.client_tls.client_ca_ref.as_ref();

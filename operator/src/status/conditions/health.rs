@@ -103,7 +103,12 @@ impl<'a> Health<'a> {
 
     pub(super) fn set_available(&self, conditions: &mut Conditions<'_>) {
         if self.is_available {
-            conditions.set("Available", true, "Serving", "spans are taken and queries answered");
+            conditions.set(
+                "Available",
+                true,
+                "Serving",
+                "the cluster accepts spans and answers queries",
+            );
         } else if let Some(message) = &self.unseen {
             conditions.set_unknown("Available", UNSEEN, message);
         } else {
@@ -140,7 +145,7 @@ impl<'a> Health<'a> {
     pub(super) fn set_storage_ready(&self, conditions: &mut Conditions<'_>) {
         let (is_usable, reason, message) = &self.storage;
         if self.view.observed.nodes.is_empty() && self.unseen.is_some() && *reason == NOT_CHECKED {
-            let message = "the nodes look at the bucket, and none answers the operator";
+            let message = "only nodes can check the bucket, and none answers the operator";
             conditions.set_unknown("StorageReady", UNSEEN, message);
         } else {
             conditions.set("StorageReady", *is_usable, reason, message);

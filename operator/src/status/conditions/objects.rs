@@ -45,7 +45,9 @@ fn datasources_are_public(objects: &Objects) -> bool {
 }
 
 fn not_served(kind: &str) -> String {
-    format!("{kind} was asked for and is not served here: install it, or write Auto or take it back")
+    format!(
+        "{kind} is requested but not served by this API server: install its CRD, or set the field to Auto or remove it"
+    )
 }
 
 /// Reports requested optional objects that were not applied: routes, an Ingress, scrape objects.
@@ -72,7 +74,7 @@ pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, applied: &
     };
     if !objects.ignored.0.is_empty() {
         let message = format!(
-            "of spec.podTemplate {} is the operator's and was left out",
+            "these parts of spec.podTemplate belong to the operator and were ignored: {}",
             objects.ignored.0.join(", ")
         );
         conditions.set("PodTemplateIgnored", true, "OwnedFields", message);

@@ -8,7 +8,7 @@ use crate::plan::ClusterView;
 pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     let cluster = view.cluster;
     if cluster.is_single {
-        let message = "one node is a whole cluster: there is nobody to agree with";
+        let message = "a standalone node needs no quorum";
         conditions.set("QuorumHealthy", true, "SingleNode", message);
         conditions.set("ReplicationHealthy", true, "SingleNode", "one copy is wanted");
         return;
@@ -22,12 +22,21 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
     let Some(ring) = view.ring() else {
         if !view.observed.saved.bootstrapped {
             // No quorum existed yet, so none was lost.
-            conditions.set("QuorumHealthy", false, "Bootstrapping", "the nodes have not met yet");
+            conditions.set(
+                "QuorumHealthy",
+                false,
+                "Bootstrapping",
+                "the nodes have not formed their ring yet",
+            );
             conditions.set_unknown("ReplicationHealthy", "Bootstrapping", "there are no shards yet");
             return;
         }
-        conditions.set("QuorumHealthy", false, "NoLeader", "no leader hears a majority");
-        conditions.set_unknown("ReplicationHealthy", "NoLeader", "only a leader knows");
+        conditions.set("QuorumHealthy", false, "NoLeader", "no leader has a quorum");
+        conditions.set_unknown(
+            "ReplicationHealthy",
+            "NoLeader",
+            "only a leader reports the state of the shards",
+        );
         return;
     };
     match view.voters().find(|voter| !voter.is_caught_up()) {
@@ -35,11 +44,11 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
             "QuorumHealthy",
             false,
             "VoterDown",
-            format!("{} is away or behind", voter.pod),
+            format!("{} is unreachable or lags", voter.pod),
         ),
         None => {
             let message = format!(
-                "{} of {} voters are there and caught up",
+                "{} of {} voters are reachable and caught up",
                 view.voters().count(),
                 cluster.voters
             );

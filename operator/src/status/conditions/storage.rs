@@ -49,7 +49,7 @@ pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&st
         None => (
             false,
             NOT_CHECKED,
-            "no node has looked at the object store yet".to_owned(),
+            "no node has checked the object store yet".to_owned(),
         ),
     }
 }
