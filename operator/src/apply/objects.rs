@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions};
 use kube::core::{Status, TypeMeta};
 use kube::{Client, ResourceExt as _};
@@ -19,7 +20,7 @@ use crate::objects::grafana::IMMUTABLE;
 use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type};
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
-use crate::quantity::millis;
+use crate::quantity;
 use crate::refusal::message;
 
 /// Built-in kinds that are pruned when they are no longer desired.
@@ -290,10 +291,8 @@ fn is_empty(value: &Value) -> bool {
 
 /// The API server normalizes quantities: "0.5" becomes "500m".
 fn is_same_amount(a: &str, b: &str) -> bool {
-    use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-    let amount = |text: &str| millis(&Quantity(text.to_owned()));
-    let begins = |text: &str| text.starts_with(|first: char| first.is_ascii_digit());
-    begins(a) && begins(b) && amount(a).is_some() && amount(a) == amount(b)
+    let is_number = |text: &str| text.starts_with(|first: char| first.is_ascii_digit());
+    is_number(a) && is_number(b) && quantity::is_same(&Quantity(a.to_owned()), &Quantity(b.to_owned()))
 }
 
 #[cfg(test)]
