@@ -1,20 +1,29 @@
 //! The Kubernetes operator: creates a tracing store from a TracingCluster and manages its lifecycle.
 //!
-//! [`controller`] takes each cluster through five steps, and each step has its folder:
+//! [`controller`] takes each cluster through five steps. A step imports only earlier steps and the base modules:
 //!
-//! | step | is |
+//! | step | does |
 //! |---|---|
-//! | [`observe`] | reading: the cluster's objects and Secrets, its nodes' status ([`admin`]), referenced objects |
-//! | [`validate`] | the resource with its defaults and its tenants, checked; pure |
-//! | [`plan`] | the writes ([`objects`], Secrets) and at most one action; pure |
-//! | [`apply`] | writing it; after the status also the one thing that was decided; deletion |
+//! | [`observe`] | reads the cluster's objects and Secrets, its nodes' status, and referenced objects |
+//! | [`validate`] | fills in defaults and checks the resource and its tenants; pure |
+//! | [`plan`] | decides the writes and at most one disruptive action; pure |
+//! | [`apply`] | writes Secrets and objects; after the status, performs the action |
 //! | [`status`] | conditions, numbers and events |
 //!
-//! The resource's status is the only state kept between runs.
+//! | base module | contains |
+//! |---|---|
+//! | [`cluster`] | the validated cluster, size presets, tenants |
+//! | [`objects`] | the desired Kubernetes objects of a cluster |
+//! | [`ownership`] | which objects belong to a cluster |
+//! | [`ledger`] | access tokens and their rotation |
+//! | [`admin`] | the client of the nodes' admin API |
 //!
-//! **Always holds:** every disruption happens under the one lock in the status, which is written before anything is done;
-//! nothing is ever concluded from a pod that was not seen; nothing is written to or deleted that is not the cluster's own
-//! ([`apply::ownership`]).
+//! [`deletion`] and [`orphans`] handle finalizers; [`plugin`] is `kubectl tracing`. `tests/it/arrows.rs` lists every import
+//! between modules.
+//!
+//! **Always holds:** the resource's status is the only state kept between runs; every disruption happens under the one lock
+//! in the status, which is written first; nothing is concluded from a pod that was not observed; only the cluster's own
+//! objects are written or deleted.
 
 pub mod admin;
 pub mod api;

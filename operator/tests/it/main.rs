@@ -6,6 +6,7 @@ mod access;
 mod admin_json;
 mod alerts;
 mod api;
+mod arrows;
 mod certificates;
 mod client_tls;
 mod fake_cluster;

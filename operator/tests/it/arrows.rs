@@ -1,0 +1,95 @@
+//! Which top-level module of the operator may import which, tests and comments aside.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// Each module with exactly the modules that it imports, all of which stand above it. So a step never imports a later
+/// one; code that two steps need goes into a base module.
+#[rustfmt::skip]
+const ARROWS: &[(&str, &str)] = &[
+    // Base modules: no step of reconciliation is known here.
+    ("api", ""),
+    ("leader", ""),
+    ("names", ""),
+    ("net", ""),
+    ("quantity", ""),
+    ("refusal", ""),
+    ("token", ""),
+    ("version", ""),
+    ("x509", ""),
+    ("cluster", "names quantity"),
+    ("ownership", "cluster names"),
+    ("ledger", "cluster names token"),
+    ("objects", "cluster ledger names token"),
+    ("admin", "names objects token"),
+    ("context", "cluster objects"),
+    ("metrics", "context"),
+    // The steps, in the order in which they run.
+    ("observe", "admin api cluster context ledger names objects ownership quantity refusal token x509"),
+    ("validate", "cluster names objects quantity version"),
+    ("name_conflicts", "cluster names objects observe ownership refusal validate"),
+    ("plan", "admin cluster ledger names objects observe quantity token version x509"),
+    ("apply", "admin cluster context ledger names objects observe ownership plan quantity refusal x509"),
+    ("status", "admin apply cluster context ledger names objects observe ownership plan version"),
+    // Callers of the steps.
+    ("deletion", "apply cluster names objects ownership refusal status validate"),
+    ("orphans", "apply context observe status"),
+    ("controller", "apply cluster context deletion name_conflicts names observe orphans ownership plan refusal status token validate"),
+    ("watching", "context controller names objects observe orphans"),
+    ("plugin", "ledger names objects"),
+];
+
+/// Adds the top-level modules that the code in `path` names; `depth` is the number of modules between it and the root.
+fn add_imports(path: &Path, depth: usize, imports: &mut BTreeSet<String>) {
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path).unwrap() {
+            add_imports(&entry.unwrap().path(), depth + 1, imports);
+        }
+    } else if !path.ends_with("tests.rs") {
+        let text = std::fs::read_to_string(path).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
+            let line = line.replace(&"super::".repeat(depth), "crate::");
+            for rest in line.split("crate::").skip(1) {
+                // `crate::{a, b}` gives "{a", which is no module and fails the test.
+                imports.extend(rest.split([':', ';', ',', ' ']).next().map(str::to_owned));
+            }
+        }
+    }
+}
+
+#[test]
+fn modules_import_only_earlier_modules() {
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).unwrap() {
+        let path = entry.unwrap().path();
+        let module = path.file_stem().unwrap().to_str().unwrap();
+        if !["bin", "lib", "main"].contains(&module) {
+            let imports = found.entry(module.to_owned()).or_default();
+            add_imports(&path, 1, imports);
+            imports.remove(module);
+        }
+    }
+    let mut wrong = Vec::new();
+    for (index, (module, listed)) in ARROWS.iter().enumerate() {
+        let imports = found
+            .remove(*module)
+            .unwrap_or_else(|| panic!("there is no module {module}"));
+        let listed: BTreeSet<String> = listed.split_whitespace().map(str::to_owned).collect();
+        for import in imports.union(&listed) {
+            if !ARROWS[..index].iter().any(|(earlier, _)| earlier == import) {
+                wrong.push(format!(
+                    "{module} must not import {import}, which does not stand above it"
+                ));
+            } else if !listed.contains(import) {
+                wrong.push(format!(
+                    "{module} imports {import}: add that to ARROWS if it is intended"
+                ));
+            } else if !imports.contains(import) {
+                wrong.push(format!("{module} no longer imports {import}: remove that from ARROWS"));
+            }
+        }
+    }
+    wrong.extend(found.keys().map(|module| format!("{module} has no row in ARROWS")));
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
