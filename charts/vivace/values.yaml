@@ -1,11 +1,11 @@
-# What the chart installs: the operator, its CRDs, and what it may do. A tracing store itself is a TracingCluster: see
-# examples/. Every value is checked against values.schema.json.
+# The chart installs the operator, its CRDs and its RBAC. A tracing store itself is a TracingCluster: see examples/.
+# Every value is checked against values.schema.json.
 
 global:
-  # Registry in front of every image that names none, for clusters without a way out.
+  # Registry for every image that names none, for example in an air-gapped cluster.
   imageRegistry: ""
 
-# Operators; one leads, the others wait.
+# Operator replicas; one leads, the others stand by.
 replicas: 2
 
 image:
@@ -26,24 +26,25 @@ nameOverride: ""
 fullnameOverride: ""
 
 crds:
-  # One release brings them. For a second one, or where `kubectl apply` has, say false, or helm install --take-ownership.
+  # Only one release can own the CRDs. For a second one, or if `kubectl apply` installed them, set false or use helm
+  # install --take-ownership.
   enabled: true
-  # They stay when the release is uninstalled: with them every TracingCluster would go.
+  # Keep the CRDs on uninstall: deleting them deletes every TracingCluster.
   keep: true
 
-# Namespaces to look after; empty: all. With a list the operator gets a Role in each of them and nothing else.
+# Namespaces to watch; empty: all. With a list the operator gets a Role in each of them and nothing else.
 watchNamespaces: []
 # Only TracingClusters with these labels, as in kubectl -l.
 watchLabelSelector: ""
 
 rbac:
   create: true
-  # Roles for people, added to the usual view, edit and admin.
+  # Adds both resources to the default roles view, edit and admin.
   aggregate: true
   # Lets the operator list ReplicaSets, which spec.rollouts of a TracingCluster or TracingTenant needs.
   rollouts: false
 
-# Whether `kubectl scale statefulset` is refused for StatefulSets of TracingClusters, which are scaled themselves.
+# Refuses `kubectl scale statefulset` for a cluster's StatefulSets: scale the TracingCluster instead.
 scalePolicy: true
 
 serviceAccount:
@@ -68,8 +69,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# Whether the platform gives the nodes' pods their user and group ids and refuses others: always, never, or auto for where it is
-# OpenShift.
+# Whether the platform assigns the nodes' user and group ids: always, never, or auto for OpenShift.
 assignedIds: auto
 
 podAnnotations: {}
@@ -82,8 +82,8 @@ priorityClassName: ""
 podDisruptionBudget: true
 extraEnv: []
 
-# The operator's metrics say how each TracingCluster fares; alerts about them need a Prometheus that scrapes the operator.
-# enabled: true, false, or auto for where its kind is served.
+# The operator's metrics report each TracingCluster's conditions; alerts on them need a Prometheus that scrapes the
+# operator. enabled: true, false, or auto if the kind is served.
 metrics:
   serviceMonitor: {enabled: auto, labels: {}, interval: 30s}
   # Alerts about the operator itself.
@@ -99,5 +99,5 @@ metrics:
     labels: {grafana_dashboard: "1"}
     instanceSelector: {matchLabels: {dashboards: grafana}}
 
-# More objects, as they are.
+# Further manifests to install.
 extraObjects: []

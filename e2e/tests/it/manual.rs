@@ -5,7 +5,7 @@
 //! test. Not here: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the operator's own
 //! tests).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::tidy::{files, rust_files, shown, workspace};
@@ -238,6 +238,18 @@ fn every_annotation_stands_in_the_manual() {
         missing.is_empty() && names.len() >= 7,
         "of {names:?} missing: {missing:?}"
     );
+}
+
+#[test]
+fn every_value_of_the_chart_stands_in_the_manual() {
+    let values: BTreeMap<String, serde_json::Value> =
+        serde_saphyr::from_str(&page("charts/vivace/values.yaml")).unwrap();
+    let page = page("operator/README.md");
+    let (_, section) = page.split_once("\n## The chart's values").unwrap();
+    let section = section.split("\n## ").next().unwrap();
+    let is_named = |key: &str| section.contains(&format!("`{key}`")) || section.contains(&format!("`{key}."));
+    let missing: Vec<_> = values.keys().filter(|key| !is_named(key)).collect();
+    assert!(missing.is_empty(), "missing: {missing:?}");
 }
 
 #[test]
