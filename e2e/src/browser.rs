@@ -41,12 +41,12 @@ pub mod key {
     pub const HOME: &str = "\u{e011}";
 }
 
-/// How the system around the browser is.
+/// Options of the emulated device.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
     /// The system is dark.
     pub dark: bool,
-    /// Pixels; 1440 by 900 unless said.
+    /// Pixels; 1440 by 900 by default.
     pub size: Option<(u32, u32)>,
 }
 
@@ -68,7 +68,7 @@ pub fn installed() -> Result<(), Unavailable> {
 }
 
 impl Browser {
-    /// Starts it; its log goes to `log_dir`.
+    /// Starts the browser, with its log in `log_dir`.
     pub async fn start(log_dir: &Path, options: Options) -> anyhow::Result<Self> {
         let address = free_addr()?;
         let mut command = Command::new("chromedriver");

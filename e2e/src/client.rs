@@ -40,7 +40,7 @@ pub enum Reply {
     },
     /// Refused for good: 4xx other than 429, or the gRPC code that means the same.
     Refused(String),
-    /// Asked to come back later: 429, 503 and their gRPC codes.
+    /// A retryable refusal: 429, 503 and their gRPC codes.
     Busy(String),
     /// No answer, or one that leaves open whether it was stored.
     Broken(String),
@@ -99,7 +99,7 @@ impl Otlp {
         })
     }
 
-    /// Sends one request and says how it was answered; never fails otherwise.
+    /// Sends one request and returns its outcome; never fails otherwise.
     pub async fn export(&mut self, request: ExportTraceServiceRequest) -> Reply {
         match &mut self.transport {
             Transport::Grpc(client) => {

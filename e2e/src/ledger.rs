@@ -38,7 +38,7 @@ pub enum Outcome {
 #[must_use = "an entry that is never settled counts as unknown"]
 pub struct Sent(usize);
 
-/// How many answers had arrived at some moment.
+/// A point in time, as the number of answers received by then.
 #[derive(Debug, Clone, Copy)]
 pub struct Floor(u64);
 
@@ -260,7 +260,7 @@ impl Ledger {
         verdict
     }
 
-    /// Where each span stands: an acknowledgement outweighs an open end, which outweighs a refusal.
+    /// The outcome of each span: acknowledged takes precedence over unknown, and unknown over refused.
     fn standing(&self, floor: Floor) -> HashMap<SpanKey, Standing> {
         let mut standings = HashMap::new();
         for request in &self.book().requests {

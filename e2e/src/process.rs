@@ -1,7 +1,7 @@
 //! Child processes: [`Process`] is any, [`Node`] is ours.
 //!
-//! A child is ready when it says so, by a line or by answering; nothing here sleeps and hopes. Its output goes to a log
-//! file and is kept in memory for the conditions. A child never outlives its handle.
+//! Readiness is detected by an output line or an answer, never by a sleep. Its output goes to a log file and is kept in
+//! memory for the conditions. A child never outlives its handle.
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
@@ -87,7 +87,7 @@ impl Process {
         })
     }
 
-    /// Waits for the first line, past or to come, that `pick` makes something of.
+    /// Waits for the first line, past or future, for which `pick` returns a value.
     pub async fn line<T>(&mut self, within: Duration, mut pick: impl FnMut(&str) -> Option<T>) -> anyhow::Result<T> {
         let deadline = tokio::time::Instant::now() + within;
         let mut count = self.output.count.subscribe();
@@ -214,7 +214,7 @@ impl Process {
         self.output.lines().clone()
     }
 
-    /// Where the output is kept.
+    /// Path of the log file.
     pub fn log(&self) -> &Path {
         &self.log
     }
@@ -259,7 +259,7 @@ pub struct NodeOptions {
     pub bin: PathBuf,
     /// Kept over restarts; that is the point.
     pub data_dir: PathBuf,
-    /// Where its log and its settings file go.
+    /// Directory for the log and the settings file.
     pub log_dir: PathBuf,
     /// The settings file; sections that are missing keep their defaults.
     pub settings: serde_json::Value,
@@ -279,7 +279,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts it on free ports and waits until `/ready` says so.
+    /// Starts the node on free ports and waits for `/ready`.
     pub async fn start(options: &NodeOptions) -> anyhow::Result<Self> {
         let mut node = Self::launch(options).await?;
         let ready = format!("{}/ready", node.http_url());
@@ -301,7 +301,7 @@ impl Node {
         Self::announced(Process::start("vivace", command, &options.log_dir).await?).await
     }
 
-    /// The node that this process is, once it has said where it listens.
+    /// Wraps a process as a node, once it has printed its addresses.
     pub async fn announced(mut process: Process) -> anyhow::Result<Self> {
         let otlp_grpc = process.line(START_WITHIN, |line| listening(line, "otlp-grpc")).await?;
         let otlp_http = process.line(START_WITHIN, |line| listening(line, "otlp-http")).await?;

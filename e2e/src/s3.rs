@@ -4,8 +4,8 @@
 //! work). [`Toxics`] stands in front and breaks requests by rule; [`Traffic`] counts them. The same server is a binary,
 //! `s3-server`, for suites that run it in a cluster.
 //!
-//! Always holds: an operation that a toxic did not strike behaves as S3 documents; [`Traffic`] has noted a request before
-//! its answer's first byte leaves.
+//! Always holds: an operation without an injected fault (toxic) behaves as S3 documents; [`Traffic`] has noted a
+//! request before its answer's first byte leaves.
 
 mod keys;
 mod memory;
@@ -36,7 +36,7 @@ pub use memory::{Conditions, Memory, Rules, StoredObject};
 pub use toxics::{Availability, Rule, Toxic, Toxics};
 pub use traffic::{Counts, Op, Seen, Traffic};
 
-/// The key pair that the server knows unless told otherwise.
+/// The default credentials.
 pub const ACCESS_KEY: &str = "vivace-access-key";
 /// See [`ACCESS_KEY`].
 pub const SECRET_KEY: &str = "vivace-secret-key";
@@ -64,7 +64,7 @@ pub enum Dialect {
 
 #[derive(Debug, Clone)]
 pub struct S3Options {
-    /// Where to listen; port 0 picks a free one.
+    /// Listen address; port 0 picks a free one.
     pub listen: SocketAddr,
     /// Buckets that exist from the start.
     pub buckets: Vec<String>,
@@ -140,7 +140,7 @@ impl S3Server {
         format!("http://{}", self.addr)
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
@@ -362,7 +362,7 @@ fn from_google<B>(request: &mut Request<B>) {
     }
 }
 
-/// A body that leaves at a pace and, if told to, breaks off at its end instead of finishing.
+/// A rate-limited body that can end with an error instead of completing.
 fn paced(data: Bytes, bytes_per_s: Option<u64>, break_off: bool) -> Body {
     let piece = if bytes_per_s.is_some() {
         SLOW_PIECE_BYTES

@@ -121,7 +121,7 @@ impl Workload {
         .to_be_bytes()
     }
 
-    /// Reads the key back out of a span id of any origin; a foreign id gives a key that nobody sent.
+    /// Reads the key back out of a span id of any origin; a foreign id gives a key that was never sent.
     pub fn key_of(&self, span_id: [u8; 8]) -> SpanKey {
         let plain = unscramble(u64::from_be_bytes(span_id), self.seed);
         SpanKey {

@@ -20,7 +20,7 @@ use crate::skip::Unavailable;
 
 /// Environment variable: install a missing tool on first use.
 pub const INSTALL: &str = "VIVACE_E2E_INSTALL";
-/// The file whose presence says that an installation ran to its end.
+/// The marker file of a complete installation.
 pub const COMPLETE: &str = "complete";
 
 /// Longer than the slowest installation on two busy cores.
@@ -64,7 +64,7 @@ pub enum Tool {
     KubeControllers,
     /// Renders the chart.
     Helm,
-    /// Says which pod runs where.
+    /// The Kubernetes scheduler.
     KubeScheduler,
     /// Runs pods.
     Kubelet,
@@ -262,7 +262,7 @@ impl Tool {
     }
 }
 
-/// Where the cache is.
+/// The cache directory.
 pub fn cache_root() -> Result<PathBuf, Unavailable> {
     let set = |name: &str| {
         std::env::var_os(name)

@@ -29,10 +29,10 @@ use vivace_e2e::s3::{ACCESS_KEY, Availability, Dialect, Op, Rule, Rules, S3Optio
 #[derive(Debug, Parser)]
 #[command(about = "An S3-compatible store in memory that can be told to misbehave")]
 struct Args {
-    /// Where to serve S3.
+    /// Listen address of the S3 API.
     #[arg(long, default_value = "127.0.0.1:0")]
     listen: SocketAddr,
-    /// Where to serve the control endpoint.
+    /// Listen address of the control endpoint.
     #[arg(long, default_value = "127.0.0.1:0")]
     control_listen: SocketAddr,
     /// A bucket that exists from the start; may be given several times.
@@ -42,7 +42,7 @@ struct Args {
     access_key: String,
     #[arg(long, default_value = SECRET_KEY)]
     secret_key: String,
-    /// Speak Google's XML API instead of S3, and turn nobody away.
+    /// Serve Google's XML API instead of S3, without authentication.
     #[arg(long)]
     gcs: bool,
     /// For the toxics' draws.

@@ -24,7 +24,7 @@ const NODE: &str = "here";
 const LOOK_EVERY: Duration = Duration::from_millis(150);
 /// Between the end of a container and its next beginning.
 const BACK_OFF: Duration = Duration::from_secs(2);
-/// A node that waits for others has bound its port and says nothing yet.
+/// A node that waits for its peers has bound its port but does not answer yet.
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
@@ -53,7 +53,7 @@ struct Running {
     is_ready: Option<bool>,
     since: String,
     ended: Option<Ended>,
-    /// How it ended before its last restart, as it is reported.
+    /// The container's last termination state.
     former: Value,
     /// Restarts so far.
     restarts: u32,

@@ -191,7 +191,7 @@ impl Machine {
         Ok(command)
     }
 
-    /// Where its files are, kubeconfigs among them.
+    /// The machine's directory, which holds the kubeconfigs.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -70,7 +70,7 @@ async fn look(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<
             &claim["status"]["capacity"]["storage"],
         );
         if claim["status"]["phase"] == "Bound" && asked != has && known.contains(name.as_str()) {
-            // A folder is as large as its disk: that it has grown is all there is to say.
+            // A folder has no size of its own, so expansion only updates the reported capacity.
             let grown = json!({"spec": {"capacity": {"storage": asked}}});
             kube.merge(&format!("/api/v1/persistentvolumes/{name}"), grown).await?;
             let (space, claim) = (&claim["metadata"]["namespace"], &claim["metadata"]["name"]);

@@ -117,7 +117,7 @@ pub struct Rule {
     /// How many matching requests pass untouched first.
     #[serde(default)]
     pub skip: u64,
-    /// How many times it strikes; `None`: for ever.
+    /// How many times the rule applies; `None` is unlimited.
     #[serde(default)]
     pub times: Option<u64>,
 }
@@ -228,7 +228,7 @@ impl Toxics {
         });
     }
 
-    /// Replaces all rules; their counts start anew.
+    /// Replaces all rules and resets their counts.
     pub fn set(&self, rules: Vec<Rule>) {
         *self.lock() = rules
             .into_iter()

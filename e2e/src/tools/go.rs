@@ -14,7 +14,7 @@ use anyhow::{Context as _, bail};
 
 use super::{COMPLETE, Tool, cache_root, run};
 
-/// The linker is told to leave it out, so the compiler need not write it.
+/// The linker strips debug information, so the compiler need not generate it.
 const NO_DEBUG_INFORMATION: &str = "-gcflags=all=-dwarf=false";
 /// containerd without the snapshotters that need C, Prometheus without service discovery.
 const TAGS: &str = "-tags=no_btrfs,no_devmapper,no_zfs,remove_all_sd";

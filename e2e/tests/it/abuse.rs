@@ -1,5 +1,5 @@
-//! Ten times what is allowed: each request is refused or stopped by a limit whose name it is told, what many queries hold
-//! together is bounded, and another tenant is served all the while.
+//! Load at ten times the limits: each request is refused or stopped with the name of the limit, the total memory of
+//! concurrent queries is bounded, and another tenant is served throughout.
 
 use reqwest::StatusCode;
 use serde_json::json;
@@ -26,7 +26,7 @@ async fn loaded(fixture: Fixture, spans: u32) -> (Fixture, Node) {
 /// The names and values of a query.
 type Parameters<'a> = Vec<(&'a str, &'a str)>;
 
-/// Ten times what is allowed, of everything that a query can ask for.
+/// Queries at ten times each limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_times_a_limit_is_refused_by_its_name() {
     let Some(fixture) = fixture("abuse::ten_times", storm::settings()) else {
@@ -89,10 +89,9 @@ async fn ten_times_a_limit_is_refused_by_its_name() {
     node.stop().await.unwrap();
 }
 
-/// A storm blows and somebody else asks and sends: every query is answered and every span taken.
+/// While other tenants overload the node, a well-behaved tenant has every query answered and every span accepted.
 ///
-/// How much longer that takes is no test's to say, for it depends on what else the machine does; the benchmark
-/// `neighbours` prints it.
+/// The slowdown is not asserted, because it depends on the machine's load; the benchmark `neighbours` prints it.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_tenant_is_served_in_a_storm() {
     let Some(fixture) = fixture("abuse::neighbours", storm::settings()) else {
@@ -121,8 +120,8 @@ fn peak_rss(node: &Node) -> u64 {
     line.trim().strip_suffix("kB").unwrap().trim().parse::<u64>().unwrap() << 10
 }
 
-/// Sixteen at once, each allowed 50 MB: what the process takes for them is bounded by that, and who needs more is told
-/// which limit it was.
+/// Sixteen concurrent queries of at most 50 MB each: the process's memory stays within that bound, and a query that
+/// needs more fails with the limit's name.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_of_sixteen_queries_is_bounded() {
     let mut with = storm::settings();
@@ -134,7 +133,7 @@ async fn memory_of_sixteen_queries_is_bounded() {
     };
     let (_fixture, node) = loaded(fixture, 100_000).await;
     let calm = Asker::of(&node, CALM).unwrap();
-    // What blocks cost that are open is no query's memory.
+    // The memory of open blocks does not count as query memory.
     for query in ["{ .nope = 1 || name = \"nope\" }", "{ } | select(.nope)"] {
         assert!(calm.ask("/api/search", &[("q", query)]).await.unwrap().0.is_success());
     }
@@ -167,7 +166,7 @@ async fn memory_of_sixteen_queries_is_bounded() {
     }
     assert!(refused > 0, "some of them need more than 50 MB");
     let grown = peak_rss(&node).saturating_sub(before);
-    // What all queries of a tenant may hold, once more for answers that are being written, and what an allocator keeps.
+    // The tenant's query memory, the same again for answers being written, and the allocator's overhead.
     let bound = 2 * 400_000_000 + 128 * MIB;
     assert!(grown <= bound, "grown by {} MiB", grown / MIB);
     println!(

@@ -386,7 +386,7 @@ async fn tenants_are_checked() {
     let node = fixture.start().await;
     let client = http_client().unwrap();
     let long = "x".repeat(151);
-    // Tempo says 401 to a tenant that it cannot read, others 400; both are understood.
+    // Tempo answers an invalid tenant with 401, others with 400; both are accepted.
     let refused = vec![400, 401];
     let mut wrong = Vec::new();
     for (tenant, status) in [

@@ -31,8 +31,8 @@ const SOON: u64 = 240;
 /// How long a client may wait when a node dies or is restarted, or shards move: without an acknowledgement, and without a
 /// complete answer.
 const GAP_MAX: Duration = Duration::from_secs(5);
-/// The same when a node hangs or hears only some of the others: then nobody can be sure at once, and the clients here wait five
-/// seconds themselves before they ask another node.
+/// The bound when a node hangs or is partly partitioned: failure detection takes longer, and these clients wait five
+/// seconds before they try another node.
 const GAP_MAX_UNSURE: Duration = Duration::from_secs(10);
 /// Added to each bound: nodes, store, clients and other tests may share two cores, and a test that fails now and then is worse
 /// than a loose one.

@@ -89,7 +89,7 @@ service:
     )
 }
 
-/// Each way to show a token has a tenant of its own, whose token nobody else shows.
+/// Each way of sending a token has its own tenant and token.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
     let program = match Tool::Collector.obtain() {

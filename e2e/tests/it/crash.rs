@@ -150,7 +150,7 @@ impl Run {
     async fn live_and_die(&self, fixture: &Fixture, life: u64, store: Store) {
         let mut node = fixture.start().await;
         let draw = mix(self.ledger.workload().seed(), life);
-        // A full read takes longer than a life; a few of them are enough to say after which death something broke.
+        // A full read takes longer than the time between crashes; a few suffice to find the crash that broke something.
         if life % 5 == 4 {
             let when = format!("after {life} deaths");
             match store {

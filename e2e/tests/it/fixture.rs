@@ -90,7 +90,8 @@ impl Fixture {
         Node::start(&self.options).await.unwrap()
     }
 
-    /// Blocks in the bucket, which is a folder here. Not those in the spool or on their way: they go while one looks.
+    /// Blocks in the bucket, which is a folder here. Spooled and partly uploaded blocks are left out, because they
+    /// vanish during the listing.
     pub(crate) fn parquet_files(&self) -> Vec<PathBuf> {
         let mut found = Vec::new();
         let mut folders = vec![self.options.data_dir.join("objects")];
@@ -180,7 +181,7 @@ async fn read(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Ver
 /// As often a node without room may still take a small request: its housekeeping finds some room at times.
 const TAKEN_AT_MOST: u32 = 200;
 
-/// A node without room refuses requests on both transports and says when to come back.
+/// A node without room refuses requests on both transports with a retry delay.
 pub(crate) async fn assert_retry_info(node: &Node, mut request: impl FnMut() -> ExportTraceServiceRequest) {
     let client = http_client().unwrap();
     let url = format!("{}/v1/traces", node.otlp_http_url());

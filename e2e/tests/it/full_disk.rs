@@ -1,5 +1,5 @@
-//! A disk without room: writes are refused with a time to come back, acknowledged spans can be read, also after a crash
-//! in the middle of it, and when there is room again the node goes on by itself.
+//! A full disk: writes are refused with a retry delay, acknowledged spans stay readable even after a crash, and the
+//! node recovers by itself when there is space again.
 //!
 //! The data folder is a small file system in memory, so the test needs root.
 
@@ -21,7 +21,7 @@ const BATCH: u64 = 200;
 /// Room for the log's first segment, a few more, and some blocks.
 const DISK_MIB: u32 = 128;
 
-/// A small file system that goes with the test.
+/// A small file system that is removed after the test.
 pub(crate) struct Disk {
     path: PathBuf,
 }

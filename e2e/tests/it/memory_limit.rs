@@ -1,5 +1,5 @@
-//! A node that may have 512 MiB: many greedy queries at once beside spans that keep coming. It lives, takes every span, and says
-//! which limit a query met.
+//! A node limited to 512 MiB, with many expensive concurrent queries and continuous ingest. It survives, accepts every
+//! span, and names the limit that a query hit.
 //!
 //! The limit is a cgroup's, as in a pod; making one needs root.
 

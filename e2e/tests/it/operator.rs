@@ -243,7 +243,7 @@ async fn several_nodes_follow_what_is_asked_and_sent() {
     stage.close().await;
 }
 
-/// The other stories look often at a cluster that is idle for a moment. This one is left alone for as long as is asked for.
+/// The other tests check an idle cluster briefly; this one leaves it idle for `VIVACE_IDLE_SECONDS`.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_cluster_is_left_alone() {
     let idle = idle();
@@ -448,7 +448,7 @@ async fn a_settled_cluster_is_not_written_to(stage: &Stage) {
         before = settled;
     }
     let runs = stage.counter("reconcile_total").await;
-    // Every run that somebody provokes has to come to the same end.
+    // Extra reconciliations must not change the result.
     for number in 0..3 {
         let patch = json!({"metadata": {"annotations": {"example.com/look": number.to_string()}}});
         stage.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
@@ -520,7 +520,7 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
     });
     refused.await.unwrap();
     assert!(said.contains("kubectl scale trc"), "{said}");
-    // A set that somebody scaled up by other means goes back; the pod that came of it belongs to nobody.
+    // A manually scaled StatefulSet is scaled back; its extra pod holds no member.
     stage.kube.merge(set, json!({"spec": {"replicas": 2}})).await.unwrap();
     stage
         .kube
@@ -708,8 +708,8 @@ async fn a_tenant_that_goes_with_its_spans_waits_for_them(stage: &Stage) {
         .unwrap();
 }
 
-/// Kubernetes' own autoscaler reads and writes /scale. It asks for its least number of replicas before it has any metrics,
-/// which is enough to see that the way is open.
+/// The HorizontalPodAutoscaler reads and writes /scale. Without metrics it requests its minimum, which suffices to test
+/// the subresource.
 async fn an_autoscaler_of_kubernetes_sets_the_number_of_nodes(stage: &Stage) {
     let mut scaled = minimal("scaled", &stage.s3);
     scaled["spec"]["size"] = json!("small");

@@ -190,8 +190,8 @@ async fn a_pod_that_is_killed_comes_back_with_its_data(scene: &Scene<'_>, load: 
     load.met("the only pod is killed").await;
 }
 
-/// The claim grows and the StatefulSet is made anew around its pod. A node's share of its volume is among its settings, so
-/// it is restarted afterwards, which the writer outlives.
+/// The claim is expanded and the StatefulSet recreated around its pod. The WAL quota depends on the volume size, so the
+/// node restarts afterwards, which the writer survives.
 async fn volumes_grow(scene: &Scene<'_>, load: &Load) {
     let kube = &scene.kube;
     let size = "/status/effective/volumeSize";

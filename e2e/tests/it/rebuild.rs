@@ -142,7 +142,7 @@ async fn uploads_that_were_never_finished_are_counted() {
     }
 }
 
-/// A founder whose disk came back empty, and with it those of all others, must not take the bucket for anybody's by itself.
+/// After all disks were lost, the founder must not adopt the bucket without approval.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_founder_makes_its_lost_cluster_again_when_it_is_told() {
     let settings = json!({

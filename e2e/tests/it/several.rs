@@ -25,10 +25,10 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const LONG: Duration = Duration::from_secs(600);
 
-/// Where stories take place.
+/// The environment of a scenario.
 pub(crate) struct Scene<'a> {
     pub(crate) kube: Kube,
-    /// Where spans and queries go; `None`: to the Services, which something makes lead to pods.
+    /// The address for spans and queries; `None` means the Services.
     pub(crate) urls: Option<[String; 2]>,
     /// `spec.storage.s3`.
     pub(crate) store: Value,
@@ -71,7 +71,7 @@ impl Scene<'_> {
         panic!("{why}: {status:#}\n{}\n{}", pods.join("\n"), (self.logs)());
     }
 
-    /// Waits until the resource as it is written now is Ready, as `kubectl wait` does, and nothing goes on any more.
+    /// Waits until the resource as it is written now is Ready, as `kubectl wait` does, and no operation runs.
     pub(crate) async fn ready(&self) -> Value {
         self.wait("a cluster that is ready", |cluster| {
             cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
@@ -147,7 +147,7 @@ impl Scene<'_> {
         stories::of_growth(self, load).await;
     }
 
-    /// However often the operator looks, and for so long after that, nobody writes to it.
+    /// Asserts that neither repeated reconciliations nor the following idle time cause a write.
     pub(crate) async fn rests(&self, idle: Duration) {
         rest::nobody_writes_to_an_idle_cluster(self, idle).await;
     }
@@ -170,7 +170,7 @@ impl Scene<'_> {
         }
     }
 
-    /// Pods, volumes and the machine go, images change, nodes come and go.
+    /// Loss of pods, volumes and the machine; image changes; scaling up and down.
     pub(crate) async fn stories_of_pods(&self) {
         stories::of_pods(self).await;
     }

@@ -1,5 +1,5 @@
-//! An object store that refuses connections: spans are taken and found, queries answer soon with live spans and say
-//! that the rest is missing, and everything is there again when the store is.
+//! An unreachable object store: spans are accepted and found, queries answer quickly from live spans and are marked as
+//! partial, and all data is back when the store is.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
 //! An object store that refuses: a node that starts on it prints a one-line remedy and does not start; one that runs
-//! keeps the spans that it cannot upload, deletes and skips nothing, and goes on by itself when it is let in again.
+//! keeps the spans that it cannot upload, deletes and skips nothing, and recovers by itself when access is restored.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -51,7 +51,7 @@ async fn refused(fixture: &Fixture, storage: Value) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (said, last) = (text(&output.stdout), text(&output.stderr));
     assert!(!output.status.success(), "{said}{last}");
-    // Neither an address nor `ready`: nobody was told to come.
+    // The node printed neither an address nor `ready`.
     assert!(
         !said
             .lines()
@@ -399,7 +399,7 @@ async fn a_store_that_may_only_be_read_holds_up_writes_and_no_questions() {
 /// Refused so often in a row, a log has no room for requests of this size; once may be a queue that is full for a moment.
 const REFUSED_WHEN_FULL: u32 = 20;
 
-/// Sends spans that do not compress well, and that nobody asks for, until the node has no room for more: first many at
+/// Sends spans that do not compress well, and are never queried, until the node has no room for more: first many at
 /// once, then one by one.
 async fn fill(otlp: &mut Otlp, state: &mut u64) {
     for spans in [100, 1] {

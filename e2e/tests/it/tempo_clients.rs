@@ -23,7 +23,7 @@ const ODD_NAME: &str = "odd/name-100%";
 /// A trace as a canary writes it: several batches, each with a resource of its own, some of them late.
 struct Canary {
     trace_id: [u8; 16],
-    /// Seconds, as queries say them.
+    /// Unix seconds, as in query parameters.
     now: u64,
     batches: Vec<ResourceSpans>,
 }

@@ -347,7 +347,7 @@ fn no_file_knows_a_machine() {
     let paths = ["/ro_ot/", "/ho_me/", "/Us_ers/", "/wo_rk/"].map(|path| path.replace('_', ""));
     let mut wrong = Vec::new();
     for path in files() {
-        // What is not text holds no paths that anyone reads.
+        // Binary files are skipped.
         let Ok(text) = std::fs::read_to_string(&path) else {
             continue;
         };

@@ -255,7 +255,7 @@ fn nobody_gets_in_by_a_neighbours_token() {
         .insert(BANK.to_owned(), ExistingSecret::Foreign(Some(token(1))));
     assert_eq!(story.look(), [(BANK.to_owned(), TokenProblem::Duplicate)].into());
     assert_eq!((story.taken(BANK), story.taken(SHOP)), (vec![], vec![1]));
-    // A former one is still somebody's.
+    // A replaced token still belongs to its grant.
     story.grants[1].renew = Some("a".to_owned());
     story.look();
     assert_eq!(story.look(), [(BANK.to_owned(), TokenProblem::Duplicate)].into());

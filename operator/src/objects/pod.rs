@@ -78,12 +78,13 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
     (template, hash, ignored)
 }
 
-/// Where nodes find the keys that sign the tokens of ServiceAccounts: beside the settings, so that none restarts for them.
+/// The file with the public keys for ServiceAccount tokens. It is in the settings' ConfigMap, so a change restarts no
+/// node.
 pub(crate) fn service_account_keys() -> PathBuf {
     Path::new(CONFIG).join(config_map::SERVICE_ACCOUNT_KEYS)
 }
 
-/// Where nodes find the authorities of an issuer that has some of its own.
+/// The CA file of an issuer with a private CA.
 pub(crate) fn issuer_ca_file(issuer: &AccessIssuer) -> Option<PathBuf> {
     let map = issuer.ca_config_map_ref.as_ref();
     map.map(|_| Path::new(ISSUER_CA_FOLDER).join(issuer_ca_name(issuer)))

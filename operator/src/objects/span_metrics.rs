@@ -98,7 +98,7 @@ pub(super) fn monitor(
         let of_tenant = |tenant: &String| {
             let mut endpoint = endpoint.clone();
             endpoint["authorization"] = json!({"type": "Bearer", "credentials": {"name": secret, "key": tenant}});
-            // Without it series of two tenants may have the same labels. By the second rule it cannot come from spans, either.
+            // Without this label, series of two tenants could collide. The second rule keeps spans from supplying it.
             let label = json!([{"targetLabel": "tenant", "replacement": tenant}]);
             endpoint["relabelings"] = label.clone();
             endpoint["metricRelabelings"] = label;

@@ -1,4 +1,4 @@
-//! One StatefulSet per zone. It keeps pods and volumes; which pod goes when is the operator's, so it updates on delete only.
+//! One StatefulSet per zone. Its update strategy is OnDelete, because the operator decides which pod restarts when.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ fn claim(
     labels: BTreeMap<String, String>,
 ) -> PersistentVolumeClaim {
     let persistence = &cluster.spec.persistence;
-    // The API server refuses any change of a claim template: the existing size stays until the set is made anew.
+    // The API server refuses any change of a claim template: the existing size stays until the set is recreated.
     let size = given.templates.get(set).unwrap_or(&cluster.volume).clone();
     PersistentVolumeClaim {
         metadata: ObjectMeta {

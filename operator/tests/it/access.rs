@@ -91,7 +91,7 @@ fn every_tenant_has_a_token_for_each_role() {
     );
 }
 
-/// Where there is no room for all, a new tenant does not take that of one whose clients have their tokens.
+/// At the size limit, a new tenant does not displace one whose clients already have tokens.
 #[test]
 fn tokens_go_to_the_oldest_tenants_first() {
     let tenant = |name: &str, day: u8| {
@@ -363,7 +363,7 @@ fn service_accounts_and_people_show_their_own_tokens() {
         access.issuers["kubernetes"].audiences,
         ["tracing.vivace.dev/tracing/main"]
     );
-    // One reader of an issuer that nobody knows keeps nobody else out.
+    // A reader with an unknown issuer does not lock out the others.
     let shop = "tracing/shop";
     assert_eq!(problems.tenants[shop], AccessProblem::UnknownIssuer("other".to_owned()));
     assert!(problems.grants.is_empty());

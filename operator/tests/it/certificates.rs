@@ -1,5 +1,5 @@
-//! Another certificate authority for nodes that take up their Secret late, by operators that are killed after any write: all the
-//! time everybody believes everybody.
+//! CA rotation with nodes that reload their Secret late and an operator that is killed after any write: all nodes trust
+//! each other throughout.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -94,7 +94,7 @@ async fn keep(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<Cert
     Ok(secrets.state(cluster, now))
 }
 
-/// Changes the authority, with the operator killed after so many writes; says how many there were.
+/// Rotates the CA, killing the operator after the given number of writes; returns the number of writes.
 async fn change(kill_after: usize, is_deleted: bool) -> usize {
     let (mut cluster, hashes, mut observed) = at_rest();
     // One pod waits for a machine all the time, and holds nothing up.

@@ -173,7 +173,7 @@ fn grafana_and_prometheus_speak_tls_as_soon_as_every_node_does() {
     assert_eq!(scraped["tlsConfig"], tls);
     assert_eq!(scraped["authorization"]["credentials"]["name"], "trc-main-metrics");
 
-    // A CA that every machine knows is given to nobody.
+    // A publicly trusted CA is not distributed.
     let (_, known) = built(SELF_SIGNED, Some(""));
     let source = grafana_api::wanted("tracing/main", &known.datasources[0]);
     assert_eq!(source["basicAuth"], true);

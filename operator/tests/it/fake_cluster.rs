@@ -1,11 +1,11 @@
-//! A small world for the plan: an API server's objects, StatefulSets that make pods, disks, nodes with a ring, a
-//! bucket's owner. It emulates Kubernetes and the nodes step by step, and checks the operator's actions: the first
-//! pod's node makes the ring where the bucket belongs to nobody, empty nodes join it, the ring gives votes and moves
-//! shards; a node that has not joined does not answer, and one that would lose data by a command refuses it.
+//! A model of Kubernetes and the nodes for testing the plan: API objects, StatefulSets that create pods, disks, a ring,
+//! the bucket's owner. It advances step by step and checks the operator's actions. The founder forms the ring if the
+//! bucket has no owner, empty nodes join, the ring assigns votes and moves shards; a node that has not joined does not
+//! answer, and a node refuses a command that would lose data.
 //!
-//! Acts are judged, not refused: a harmful one is noted as a [`Violation`], so that a planted bug shows. An act is
-//! judged twice, by how things were when the operator began to look and by how they are; it is wrong only if it was
-//! wrong both times, because the operator cannot foresee later changes.
+//! A harmful action is not refused but recorded as a [`Violation`], so that a seeded bug shows. An action is checked
+//! against the state when the reconciliation began and against the present state; it is a violation only if it is wrong
+//! in both, because the operator cannot foresee later changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,11 +37,11 @@ pub(crate) enum Violation {
     MajorityLost,
     /// A volume was given up that might have come back in time.
     GivenUpTooEarly,
-    /// The world did not come to rest.
+    /// The cluster did not converge.
     NoRest,
     /// The cluster was written to after it had settled.
     Restless,
-    /// A certificate was changed that somebody would not have believed, or not have shown yet.
+    /// A rotation step ran before every node trusted, or presented, the new certificate.
     Distrust,
 }
 
@@ -151,7 +151,7 @@ struct Ring {
     format: u32,
 }
 
-/// How a disk is called: by the id of the node that was made with it.
+/// A disk's incarnation is the id of its first node.
 fn incarnation(disk: u64) -> String {
     format!("{disk:016x}")
 }
@@ -173,7 +173,7 @@ pub(crate) struct FakeCluster {
     /// Whether the founder may rebuild the bucket's cluster if it finds none of its nodes.
     pub(crate) is_rebuild_asked: bool,
     pub(crate) is_bucket_away: bool,
-    /// A person has put it to sleep: every pod goes, and no node with its disk.
+    /// Hibernation: every pod is deleted, and no disk.
     pub(crate) is_hibernated: bool,
     certificates: Certificates,
     /// A person wants another CA.
@@ -337,7 +337,7 @@ impl FakeCluster {
         shards
     }
 
-    /// Whether this is the founder, with an empty disk, and nobody is left of the cluster that the bucket belongs to.
+    /// Whether this is the founder with an empty disk, and no node of the bucket's cluster is left.
     fn looks_in_vain(&self, pod: &str) -> bool {
         let founder = self.sets.keys().next().map(|set| format!("{set}-0"));
         let is_empty = |pod: &str| self.disk_of(pod).is_some_and(|id| self.disks[&id].raft_id.is_none());
@@ -534,7 +534,7 @@ impl FakeCluster {
         }
     }
 
-    /// Performs an action. `began` is the world when the operator began to look.
+    /// Performs an action. `began` is the world when the operator began to observe.
     pub(crate) fn act(&mut self, act: &PlannedAction, began: &FakeCluster) {
         self.note(format!("act {act:?}"));
         for violation in self.wrong(act) {
@@ -794,7 +794,7 @@ impl FakeCluster {
         }
     }
 
-    /// Empty nodes that are up: the first pod's makes the ring where the bucket belongs to nobody, the others join it.
+    /// Running empty nodes: the founder forms the ring if the bucket has no owner, the others join.
     fn tick_empty_nodes(&mut self) {
         let pods: Vec<String> = self.pods.keys().filter(|pod| self.is_up(pod)).cloned().collect();
         let founder = self.sets.keys().next().map(|set| format!("{set}-0"));
@@ -1214,7 +1214,7 @@ impl FakeCluster {
         let Some(disk) = self.pod_disk(pod) else {
             return true;
         };
-        // A claim that is to go goes with its pod's next restart.
+        // A terminating claim disappears with its pod's next restart.
         let goes = |disk: u64| {
             self.claims
                 .values()
@@ -1231,7 +1231,7 @@ impl FakeCluster {
         self.seats_on(disk) == 0 || (left * 2 > voters.len() && self.ring.shards.iter().all(is_kept))
     }
 
-    /// Whether a pod may end and leave the ring and every shard a majority: a claim that is to go goes with it.
+    /// Whether the ring and every shard keep a majority without this pod, and without its claim if that is terminating.
     pub(crate) fn can_end(&self, pod: &str) -> bool {
         let claim = self.claims.get(&names::claim(pod));
         !claim.is_some_and(|claim| claim.is_terminating) || self.can_lose(pod)
@@ -1248,7 +1248,7 @@ impl FakeCluster {
         self.sets.keys().cloned().collect()
     }
 
-    /// A person asks for another CA.
+    /// The user requests a CA rotation.
     pub(crate) fn ask_for_an_authority(&mut self) {
         self.is_authority_asked = true;
         self.note("another certificate authority is asked for".to_owned());
@@ -1294,7 +1294,7 @@ impl FakeCluster {
     }
 }
 
-/// How many of so many members vote.
+/// The number of voters for this many members.
 fn votes(members: usize) -> usize {
     [(9, 5), (3, 3), (1, 1)]
         .into_iter()

@@ -1,4 +1,4 @@
-//! Golden files. `UPDATE_EXPECT=1` writes them anew; read the difference before it is committed.
+//! Golden files. `UPDATE_EXPECT=1` regenerates them; read the difference before it is committed.
 
 use std::path::PathBuf;
 

@@ -30,7 +30,7 @@ struct Store {
     events: Vec<Value>,
     /// Makes uids, versions and times.
     count: u64,
-    /// Resources that nobody may list.
+    /// Resources whose list is forbidden.
     forbidden: BTreeSet<String>,
 }
 
@@ -342,7 +342,7 @@ impl Kubernetes {
         self.store.lock().unwrap().count
     }
 
-    /// The operator looks after a cluster so many times.
+    /// Reconciles a cluster the given number of times.
     pub(crate) async fn runs(&self, namespace: &str, name: &str, times: u32) {
         let path = format!("tracing.vivace.dev/v1alpha1/{namespace}/tracingclusters/{name}");
         for _ in 0..times {

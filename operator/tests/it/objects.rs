@@ -280,8 +280,8 @@ const BASE: &str = "# pods=3\napiVersion: tracing.vivace.dev/v1alpha1\nkind: Tra
 const WITH_SECRET: &str =
     "  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w', bearerTokenSecretRef: {name: a, key: b}}]}\n";
 
-/// Pods that were made before everybody mounted the Secret for receivers of metrics go on without it until there is another reason.
-/// So do those whose template named user and group.
+/// Pods from earlier operators (without the remote-write Secret's mount, or with user and group ids) are not restarted
+/// until there is another reason.
 #[test]
 fn nobody_is_restarted_for_what_is_not_needed() {
     goes_on(false);

@@ -1,4 +1,4 @@
-//! Objects of others under names that a cluster wants: they stay as they are, and it is said.
+//! Name conflicts: foreign objects are left unchanged and reported.
 
 use serde_json::{Value, json};
 

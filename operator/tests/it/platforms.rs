@@ -62,7 +62,7 @@ fn nodes_may_reach_the_ports_of_pods() {
     };
     let policy = egress(StorePods::Ports([9000].into()));
     assert_eq!(ports(&policy), [53, 80, 443, 5353, 9000].into());
-    // Where its Service cannot be seen, whatever is in its namespace.
+    // If the store's Service cannot be read, its whole namespace is allowed.
     let policy = egress(StorePods::Unseen {
         namespace: "store".to_owned(),
     });

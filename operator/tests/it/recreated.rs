@@ -71,7 +71,7 @@ async fn whoever_keeps_the_volumes_keeps_the_secrets() {
     kubernetes.put(CLUSTER, cluster(json!({})));
     kubernetes.runs("a", "shop", 8).await;
     let after = KEPT.map(|name| secret(&kubernetes, name).unwrap_or_else(|| panic!("{name}"))["data"].take());
-    // The memory says for which resource it is.
+    // The ledger records the uid of its resource.
     assert_eq!(before[..4], after[..4]);
     assert_eq!(remembered(&kubernetes, "a/trc-shop-read"), token);
     let writes = kubernetes.writes();
@@ -125,7 +125,7 @@ fn tenant(finalizers: Value) -> Value {
     })
 }
 
-/// One look of the loop over tenants.
+/// One reconciliation of the tenant controller.
 async fn look(kubernetes: &Kubernetes) {
     if let Some(tenant) = kubernetes.get(TENANT) {
         let tenant: TracingTenant = serde_json::from_value(tenant).unwrap();

@@ -1,8 +1,8 @@
 //! The plan against a world that does not wait for it.
 //!
-//! A run is a seed: two operators look and act in turn with Kubernetes, the nodes and faults; they are killed between
-//! any two writes, read stale state, and lose their connection to each other. At the end faults stop, and the world
-//! must come to rest as it is wanted, and then not be written to any more.
+//! One seed is one run: two operators reconcile in turn with Kubernetes, the nodes and faults; they are killed between
+//! any two writes, read stale state, and lose their connection to each other. After the faults stop, the cluster must
+//! converge to the spec and then get no more writes.
 //!
 //! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs more of them. [`Plant`] is a list of bugs; each
 //! must be found, or the invariant that it breaks is not watched.
@@ -42,7 +42,7 @@ enum Plant {
     AllIsWell,
 }
 
-/// Numbers that look random and are the same for the same seed.
+/// A seeded pseudo-random generator.
 struct Dice(u64);
 
 impl Dice {
@@ -97,12 +97,12 @@ impl Wish {
 /// One operator process, with its cached observation.
 #[derive(Default)]
 struct Operator {
-    /// An old look at the world, which it may still be working with.
+    /// A stale observation that the operator may still act on.
     cached: Option<(u64, Observed, FakeCluster)>,
 }
 
 struct Run {
-    /// The wish, validated; made anew when the wish changes.
+    /// The validated spec; rebuilt when the spec changes.
     cluster: Option<(Wish, Rc<Cluster>)>,
     world: FakeCluster,
     wish: Wish,
@@ -288,7 +288,7 @@ impl Run {
                 replicas = u32::try_from(here.count()).unwrap();
             }
             let bytes = seen.and_then(|set| set.template_bytes).unwrap_or(cluster.volume_bytes);
-            // Applied with the version that was read: a set that somebody else has changed meanwhile is left alone.
+            // Applied with the version that was read: a StatefulSet that was changed meanwhile is left alone.
             let actual = self.world.observe().sets.get(&set).cloned();
             if actual.as_ref() == seen {
                 is_written |= seen.is_none_or(|seen| seen.replicas != replicas);

@@ -70,7 +70,7 @@ impl Operator {
         }
     }
 
-    /// A run, some seconds after the last; says whether the status was written, and which events were emitted.
+    /// Reconciles some seconds after the last run; returns whether the status was written, and the events.
     async fn look(&mut self) -> (bool, Vec<String>) {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
@@ -452,7 +452,7 @@ async fn what_others_do_not_give_is_said_where_one_looks_for_it() {
     operator.look().await;
     assert_eq!(operator.condition("GrafanaReady").status, "False");
     assert!(!by_type(&operator.said().conditions).contains_key("ObjectsRefused"));
-    // Without a Grafana there is nothing to say of one.
+    // Without a Grafana the condition is absent.
     operator.observed.external_state.served = DiscoveredKinds::default();
     operator.has_grafana = false;
     operator.look().await;

@@ -40,7 +40,7 @@ fn the_log_may_take_its_part_of_the_volume_that_there_is() {
         (cluster.settings.wal.quota_bytes.0, hash)
     };
     let (small, large) = (of("10Gi", None), of("100Gi", None));
-    // Asked to grow, and not there yet or never: nobody restarts.
+    // No node restarts while the expansion is pending.
     assert_eq!(of("100Gi", Some(10 << 30)), small);
     assert_eq!(of("100Gi", Some(100 << 30)), large);
     assert!(small.0 < 10 << 30 && large.0 > 50 << 30);

@@ -130,7 +130,7 @@ impl Stage {
         let store = store.await.unwrap();
         let secrets = cluster.scratch.path().join("store");
         cluster.storage = Settings::of(&store).for_node(&secrets).unwrap();
-        // So that reads meet the store's faults, and failures end while somebody waits.
+        // Makes reads hit the store's faults, and lets failures end while a request waits.
         cluster.storage["read_cache"] = serde_json::json!("0B");
         cluster.storage["request_timeout"] = serde_json::json!("3s");
         cluster.storage["retry_budget"] = serde_json::json!("3s");
@@ -208,7 +208,7 @@ impl Stage {
         let verdict = self.cluster.read_once(&load, &name).await;
         let leaves_a_majority = faults.iter().all(|fault| fault.leaves_a_majority());
         let gap_max: Duration = faults.iter().map(|fault| fault.gap_max() + BUSY).sum();
-        // Where nobody was left to lead, writes may wait for all of it, and there is an election before the first answer.
+        // Without any leader, writes may wait for the whole fault and the following election.
         let write_gap_max = leaves_a_majority.then_some(gap_max);
         let read_gap_max = if leaves_a_majority { gap_max } else { 2 * gap_max };
         println!(

@@ -23,7 +23,7 @@ pub(super) const WITHIN: Duration = Duration::from_secs(12);
 /// One in this many acknowledged batches is resent to another node.
 const RESEND_EVERY: u64 = 7;
 
-/// Writers that go on until told, whatever becomes of the nodes.
+/// Writers that run until they are stopped, regardless of node failures.
 pub(super) struct Load {
     pub(super) ledger: Arc<Ledger>,
     endpoints: Arc<std::sync::Mutex<Vec<String>>>,

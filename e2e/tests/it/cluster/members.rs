@@ -26,7 +26,7 @@ pub(super) struct Member {
     admin: SocketAddr,
     folder: PathBuf,
     settings: Value,
-    /// Where it runs; `None`: beside us.
+    /// The node's network namespace; `None` is the test's own.
     namespace: Option<String>,
     running: Option<Node>,
 }

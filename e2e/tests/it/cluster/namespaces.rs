@@ -44,7 +44,7 @@ impl Namespaces {
         format!("10.213.{}.{}", self.net, number + 1)
     }
 
-    /// Where all of them meet: this machine's own address.
+    /// The host's address, which all namespaces reach.
     pub(super) fn gateway(&self) -> String {
         format!("10.213.{}.254", self.net)
     }
@@ -94,7 +94,7 @@ impl Namespaces {
         run(&[&["netns", "exec", &self.name(number), "iptables"], words].concat())
     }
 
-    /// Nothing goes from one to the other any more, in that direction alone.
+    /// Drops the traffic from one node to the other, in that direction only.
     pub(super) fn cut(&self, from: usize, to: usize) {
         assert!(run(&[
             "-n",

@@ -268,7 +268,7 @@ async fn clients_speak_tls(stage: &Stage, ip: &str, request: &ExportTraceService
     assert!(answer.text().await.unwrap().contains("\"spans\""));
 }
 
-/// A client that believes this authority alone, and reaches a pod by the name of its Service.
+/// A client that trusts only this CA, and reaches a pod by the name of its Service.
 fn believing(ca: &str, host: &str, ip: &str) -> reqwest::Client {
     let ca = reqwest::Certificate::from_pem_bundle(ca.as_bytes()).unwrap();
     let address = SocketAddr::new(ip.parse().unwrap(), 0);

@@ -1,4 +1,4 @@
-//! The Helm chart: its rendered objects, which values it refuses, and how a release comes and goes.
+//! The Helm chart: its rendered objects, which values it refuses, and installing, upgrading and uninstalling a release.
 
 use std::path::Path;
 use std::process::Command;
@@ -45,7 +45,7 @@ fn call(helm: &Path, stage: &Stage, words: &[&str]) {
 /// Without pods: where there are no images the operator runs as a process.
 const INSTALL: [&str; 6] = ["install", "vivace", ".", "--create-namespace", "--set", "replicas=0"];
 
-/// Installs the chart as the README says; says whether there is a Helm to do it with.
+/// Installs the chart as the README describes; false if Helm is not available.
 pub(super) async fn is_installed(stage: &Stage) -> bool {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,
@@ -59,7 +59,7 @@ pub(super) async fn is_installed(stage: &Stage) -> bool {
     true
 }
 
-/// The release is changed, goes and comes again; our kinds stay, and with them every cluster.
+/// Upgrades, uninstalls and reinstalls the release; the CRDs stay, and with them every cluster.
 pub(super) async fn goes_and_comes(stage: &Stage) {
     const DEFINITION: &str =
         "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/tracingclusters.tracing.vivace.dev";

@@ -126,7 +126,7 @@ pub(super) async fn every_way_is_taken(stage: &Stage) {
         found[0]["spec"]["datasource"]["url"],
         "http://main-query.default.svc:3200"
     );
-    // An immutable field is changed by making the object anew, under the same uid.
+    // An immutable field is changed by recreating the object, under the same uid.
     let selector = json!({"spec": {"grafana": {"operator": {"instanceSelector": {"matchLabels": {"team": "a"}}}}}});
     stage.kube.merge(&path, selector).await.unwrap();
     stage

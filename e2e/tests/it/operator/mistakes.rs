@@ -76,8 +76,8 @@ async fn a_missing_secret_is_said(stage: &Stage) {
     );
 }
 
-/// The Secret comes, with a wrong key at first; it is nobody's child and is watched. A node that has data already goes on
-/// without its bucket, so that only one that begins is stopped by it.
+/// The Secret is created, at first with a wrong key; it has no owner and is watched. A node with data keeps running
+/// without its bucket, so only a new node is stopped by the wrong key.
 async fn a_key_that_is_refused_is_said_and_mended(stage: &Stage) {
     let with_key = |key: &str| {
         let mut secret = secret();
@@ -116,8 +116,8 @@ async fn a_policy_that_denies_is_said_and_mended(stage: &Stage) {
         .unwrap();
 }
 
-/// A mistake that our rules miss: an object that the API server does not take, and everything goes on as it was. Then
-/// fields that contradict each other.
+/// A mistake that the CEL rules miss: the API server rejects an object, and the cluster keeps running. Then
+/// contradictory fields.
 async fn what_the_api_server_refuses_is_said(stage: &Stage) {
     let path = format!("{CLUSTERS}/main");
     let annotations = |value: Value| json!({"spec": {"exposure": {"service": {"annotations": value}}}});
@@ -134,7 +134,7 @@ async fn what_the_api_server_refuses_is_said(stage: &Stage) {
     fields_that_contradict_each_other_change_nothing(stage).await;
 }
 
-/// Kubernetes says it in events of the StatefulSet alone.
+/// Kubernetes reports this only in the StatefulSet's events.
 async fn a_pod_that_is_not_admitted_is_said(stage: &Stage) {
     let mut strange = minimal("strange", &stage.s3);
     strange["spec"]["serviceAccount"] = json!({"create": false, "name": "nobody"});
@@ -231,7 +231,7 @@ async fn two_clusters_under_one_prefix_are_refused(stage: &Stage) {
         "{message}"
     );
     told(stage, "second", "PrefixOwnedByOther").await;
-    // The cluster has created nothing, and goes without a trace even with its bucket.
+    // The cluster has created nothing, so its deletion completes even with DeleteAll.
     assert!(stage.pod("second-node-0").await.is_null());
     let everything = json!({"spec": {"deletionPolicy": "DeleteAll"}});
     stage

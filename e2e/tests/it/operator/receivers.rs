@@ -12,7 +12,7 @@ use vivace_e2e::kube::condition;
 
 use super::{CLUSTERS, LONG, Stage};
 
-/// Where a tenant may send, and where not. Both are this machine.
+/// An allowed and a forbidden host for a tenant's remote write; both are this machine.
 const ALLOWED: &str = "127.0.0.2";
 const FORBIDDEN: &str = "127.0.0.1";
 const TOKEN: &str = "shown-to-the-receiver";

@@ -9,7 +9,7 @@ use vivace_e2e::tools::Tool;
 use super::chart::template;
 use super::{LONG, Stage, minimal, secret};
 
-/// Where the operator lives, and where it looks.
+/// The operator's namespace, and the one that it watches.
 const TOOLS: &str = "team-tools";
 const TEAM: &str = "team";
 

@@ -73,7 +73,7 @@ impl Load {
         }
     }
 
-    /// Services that are made anew have other addresses.
+    /// Recreated Services have other addresses.
     pub(super) fn finds(&self, urls: [String; 2]) {
         *self.urls.lock().unwrap() = urls;
     }
@@ -139,7 +139,7 @@ impl Hands {
         !self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Notes an answer that came so long after the last acknowledgement; says whether it is one.
+    /// Records an answer and the time since the last acknowledgement; returns whether it is an acknowledgement.
     fn has_written(&self, waited: Duration, reply: Reply) -> bool {
         let mut met = self.met.lock().unwrap();
         met.write_gap = met.write_gap.max(waited);
@@ -214,7 +214,7 @@ async fn read(hands: Hands) {
     }
 }
 
-/// Reads every trace that was acknowledged; says how many.
+/// Reads back every acknowledged trace; returns their number.
 pub(super) async fn read_all(url: &str, ledger: &Ledger) -> usize {
     let tempo = Tempo::new(url, None).unwrap();
     let mut read = 0;

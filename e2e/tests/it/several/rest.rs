@@ -1,4 +1,4 @@
-//! A cluster that nobody wants anything of is not written to, however often the operator looks.
+//! A settled cluster is not written to, however often it is reconciled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use super::{LONG, Scene};
 
-/// How often the operator is made to look. Left alone it does so every five minutes.
+/// Number of forced reconciliations.
 const LOOKS: u32 = 4;
 /// Environment variable: seconds for which it is left alone after that.
 const IDLE_SECONDS: &str = "VIVACE_IDLE_SECONDS";
-/// A look begins with this request.
+/// A reconciliation begins with this request.
 const LOOK: &str = "GET tracingclusters";
 
 /// Requests that the API server has answered so far, as verb and resource.
@@ -72,7 +72,7 @@ async fn told(scene: &Scene<'_>) -> Vec<(String, String)> {
     ours.map(version).collect()
 }
 
-/// Makes the operator look, by a change that means nothing, and waits until it does.
+/// Triggers a reconciliation with an irrelevant change, and waits until it begins.
 async fn look(scene: &Scene<'_>, turn: u32) -> anyhow::Result<()> {
     let looks = async || requests(scene).await.get(LOOK).copied().unwrap_or_default();
     let before = looks().await;
@@ -89,7 +89,7 @@ async fn look(scene: &Scene<'_>, turn: u32) -> anyhow::Result<()> {
 async fn written(scene: &Scene<'_>, turn: &mut u32, idle: Duration) -> anyhow::Result<BTreeMap<String, u64>> {
     let cluster = scene.cluster().await;
     let (before, said) = (requests(scene).await, told(scene).await);
-    // A look begins when the one before it has ended.
+    // A reconciliation begins only after the previous one has ended.
     for _ in 0..=LOOKS {
         *turn += 1;
         look(scene, *turn).await?;

@@ -228,8 +228,8 @@ async fn an_image_that_does_not_exist_stops_at_the_first(scene: &Scene<'_>) {
     assert_eq!(still, before.len() - 1, "it did not stop at the first");
 }
 
-/// Kubernetes' own autoscaler says how many there are, through /scale. Without metrics it keeps to its bounds, which is enough
-/// to say it with.
+/// The HorizontalPodAutoscaler sets the node count through /scale. Without metrics it keeps to its bounds, which the
+/// test changes.
 async fn from_three_to_five_and_back(scene: &Scene<'_>, load: &Load) {
     let kube = &scene.kube;
     let autoscaler = |replicas: i32| {

@@ -55,7 +55,7 @@ async fn asked(code: StatusCode, body: String) -> Result<NodeStatus, AdminError>
 #[tokio::test]
 async fn a_status_is_read_and_nonsense_is_no_answer() {
     assert_eq!(asked(StatusCode::OK, status()).await.unwrap().version, "0.1.0");
-    // A node of another version may say more than we know.
+    // A node of another version may send unknown fields.
     let more = status().replacen('{', "{\"somethingNew\": [1, 2], ", 1);
     assert_eq!(asked(StatusCode::OK, more).await.unwrap().version, "0.1.0");
     for (code, body) in [
@@ -141,7 +141,7 @@ async fn a_refusal_says_why_and_silence_is_told_from_it() {
         }
         other => panic!("{other:?}"),
     }
-    // A port that nobody listens on.
+    // A closed port.
     let closed = TcpListener::bind("127.0.0.1:0")
         .await
         .unwrap()
@@ -256,7 +256,7 @@ async fn certificates_are_believed_both_ways_by_the_clusters_own_authority_only(
     let port = serve_tls(ours.sign(HOST), &ours).await;
     let me = || Some(ours.sign("main"));
     assert_eq!(over_tls(ours.trust(me()), port).await.unwrap().version, "0.1.0");
-    // Another authority, no certificate of ours, one that somebody else has signed.
+    // A foreign CA, no client certificate, and a client certificate from a foreign CA.
     for trust in [
         stranger.trust(me()),
         ours.trust(None),

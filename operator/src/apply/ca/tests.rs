@@ -114,7 +114,7 @@ fn an_authority_is_due_when_it_is_old_or_asked_for() {
     assert!(!is_due(&plain, 0) && !is_due(&plain, 79) && is_due(&plain, 81));
     let asked = cluster("tracing.vivace.dev/renew-ca: 'now'");
     assert!(is_due(&asked, 0));
-    // Once it was made for that word, the word asks for nothing more.
+    // An annotation value triggers only one rotation.
     let renewed = new_ca(&asked, None, at(1)).unwrap();
     assert!(!state(&asked, &renewed, &leaf, at(1)).is_ca_due);
     let again = cluster("tracing.vivace.dev/renew-ca: 'again'");
@@ -132,7 +132,7 @@ fn what_is_missing_or_ends_is_made() {
         ca: has_ca.then(|| ca.clone()),
         leaf: (!has_ca).then(|| leaf.clone()),
     };
-    // Another CA, which the leaf does not say yet, and whose certificates nobody shows.
+    // A new CA that is neither in the leaf's trust bundle nor issuing yet.
     let changed = secrets(&new_ca(&cluster, text(&ca, "ca.crt"), at(1)).unwrap(), &leaf);
     for (secrets, day, makes_ca, wanted) in [
         (&CertificateSecrets::default(), 0, true, LeafUpkeep::Renew),
@@ -156,7 +156,7 @@ fn at_every_step_of_a_change_everybody_believes_everybody() {
     let before = state(&cluster, &old_ca, &old_leaf, at(0));
     assert!(before.is_leaf_of_current && !before.has_previous);
 
-    // First all believe both; the certificate is still the old one's.
+    // First all nodes trust both CAs; the certificate is still the old CA's.
     let both_ca = new_ca(&cluster, text(&old_ca, "ca.crt"), at(85)).unwrap();
     let both_bundle = bundle(&both_ca);
     let between = state(&cluster, &both_ca, &old_leaf, at(85));

@@ -350,7 +350,7 @@ async fn leader_again(stage: &Stage) -> usize {
     leader(stage).await.0
 }
 
-/// Takes a member out that nobody hears of any more: refused while it answered a moment ago.
+/// Removes an unreachable member. The command is refused while the member has answered recently.
 async fn remove_lost(stage: &Stage, member: u64) {
     let deadline = Instant::now() + Duration::from_secs(SOON);
     loop {
