@@ -412,8 +412,6 @@ data:
         }
       ]
     }
-    
-
 ---
 # Source: vivace/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -488,26 +486,27 @@ spec:
           metadata:
             type: object
           spec:
-            description: What is wanted of one tracing store.
+            description: The desired state of one tracing store.
             properties:
               auth:
-                description: Whose a span is.
+                description: Multi-tenancy and access control.
                 properties:
                   access:
-                    description: 'Who may send and ask. Default: whoever reaches the
-                      ports. Change: live.'
+                    description: 'Access control for writes and queries. Default:
+                      open to every client. Change: live.'
                     properties:
                       grants:
-                        description: 'Tokens for others than tenants: gateways, people.
-                          Default: none. Change: live.'
+                        description: 'Grants for clients other than tenants, such
+                          as gateways and users. Default: none. Change: live.'
                         items:
-                          description: A token for somebody who is not a tenant, or
-                            what he can show instead.
+                          description: 'A grant for a client that is not a tenant:
+                            by a token, a JWT or a client certificate.'
                           properties:
                             certificate:
-                              description: 'For whoever shows a certificate for this
-                                name, and no token; then there is no Secret. It needs
-                                clientTls.clientCaRef. Default: none. Change: live.'
+                              description: 'Authenticates clients that present a certificate
+                                for this name and no token; no Secret is created.
+                                It needs clientTls.clientCaRef. Default: none. Change:
+                                live.'
                               properties:
                                 dns:
                                   description: 'A DNS name, gateway.example.com. Default:
@@ -525,8 +524,9 @@ spec:
                                   type: string
                               type: object
                             jwt:
-                              description: 'For whoever shows a JWT that says this;
-                                then there is no Secret. Default: none. Change: live.'
+                              description: 'Authenticates clients by a JWT with these
+                                claims; no Secret is created. Default: none. Change:
+                                live.'
                               properties:
                                 claims:
                                   additionalProperties:
@@ -538,7 +538,7 @@ spec:
                                   maxProperties: 8
                                   type: object
                                 issuer:
-                                  description: 'Who has signed it: a name in the cluster''s
+                                  description: 'The issuer: a name in the cluster''s
                                     auth.access.issuers, or kubernetes for ServiceAccounts,
                                     whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER.
                                     Required. Change: live.'
@@ -564,9 +564,9 @@ spec:
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
                             roles:
-                              description: 'What it opens. Required. Change: live.'
+                              description: 'Its permissions. Required. Change: live.'
                               items:
-                                description: What a token opens.
+                                description: A permission of a token.
                                 enum:
                                 - Write
                                 - Read
@@ -602,10 +602,11 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       issuers:
-                        description: 'Whose JWTs are taken, for grants and for the
-                          readers of TracingTenants. Default: none. Change: live.'
+                        description: 'Trusted issuers of JWTs, for grants and for
+                          the readers of TracingTenants. Default: none. Change: live.'
                         items:
-                          description: Somebody who signs JWTs, such as a single sign-on.
+                          description: An issuer of JWTs, such as a single sign-on
+                            provider.
                           properties:
                             audiences:
                               description: 'One of these has to be in the claim aud:
@@ -620,8 +621,8 @@ spec:
                             caConfigMapRef:
                               description: 'ConfigMap with the certificates of its
                                 CA. Default: the authorities in the image. Change:
-                                rolling restart; what is in the ConfigMap is taken
-                                up live.'
+                                rolling restart; the ConfigMap''s content is reloaded
+                                live.'
                               properties:
                                 key:
                                   default: ca.crt
@@ -647,14 +648,14 @@ spec:
                               pattern: ^https://[^ ]+$
                               type: string
                             jwksUrl:
-                              description: 'Where its keys are. Default: where its
-                                discovery document says. Change: live.'
+                              description: 'URL of its JSON Web Key Set. Default:
+                                from its discovery document. Change: live.'
                               maxLength: 512
                               pattern: ^https://[^ ]+$
                               type: string
                             name:
-                              description: 'What grants call it. Required. Change:
-                                live.'
+                              description: 'Name by which grants refer to the issuer.
+                                Required. Change: live.'
                               maxLength: 32
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -743,7 +744,7 @@ spec:
                     - Header
                     type: string
                   tenancy:
-                    description: Which tenants there may be.
+                    description: Admission of tenants.
                     properties:
                       adopt:
                         description: 'TracingTenants of other namespaces that are
@@ -760,8 +761,8 @@ spec:
                         x-kubernetes-list-type: set
                       maxTenants:
                         default: 1000
-                        description: 'Tenants that may come into being by sending.
-                          Default: 1000. Change: rolling restart.'
+                        description: 'Most tenants that are created implicitly by
+                          sending spans. Default: 1000. Change: rolling restart.'
                         format: int32
                         maximum: 10000
                         minimum: 0
@@ -867,18 +868,19 @@ spec:
                     type: integer
                   mode:
                     default: Disabled
-                    description: 'Who decides. Default: Disabled. Change: live.'
+                    description: 'The source of the node count. Default: Disabled.
+                      Change: live.'
                     enum:
                     - Disabled
                     - Operator
                     - External
                     type: string
                   scaleDown:
-                    description: How nodes are taken away.
+                    description: How nodes are removed.
                     properties:
                       cooldown:
                         default: 15m
-                        description: 'Time between two decisions to take away. Default:
+                        description: 'Time between two decisions to remove. Default:
                           15m. Change: live.'
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
@@ -890,8 +892,8 @@ spec:
                         type: boolean
                       maxStep:
                         default: 1
-                        description: 'Nodes that may be taken away in one decision.
-                          Default: 1. Change: live.'
+                        description: 'Nodes that may be removed in one decision. Default:
+                          1. Change: live.'
                         format: int32
                         maximum: 5
                         minimum: 1
@@ -932,41 +934,40 @@ spec:
                         type: string
                     type: object
                   targets:
-                    description: 'The load of one node that is aimed at; only with
-                      mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization
-                      65, memoryUtilization 75, diskUtilization 70, queryQueueDepth
-                      20; where targets is written, only what it names counts. Change:
-                      live.'
+                    description: 'Target load per node; only with mode Operator. Default:
+                      ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization
+                      75, diskUtilization 70, queryQueueDepth 20; where targets is
+                      written, only what it names counts. Change: live.'
                     properties:
                       cpuUtilization:
-                        description: 'Per cent of the CPU requested. Default: not
-                          looked at. Change: live.'
+                        description: 'Per cent of the CPU requested. Default: ignored.
+                          Change: live.'
                         format: int32
                         maximum: 100
                         minimum: 1
                         type: integer
                       diskUtilization:
-                        description: 'Per cent of the log''s quota. Default: not looked
-                          at. Change: live.'
+                        description: 'Per cent of the log''s quota. Default: ignored.
+                          Change: live.'
                         format: int32
                         maximum: 100
                         minimum: 1
                         type: integer
                       ingestBytesPerSecond:
                         description: 'OTLP bytes per second, decompressed. Default:
-                          not looked at. Change: live.'
+                          ignored. Change: live.'
                         maxLength: 14
                         pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                         type: string
                       memoryUtilization:
-                        description: 'Per cent of the memory limit. Default: not looked
-                          at. Change: live.'
+                        description: 'Per cent of the memory limit. Default: ignored.
+                          Change: live.'
                         format: int32
                         maximum: 100
                         minimum: 1
                         type: integer
                       queryQueueDepth:
-                        description: 'Queries that wait. Default: not looked at. Change:
+                        description: 'Queries that wait. Default: ignored. Change:
                           live.'
                         format: int32
                         maximum: 100000
@@ -994,8 +995,8 @@ spec:
                   clientCaRef:
                     description: 'ConfigMap with the authorities of clients'' certificates,
                       for auth.access.grants with certificate. Clients are asked for
-                      one, and nobody must have one. Default: none. Change: rolling
-                      restart; what is in the ConfigMap is taken up live.'
+                      one, but need not have one. Default: none. Change: rolling restart;
+                      the ConfigMap''s content is reloaded live.'
                     properties:
                       key:
                         default: ca.crt
@@ -1035,8 +1036,8 @@ spec:
                     type: object
                   mode:
                     default: Disabled
-                    description: 'Where the certificate comes from that nodes show
-                      to clients. Lifetimes are those of tls. Default: Disabled. Change:
+                    description: 'Source of the certificate that nodes present to
+                      clients. Lifetimes are those of tls. Default: Disabled. Change:
                       rolling restart.'
                     enum:
                     - Disabled
@@ -1056,7 +1057,7 @@ spec:
                     type: string
                   secretRef:
                     description: 'Secret with tls.crt, tls.key and ca.crt. Change:
-                      rolling restart; what is in the Secret is taken up live.'
+                      rolling restart; the Secret''s content is reloaded live.'
                     properties:
                       name:
                         description: Name of the object.
@@ -1099,7 +1100,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
                 default: Retain
-                description: 'What goes with the resource when it is deleted. Default:
+                description: 'Which data is deleted together with the resource. Default:
                   Retain. Change: live.'
                 enum:
                 - Retain
@@ -1185,8 +1186,8 @@ spec:
                         type: string
                       enabled:
                         default: false
-                        description: 'Whether there is one. Default: false. Change:
-                          live.'
+                        description: 'Whether the object is created. Default: false.
+                          Change: live.'
                         type: boolean
                       host:
                         description: 'Host name; the paths are those of the node''s
@@ -1209,17 +1210,17 @@ spec:
                       rule: '!has(self.enabled) || !self.enabled || (has(self.host)
                         && self.host != '''')'
                   networkPolicy:
-                    description: Who may reach the nodes, and whom they may reach.
+                    description: Ingress and egress rules of the nodes.
                     properties:
                       enabled:
                         default: true
-                        description: 'Whether there is one. Default: true. Change:
-                          live.'
+                        description: 'Whether the object is created. Default: true.
+                          Change: live.'
                         type: boolean
                       extraEgress:
-                        description: 'Whom the nodes may reach beside each other,
-                          DNS and the object store; of a store behind a Service of
-                          this Kubernetes the ports of its pods are allowed. Default:
+                        description: 'Egress rules in addition to those for other
+                          nodes, DNS and the object store; of a store behind a Service
+                          of this Kubernetes the ports of its pods are allowed. Default:
                           nobody. Change: live.'
                         items:
                           description: NetworkPolicyEgressRule describes a particular
@@ -1443,7 +1444,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       ingestFrom:
-                        description: 'Who may send spans. Default: everybody. Change:
+                        description: 'Peers that may send spans. Default: all. Change:
                           live.'
                         items:
                           description: NetworkPolicyPeer describes a peer to allow
@@ -1599,8 +1600,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       queryFrom:
-                        description: 'Who may query and read metrics. Default: everybody.
-                          Change: live.'
+                        description: 'Peers that may query and read metrics. Default:
+                          all. Change: live.'
                         items:
                           description: NetworkPolicyPeer describes a peer to allow
                             traffic to/from. Only certain combinations of fields are
@@ -1826,12 +1827,13 @@ spec:
                     type: object
                 type: object
               grafana:
-                description: Wiring into Grafana.
+                description: Grafana data sources and dashboards.
                 properties:
                   api:
                     description: 'By Grafana''s HTTP API. Default: none. Change: live.'
                     items:
-                      description: A Grafana that is told by its HTTP API.
+                      description: A Grafana that is provisioned through its HTTP
+                        API.
                       properties:
                         caConfigMapRef:
                           description: 'ConfigMap with the certificates of Grafana''s
@@ -1894,7 +1896,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   correlations:
-                    description: Data sources that spans lead to.
+                    description: Data sources that spans link to.
                     properties:
                       logsDatasourceUid:
                         description: 'Loki, for the logs of a span. Default: none.
@@ -1955,8 +1957,8 @@ spec:
                     properties:
                       editable:
                         default: false
-                        description: 'Whether it may be edited in Grafana; what is
-                          edited is put back. Default: false. Change: live.'
+                        description: 'Whether it may be edited in Grafana; edits are
+                          reverted. Default: false. Change: live.'
                         type: boolean
                       isDefault:
                         default: false
@@ -1994,8 +1996,7 @@ spec:
                       allowCrossNamespaceImport:
                         default: true
                         description: 'Whether Grafanas of other namespaces may take
-                          them. Default: true. Change: live, by making the object
-                          anew.'
+                          them. Default: true. Change: live, by recreating the object.'
                         type: boolean
                       enabled:
                         default: Auto
@@ -2008,8 +2009,7 @@ spec:
                         type: string
                       instanceSelector:
                         description: 'Which Grafanas take them. Default: the label
-                          dashboards: grafana. Change: live, by making the object
-                          anew.'
+                          dashboards: grafana. Change: live, by recreating the object.'
                         properties:
                           matchExpressions:
                             description: matchExpressions is a list of label selector
@@ -2083,8 +2083,8 @@ spec:
                         type: string
                       kind:
                         default: Secret
-                        description: 'What the sidecar looks for. Default: Secret.
-                          Change: live.'
+                        description: 'Kind of object that the sidecar collects. Default:
+                          Secret. Change: live.'
                         enum:
                         - ConfigMap
                         - Secret
@@ -2112,15 +2112,15 @@ spec:
                 type: object
               hibernated:
                 default: false
-                description: 'Stops every node and keeps volumes and bucket: nothing
-                  is taken in and nothing answered until it is false again, and then
-                  the nodes go on as they were. Default: false. Change: live.'
+                description: 'Stops every node and keeps volumes and bucket: no spans
+                  are accepted and no queries answered until it is false again. Default:
+                  false. Change: live.'
                 type: boolean
               image:
                 description: Where the node's image comes from.
                 properties:
                   digest:
-                    description: 'Digest; with it the tag is only for the eye. Default:
+                    description: 'Digest; with it the tag is informational. Default:
                       none. Change: rolling restart.'
                     maxLength: 71
                     pattern: ^sha256:[a-f0-9]{64}$
@@ -2167,8 +2167,8 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What one tenant may do, unless its TracingTenant says
-                  otherwise.
+                description: Default limits of a tenant; a TracingTenant overrides
+                  them.
                 properties:
                   ingestBurstBytes:
                     description: 'Bytes that may arrive at once above the rate, at
@@ -2180,8 +2180,8 @@ spec:
                   ingestBytesPerSecond:
                     description: 'Decompressed OTLP bytes per second that the cluster
                       takes from a tenant, each node an equal part; above it 429 with
-                      a time to come back. Default: 30M with auth.mode Header, else
-                      as much as the nodes can take. Change: live.'
+                      a retry delay. Default: 30M with auth.mode Header, else as much
+                      as the nodes can take. Change: live.'
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -2214,7 +2214,7 @@ spec:
                     type: integer
                 type: object
               observability:
-                description: How the store itself is watched.
+                description: Monitoring and logging of the store itself.
                 properties:
                   logFormat:
                     default: json
@@ -2226,8 +2226,8 @@ spec:
                     type: string
                   logLevel:
                     default: info
-                    description: 'Least level of the nodes'' log lines. Default: info.
-                      Change: rolling restart.'
+                    description: 'Minimum level of the nodes'' log lines. Default:
+                      info. Change: rolling restart.'
                     enum:
                     - error
                     - warn
@@ -2327,8 +2327,8 @@ spec:
                 type: object
               paused:
                 default: false
-                description: 'Stops everything that changes the cluster; status goes
-                  on. The annotation tracing.vivace.dev/paused: "true" does the same.
+                description: 'Pauses reconciliation; the status is still updated.
+                  The annotation tracing.vivace.dev/paused: "true" does the same.
                   Default: false. Change: live.'
                 type: boolean
               persistence:
@@ -2350,9 +2350,8 @@ spec:
                   autoReplaceAfter:
                     default: 30m
                     description: 'How long a node may be without its volume before
-                      the operator makes it a new one; 0s never. It does so only while
-                      everything the node held has another copy. Default: 30m. Change:
-                      live.'
+                      the operator replaces it; 0s never. It does so only while everything
+                      the node held has another copy. Default: 30m. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2388,7 +2387,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: '!has(self.size) || !quantity(self.size).isLessThan(quantity(''1Gi''))'
               podTemplate:
-                description: 'What is merged into every pod: affinity, tolerations,
+                description: 'Overlay for the pod template: affinity, tolerations,
                   priority, more containers and volumes.'
                 properties:
                   metadata:
@@ -2442,7 +2441,7 @@ spec:
                     type: object
                 type: object
               raft:
-                description: The group that agrees on membership.
+                description: The Raft group for cluster membership.
                 properties:
                   voters:
                     description: 'Nodes that vote; all others follow. Default: 3,
@@ -2579,8 +2578,8 @@ spec:
                 description: 'Number of nodes in all zones together. Default: by size
                   (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode
                   is Operator; with External it is what HPA or KEDA writes through
-                  the scale subresource. Change: live, one node at a time; nodes hand
-                  over their data before they go.'
+                  the scale subresource. Change: live, one node at a time; nodes are
+                  drained before they are removed.'
                 format: int32
                 maximum: 200
                 minimum: 1
@@ -2599,17 +2598,17 @@ spec:
                     additionalProperties:
                       description: Quantity is a fixed-point representation of a number.
                       x-kubernetes-int-or-string: true
-                    description: 'What a node may not exceed. Default: by size, memory
-                      only (demo 1Gi, else as requested). Change: rolling restart.'
+                    description: 'Resource limits. Default: by size, memory only (demo
+                      1Gi, else as requested). Change: rolling restart.'
                     maxProperties: 8
                     type: object
                   requests:
                     additionalProperties:
                       description: Quantity is a fixed-point representation of a number.
                       x-kubernetes-int-or-string: true
-                    description: 'What the scheduler sets aside. Default: by size
-                      (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large
-                      4 and 8Gi). Change: rolling restart.'
+                    description: 'Resource requests. Default: by size (demo 250m and
+                      512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4 and 8Gi).
+                      Change: rolling restart.'
                     maxProperties: 8
                     type: object
                 type: object
@@ -2618,8 +2617,8 @@ spec:
                 properties:
                   default:
                     default: 14d
-                    description: 'For tenants that say nothing. Default: 14d. Change:
-                      live.'
+                    description: 'Retention of tenants that set none. Default: 14d.
+                      Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2662,7 +2661,8 @@ spec:
                     type: number
                   maximum:
                     description: 'The most that a TracingTenant may ask for; a longer
-                      wish is cut to it and says so. Default: no bound. Change: live.'
+                      one is cut to it, which the tenant''s status reports. Default:
+                      no bound. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2742,9 +2742,9 @@ spec:
                 type: object
               size:
                 default: small
-                description: 'How big: fills in replicas, replication factor, resources
-                  and volumes that are not written out. Fields that are written out
-                  win. Default: small. Change: as for the fields it fills in.'
+                description: 'Size preset: the defaults of replicas, replication factor,
+                  resources and volumes. Explicit fields take precedence. Default:
+                  small. Change: as for the fields it fills in.'
                 enum:
                 - demo
                 - small
@@ -3039,7 +3039,7 @@ spec:
                     - container
                     type: object
                   credentials:
-                    description: How the nodes prove who they are. Required but for
+                    description: Credentials for the object store. Required but for
                       Filesystem.
                     properties:
                       azureClientId:
@@ -3059,8 +3059,8 @@ spec:
                         type: string
                       mode:
                         default: Static
-                        description: 'Kind of proof. Default: Static. Change: rolling
-                          restart.'
+                        description: 'Source of the credentials. Default: Static.
+                          Change: rolling restart.'
                         enum:
                         - Static
                         - WorkloadIdentity
@@ -3078,8 +3078,8 @@ spec:
                         description: 'Secret with the keys, with mode Static and only
                           then. S3: access_key_id, access_key_secret and session_token
                           where there is one. GCS: key.json. Azure: account_key. Change:
-                          rolling restart; other keys in the same Secret are taken
-                          up live with S3.'
+                          rolling restart; other keys in the same Secret are reloaded
+                          live with S3.'
                         properties:
                           name:
                             description: Name of the object.
@@ -3156,7 +3156,7 @@ spec:
                     - bucket
                     type: object
                   tls:
-                    description: Whom the nodes believe.
+                    description: TLS trust for the object store.
                     properties:
                       caConfigMapRef:
                         description: 'ConfigMap with the certificates of the store''s
@@ -3309,16 +3309,16 @@ spec:
                 properties:
                   caDuration:
                     default: 1825d
-                    description: 'How long the operator''s CA is good for; it is renewed
-                      after 80 % of it, and old and new are both believed meanwhile.
-                      Default: 1825d. Change: live, with the next CA.'
+                    description: 'Lifetime of the operator''s CA; it is rotated after
+                      80 % of it, and both CAs are trusted meanwhile. Default: 1825d.
+                      Change: live, with the next CA.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   duration:
                     default: 90d
-                    description: 'How long a node''s certificate is good for. Default:
-                      90d. Change: live, with the next certificate.'
+                    description: 'Lifetime of a node''s certificate. Default: 90d.
+                      Change: live, with the next certificate.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -3353,14 +3353,14 @@ spec:
                     type: string
                   renewBefore:
                     default: 30d
-                    description: 'How long before its end a certificate is renewed.
+                    description: 'How long before its expiry a certificate is renewed.
                       Default: 30d. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   secretRef:
                     description: 'Secret with tls.crt, tls.key and ca.crt. Change:
-                      rolling restart; what is in the Secret is taken up live.'
+                      rolling restart; the Secret''s content is reloaded live.'
                     properties:
                       name:
                         description: Name of the object.
@@ -3415,7 +3415,7 @@ spec:
                     ? 3600 : (has(self.caDuration) ? self.caDuration : ''1825d'').endsWith(''m'')
                     ? 60 : 1))'
               topology:
-                description: Zones and how nodes are kept apart.
+                description: Zones and anti-affinity.
                 properties:
                   hostAntiAffinity:
                     default: Preferred
@@ -3478,24 +3478,24 @@ spec:
                     type: object
                   minReadySeconds:
                     default: 60
-                    description: 'Seconds a replaced node must be well before the
-                      next one goes. Default: 60. Change: live.'
+                    description: 'Seconds a replaced node must be healthy before the
+                      next one is replaced. Default: 60. Change: live.'
                     format: int32
                     maximum: 3600
                     minimum: 0
                     type: integer
                   partition:
                     default: 0
-                    description: 'Nodes that stay as they are, to try something on
-                      the others first. Default: 0. Change: live.'
+                    description: 'Number of nodes that are not updated, for a canary
+                      rollout on the others. Default: 0. Change: live.'
                     format: int32
                     maximum: 200
                     minimum: 0
                     type: integer
                   progressDeadline:
                     default: 30m
-                    description: 'How long one node may take before the rollout stops
-                      and waits for a person. Default: 30m. Change: live.'
+                    description: 'How long one node may take before the rollout is
+                      reported as stalled. Default: 30m. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -3663,14 +3663,14 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What the operator knows about a cluster.
+            description: The observed state of a cluster.
             properties:
               autoscaling:
-                description: What was decided about the number of nodes.
+                description: State of the autoscaler.
                 properties:
                   desiredReplicas:
-                    description: 'Nodes wanted; with mode Operator this is the wish.
-                      Default: 0.'
+                    description: 'Desired node count; in mode Operator this replaces
+                      spec.replicas. Default: 0.'
                     format: int32
                     type: integer
                   lastScaleTime:
@@ -3678,31 +3678,30 @@ spec:
                     format: date-time
                     type: string
                   lastScaleUpTime:
-                    description: When it last went up, which holds back going down.
+                    description: Time of the last scale-up, which delays a scale-down.
                     format: date-time
                     type: string
                   reason:
-                    description: Why.
+                    description: Reason for the current count.
                     maxLength: 1024
                     type: string
                   recommendations:
                     description: Recommendations inside the longer of the two stabilisation
                       windows, newest last, thinned out.
                     items:
-                      description: How many nodes the load asked for in one slice
-                        of time.
+                      description: The recommended node count in one period.
                       properties:
                         at:
-                          description: When the slice began.
+                          description: Start of the period.
                           format: date-time
                           type: string
                         high:
-                          description: 'The most that was asked for in it. Default:
+                          description: 'Highest recommendation in the period. Default:
                             0.'
                           format: int32
                           type: integer
                         low:
-                          description: 'The least that was asked for in it. Default:
+                          description: 'Lowest recommendation in the period. Default:
                             0.'
                           format: int32
                           type: integer
@@ -3711,7 +3710,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   signals:
-                    description: What was looked at.
+                    description: The load signals behind it.
                     items:
                       description: One signal.
                       properties:
@@ -3724,7 +3723,7 @@ spec:
                           maxLength: 1024
                           type: string
                         target:
-                          description: 'What is aimed at. Default: 0.'
+                          description: 'Its target per node. Default: 0.'
                           format: int64
                           type: integer
                       required:
@@ -3741,9 +3740,9 @@ spec:
                   time without being asked for. Default: false.'
                 type: boolean
               certificates:
-                description: Certificates and their ends.
+                description: Certificates and their expiry.
                 items:
-                  description: A certificate and its end.
+                  description: A certificate and its expiry.
                   properties:
                     name:
                       description: 'What it is for: ca and peer between nodes, client-ca
@@ -3751,7 +3750,7 @@ spec:
                       maxLength: 1024
                       type: string
                     notAfter:
-                      description: Its end.
+                      description: Its expiry.
                       format: date-time
                       type: string
                   required:
@@ -3768,7 +3767,7 @@ spec:
                 maxLength: 1024
                 type: string
               conditions:
-                description: The state of things, one by one.
+                description: Conditions of the cluster.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -3853,7 +3852,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               effective:
-                description: What holds after size and defaults.
+                description: Effective values, after the size preset and defaults.
                 properties:
                   image:
                     description: Image of the nodes.
@@ -3979,8 +3978,8 @@ spec:
                 format: int32
                 type: integer
               groups:
-                description: How many pods each zone shall have; changes only under
-                  an operation.
+                description: Desired pod count of each zone; changes only under an
+                  operation.
                 items:
                   description: One zone, or the one pool where no zones are written.
                   properties:
@@ -3990,7 +3989,7 @@ spec:
                       maxLength: 1024
                       type: string
                     pods:
-                      description: 'Pods it shall have. Default: 0.'
+                      description: 'Desired pod count. Default: 0.'
                       format: int32
                       type: integer
                   required:
@@ -4041,7 +4040,7 @@ spec:
                       format: int32
                       type: integer
                     state:
-                      description: 'Where it stands. Default: Unreachable.'
+                      description: 'Its lifecycle state. Default: Unreachable.'
                       enum:
                       - Joining
                       - Active
@@ -4075,11 +4074,12 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: 'The lock: what is going on that disturbs nodes.'
+                description: The running disruptive operation; only one runs at a
+                  time.
                 properties:
                   attempts:
-                    description: 'How often something was done in it; every act counts
-                      before it happens. Default: 0.'
+                    description: 'Number of actions in this operation; each is counted
+                      before it runs. Default: 0.'
                     format: int32
                     type: integer
                   kind:
@@ -4101,7 +4101,7 @@ spec:
                     format: date-time
                     type: string
                   step:
-                    description: What is done next.
+                    description: The current step.
                     maxLength: 1024
                     type: string
                   stepStartedAt:
@@ -4118,13 +4118,12 @@ spec:
                     maxLength: 1024
                     type: string
                   targetUID:
-                    description: Uid of the pod that is to go, so that its successor
-                      is not taken for it.
+                    description: Uid of the pod or claim to be replaced, so that its
+                      successor is not mistaken for it.
                     maxLength: 1024
                     type: string
                   trouble:
-                    description: Why the last of these came to nothing, while that
-                      is so.
+                    description: Error of the last action, if it failed.
                     maxLength: 1024
                     type: string
                 type: object
@@ -4133,14 +4132,15 @@ spec:
                 maxLength: 1024
                 type: string
               phase:
-                description: In one word, for people.
+                description: The state in one word, for display; tools should read
+                  the conditions.
                 maxLength: 1024
                 type: string
               raft:
-                description: The group that agrees on membership.
+                description: The Raft group for cluster membership.
                 properties:
                   commitIndex:
-                    description: Last index agreed on.
+                    description: Raft commit index.
                     format: int64
                     type: integer
                   leader:
@@ -4148,7 +4148,7 @@ spec:
                     maxLength: 1024
                     type: string
                   learners:
-                    description: 'Number of members that follow. Default: 0.'
+                    description: 'Number of members without a vote. Default: 0.'
                     format: int32
                     type: integer
                   term:
@@ -4156,8 +4156,8 @@ spec:
                     format: int64
                     type: integer
                   unseenSince:
-                    description: 'Since when no leader has been seen, while that is
-                      so: this, the ring and the members are as they were then.'
+                    description: Since when no leader has answered; meanwhile raft,
+                      ring and members show the last known state.
                     format: date-time
                     type: string
                   voters:
@@ -4173,7 +4173,7 @@ spec:
                 format: int32
                 type: integer
               replicas:
-                description: 'Pods there are. Default: 0.'
+                description: 'Existing pods. Default: 0.'
                 format: int32
                 type: integer
               restartedAt:
@@ -4218,9 +4218,9 @@ spec:
                     format: int32
                     type: integer
                   worst:
-                    description: The worst off, at most ten.
+                    description: The least healthy shards, at most ten.
                     items:
-                      description: One shard that is not well.
+                      description: An unhealthy shard.
                       properties:
                         id:
                           description: 'Number of the shard. Default: 0.'
@@ -4296,7 +4296,7 @@ spec:
                 maxLength: 1024
                 type: string
               shards:
-                description: Shards when it was made.
+                description: Shard count at creation.
                 format: int32
                 type: integer
               spanMetrics:
@@ -4308,7 +4308,8 @@ spec:
                     format: int64
                     type: integer
                   lastWritten:
-                    description: When a receiver last took any, to ten minutes.
+                    description: Time of the last successful remote write, to ten
+                      minutes.
                     format: date-time
                     type: string
                   overflowed:
@@ -4321,7 +4322,7 @@ spec:
                 description: The bucket.
                 properties:
                   lastProbe:
-                    description: When a node last looked.
+                    description: When a node last checked the bucket.
                     format: date-time
                     type: string
                   usedBytes:
@@ -4337,15 +4338,15 @@ spec:
                 description: TracingTenants of this cluster.
                 properties:
                   rejected:
-                    description: 'Those that were refused. Default: 0.'
+                    description: 'Rejected tenants. Default: 0.'
                     format: int32
                     type: integer
                   synced:
-                    description: 'Those in effect on every node. Default: 0.'
+                    description: 'Tenants in effect on every node. Default: 0.'
                     format: int32
                     type: integer
                   total:
-                    description: 'All of them. Default: 0.'
+                    description: 'Number of TracingTenants. Default: 0.'
                     format: int32
                     type: integer
                 type: object
@@ -4431,16 +4432,17 @@ spec:
           metadata:
             type: object
           spec:
-            description: What one tenant may do and how long its spans are kept.
+            description: The limits, access and retention of one tenant.
             properties:
               access:
-                description: Who gets in beside the tokens in its Secrets.
+                description: Identities that have access besides the tokens in the
+                  tenant's Secrets.
                 properties:
                   readers:
-                    description: 'People who may see its spans, by what the JWT of
-                      their single sign-on says. Default: none. Change: live.'
+                    description: 'Users who may query its spans, matched by the claims
+                      of their single sign-on JWT. Default: none. Change: live.'
                     items:
-                      description: What a JWT has to say.
+                      description: The claims that a JWT must have.
                       properties:
                         claims:
                           additionalProperties:
@@ -4452,10 +4454,10 @@ spec:
                           maxProperties: 8
                           type: object
                         issuer:
-                          description: 'Who has signed it: a name in the cluster''s
-                            auth.access.issuers, or kubernetes for ServiceAccounts,
-                            whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER.
-                            Required. Change: live.'
+                          description: 'The issuer: a name in the cluster''s auth.access.issuers,
+                            or kubernetes for ServiceAccounts, whose tokens need the
+                            audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required.
+                            Change: live.'
                           maxLength: 32
                           minLength: 1
                           type: string
@@ -4474,7 +4476,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   serviceAccounts:
                     description: 'ServiceAccounts of its own namespace whose pods
-                      may send spans, * for all. They show a projected token with
+                      may send spans, * for all. They present a projected token with
                       the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default:
                       none. Change: live.'
                     items:
@@ -4506,15 +4508,15 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: 'What goes with the resource when it is deleted. Default:
-                  Retain. Change: live.'
+                description: 'Whether the tenant''s spans are deleted together with
+                  the resource. Default: Retain. Change: live.'
                 enum:
                 - Retain
                 - Delete
                 type: string
               displayName:
-                description: 'Name for people, in Grafana. Default: the tenant id.
-                  Change: live.'
+                description: 'Display name in Grafana. Default: the tenant id. Change:
+                  live.'
                 maxLength: 128
                 minLength: 1
                 type: string
@@ -4522,7 +4524,7 @@ spec:
                 description: Its data source.
                 properties:
                   correlations:
-                    description: 'Data sources that this tenant''s spans lead to.
+                    description: 'Data sources that this tenant''s spans link to.
                       Default: the cluster''s, field by field. Change: live.'
                     properties:
                       logsDatasourceUid:
@@ -4552,8 +4554,8 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: 'Whether there is one, where the cluster makes one
-                      per tenant. Default: true. Change: live.'
+                    description: 'Whether the data source is created, if the cluster
+                      has one per tenant. Default: true. Change: live.'
                     type: boolean
                   name:
                     description: 'Its name in Grafana. Default: the cluster''s data
@@ -4563,8 +4565,7 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What this tenant may do; what is not written follows
-                  the cluster.
+                description: This tenant's limits; unset fields default to the cluster's.
                 properties:
                   ingestBurstBytes:
                     description: 'Bytes that may arrive at once above the rate, at
@@ -4921,14 +4922,15 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What the operator says about a tenant.
+            description: The observed state of a tenant.
             properties:
               acceptedAt:
                 description: When it was accepted first.
                 format: date-time
                 type: string
               appliedOn:
-                description: 'Nodes that have it, of how many: "6/6".'
+                description: 'Nodes that have the tenant''s settings, out of all nodes:
+                  "6/6".'
                 maxLength: 1024
                 type: string
               conditions:
@@ -4992,7 +4994,8 @@ spec:
                 maxLength: 1024
                 type: string
               effective:
-                description: What holds after the cluster's defaults and bounds.
+                description: The effective limits, after the cluster's defaults and
+                  bounds.
                 properties:
                   ingestBurstBytes:
                     description: Bytes at once above the rate, at each node.
@@ -5082,7 +5085,8 @@ spec:
                     format: int64
                     type: integer
                   lastWritten:
-                    description: When a receiver last took any, to ten minutes.
+                    description: Time of the last successful remote write, to ten
+                      minutes.
                     format: date-time
                     type: string
                   overflowed:
@@ -5096,7 +5100,7 @@ spec:
                 maxLength: 1024
                 type: string
               usage:
-                description: What the tenant uses.
+                description: The tenant's usage.
                 properties:
                   ingestBytesPerSecond:
                     description: OTLP bytes per second, all nodes together.
@@ -5123,7 +5127,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: vivace/templates/rbac.yaml
 # What has no namespace, to read only.
@@ -5276,7 +5279,6 @@ rules:
   - apiGroups: [tracing.vivace.dev]
     resources: [tracingclusters, tracingclusters/scale]
     verbs: [create, update, patch, delete, deletecollection]
-
 ---
 # Source: vivace/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,8 +1,8 @@
 //! `TracingCluster`: one tracing store, one bucket prefix, one ring.
 //!
-//! Owns [`TracingClusterSpec`]; its sections live in the files beside it. Rules that concern two sections stand here, those
-//! of one section with the section. Nothing in spec or status names a StatefulSet: how pods are kept is the operator's
-//! business and may change.
+//! Owns [`TracingClusterSpec`]; its sections live in the files beside it. Rules that concern two sections stand here,
+//! those of one section with the section. Nothing in spec or status names a StatefulSet: how pods are managed is
+//! internal to the operator and may change.
 
 pub mod access;
 pub mod autoscaling;
@@ -44,16 +44,16 @@ use upgrade::Upgrade;
 /// What happens to a cluster's data when the resource is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum DeletionPolicy {
-    /// Volumes and bucket stay; a new resource of the same name and prefix takes them up again.
+    /// Volumes and bucket are kept; a new resource with the same name and prefix adopts them.
     #[default]
     Retain,
-    /// Volumes go, the bucket stays.
+    /// Volumes are deleted; the bucket is kept.
     DeletePVCs,
-    /// Volumes and everything under the bucket prefix go.
+    /// Volumes and everything under the bucket prefix are deleted.
     DeleteAll,
 }
 
-/// What is wanted of one tracing store.
+/// The desired state of one tracing store.
 #[expect(clippy::duplicated_attributes, reason = "columns of one type resemble each other")]
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
@@ -127,14 +127,14 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub image: Image,
 
-    /// How big: fills in replicas, replication factor, resources and volumes that are not written out. Fields that are
-    /// written out win. Change: as for the fields it fills in.
+    /// Size preset: the defaults of replicas, replication factor, resources and volumes. Explicit fields take
+    /// precedence. Change: as for the fields it fills in.
     #[serde(default)]
     pub size: ClusterSize,
 
-    /// Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where
-    /// autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource. Change:
-    /// live, one node at a time; nodes hand over their data before they go.
+    /// Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out
+    /// where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource.
+    /// Change: live, one node at a time; nodes are drained before they are removed.
     #[serde(default)]
     #[schemars(range(min = 1, max = 200))]
     pub replicas: Option<i32>,
@@ -145,11 +145,11 @@ pub struct TracingClusterSpec {
     #[schemars(range(min = 1, max = 5))]
     pub replication_factor: Option<i32>,
 
-    /// Zones and how nodes are kept apart.
+    /// Zones and anti-affinity.
     #[serde(default)]
     pub topology: Topology,
 
-    /// The group that agrees on membership.
+    /// The Raft group for cluster membership.
     #[serde(default)]
     pub raft: Raft,
 
@@ -164,7 +164,7 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub retention: Retention,
 
-    /// What one tenant may do, unless its TracingTenant says otherwise.
+    /// Default limits of a tenant; a TracingTenant overrides them.
     #[serde(default)]
     pub limits: Limits,
 
@@ -192,11 +192,11 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub client_tls: ClientTls,
 
-    /// Whose a span is.
+    /// Multi-tenancy and access control.
     #[serde(default)]
     pub auth: Auth,
 
-    /// Wiring into Grafana.
+    /// Grafana data sources and dashboards.
     #[serde(default)]
     pub grafana: Grafana,
 
@@ -208,7 +208,7 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub rollouts: Rollouts,
 
-    /// How the store itself is watched.
+    /// Monitoring and logging of the store itself.
     #[serde(default)]
     pub observability: Observability,
 
@@ -216,7 +216,7 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub exposure: Exposure,
 
-    /// What is merged into every pod: affinity, tolerations, priority, more containers and volumes.
+    /// Overlay for the pod template: affinity, tolerations, priority, more containers and volumes.
     #[serde(default)]
     pub pod_template: PodTemplate,
 
@@ -234,17 +234,17 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub upgrade: Upgrade,
 
-    /// Stops everything that changes the cluster; status goes on. The annotation tracing.vivace.dev/paused: "true" does the
+    /// Pauses reconciliation; the status is still updated. The annotation tracing.vivace.dev/paused: "true" does the
     /// same. Change: live.
     #[serde(default)]
     pub paused: bool,
 
-    /// Stops every node and keeps volumes and bucket: nothing is taken in and nothing answered until it is false again, and then
-    /// the nodes go on as they were. Change: live.
+    /// Stops every node and keeps volumes and bucket: no spans are accepted and no queries answered until it is false
+    /// again. Change: live.
     #[serde(default)]
     pub hibernated: bool,
 
-    /// What goes with the resource when it is deleted. Change: live.
+    /// Which data is deleted together with the resource. Change: live.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }

@@ -1,4 +1,4 @@
-//! From types to the definitions that a cluster is given.
+//! Generates the CustomResourceDefinitions from the types.
 //!
 //! Owns [`definitions`] and [`crd_yaml`]. The derived schema is corrected here, in one walk over the schema: a null
 //! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest stays one in
@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use crate::rule::{INVALID, rule, rules};
 use crate::{TracingCluster, TracingTenant};
 
-/// Bounds where a type names none: text that people write, lists and maps that people write.
+/// Default bounds of strings, lists and maps whose types declare none.
 const TEXT_MAX: u64 = 1_024;
 const LIST_MAX: u64 = 64;
 const MAP_MAX: u64 = 64;
@@ -54,7 +54,7 @@ pub fn crd_yaml() -> Vec<(String, String)> {
         .collect()
 }
 
-/// The derived definition with its schema put right and a rule about the name.
+/// The derived definition with a corrected schema and a rule for the name.
 fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> CustomResourceDefinition {
     definition.metadata.labels = Some(
         [
@@ -100,7 +100,7 @@ fn put_right(schema: &mut Value) {
     }
 }
 
-/// A status says what is known; nothing in it comes from a schema.
+/// Status fields have no schema defaults.
 fn without_defaults(schema: &mut Value) {
     match schema {
         Value::Object(schema) => {
@@ -112,7 +112,7 @@ fn without_defaults(schema: &mut Value) {
     }
 }
 
-/// Whether a default says something and says it shortly.
+/// Whether a default is short and informative enough for the description.
 fn is_plain(default: &Value) -> bool {
     match default {
         Value::Null | Value::Object(_) => false,
@@ -121,7 +121,7 @@ fn is_plain(default: &Value) -> bool {
     }
 }
 
-/// One paragraph, with the default before what a change does.
+/// The description as one paragraph, with the default before the effect of a change.
 fn describe(schema: &mut Map<String, Value>) {
     let Some(text) = schema.get("description").and_then(Value::as_str) else {
         return;
@@ -148,7 +148,7 @@ fn describe(schema: &mut Map<String, Value>) {
     schema.insert("description".to_owned(), Value::String(text));
 }
 
-/// What tells the items of a list apart has to be there.
+/// Marks the keys of a map list as required.
 fn require_keys(schema: &mut Map<String, Value>) {
     if let Some(keys) = schema.get("x-kubernetes-list-map-keys").cloned()
         && let Some(items) = schema.get_mut("items").and_then(Value::as_object_mut)
@@ -164,7 +164,7 @@ fn require_keys(schema: &mut Map<String, Value>) {
     }
 }
 
-/// A bound on everything that can be long.
+/// Adds a maximum length or size wherever one is missing.
 fn bound(schema: &mut Map<String, Value>) {
     let (keyword, most) = match schema.get("type").and_then(Value::as_str) {
         Some("array") => ("maxItems", LIST_MAX),

@@ -11,7 +11,7 @@ use serde_json::Value;
 pub(crate) const INVALID: Reason = Reason::FieldValueInvalid;
 /// A value is well formed, but not allowed here.
 pub(crate) const FORBIDDEN: Reason = Reason::FieldValueForbidden;
-/// Something is missing.
+/// A required field is missing.
 pub(crate) const REQUIRED: Reason = Reason::FieldValueRequired;
 
 /// One rule. `field` is the path of the field below the place where the rule stands (`.replicas`).
@@ -36,8 +36,8 @@ pub(crate) fn value(root: &str, path: &str, default: &str) -> String {
     format!("({} ? {at} : {default})", present.join(" && "))
 }
 
-/// A value that keeps what it was at creation; `absent` is a CEL value that stands for "not set". Stands high enough that
-/// the section around the field may come and go.
+/// A rule that makes a field immutable; `absent` is the CEL value for "not set". The rule is placed above the field's
+/// section, so that it also applies when the section is added or removed.
 pub(crate) fn immutable(path: &str, absent: &str, message: &str) -> Rule {
     let (new, old) = (value("self", path, absent), value("oldSelf", path, absent));
     rule(FORBIDDEN, &format!(".{path}"), message, format!("{new} == {old}"))

@@ -1,7 +1,8 @@
 //! `TracingTenant`: one tenant's limits, access and retention.
 //!
-//! An application team's object, in its own namespace where the cluster allows that, so that teams need no right to write
-//! the cluster's. Two objects for one tenant: the older one holds, the other says so in its conditions.
+//! An application team's object, in its own namespace where the cluster allows that, so that teams need no right to
+//! write the cluster's. Two objects for one tenant: the older one wins, and the other reports the conflict in its
+//! conditions.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -22,10 +23,10 @@ use crate::section::section;
 /// What happens to a tenant's spans when the resource is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TenantDeletionPolicy {
-    /// They stay as long as the cluster's default says.
+    /// The spans expire by the cluster's default retention.
     #[default]
     Retain,
-    /// They are forgotten; the resource goes when nothing is left in the bucket.
+    /// The spans are deleted; the resource remains until none are left in the bucket.
     Delete,
 }
 
@@ -42,7 +43,7 @@ pub struct ClusterReference {
     pub namespace: Option<String>,
 }
 
-/// What one tenant may do and how long its spans are kept.
+/// The limits, access and retention of one tenant.
 #[expect(clippy::duplicated_attributes, reason = "columns of one type resemble each other")]
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
@@ -82,14 +83,14 @@ pub struct TracingTenantSpec {
     #[serde(default)]
     #[schemars(length(min = 1, max = 64), regex(pattern = "^[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}$"))]
     pub tenant_id: Option<String>,
-    /// Name for people, in Grafana. Default: the tenant id. Change: live.
+    /// Display name in Grafana. Default: the tenant id. Change: live.
     #[serde(default)]
     #[schemars(length(min = 1, max = 128))]
     pub display_name: Option<String>,
     /// How long spans are kept.
     #[serde(default)]
     pub retention: TenantRetention,
-    /// What this tenant may do; what is not written follows the cluster.
+    /// This tenant's limits; unset fields default to the cluster's.
     #[serde(default)]
     pub limits: TenantLimits,
     /// Metrics from its spans.
@@ -98,13 +99,13 @@ pub struct TracingTenantSpec {
     /// Applications whose rollouts are judged by their traces.
     #[serde(default)]
     pub rollouts: TenantRollouts,
-    /// Who gets in beside the tokens in its Secrets.
+    /// Identities that have access besides the tokens in the tenant's Secrets.
     #[serde(default)]
     pub access: TenantAccess,
     /// Its data source.
     #[serde(default)]
     pub grafana: TenantGrafana,
-    /// What goes with the resource when it is deleted. Change: live.
+    /// Whether the tenant's spans are deleted together with the resource. Change: live.
     #[serde(default)]
     pub deletion_policy: TenantDeletionPolicy,
 }
@@ -132,7 +133,7 @@ section! {
 }
 
 section! {
-    /// What this tenant may do, on each node where nothing else is said.
+    /// This tenant's limits, per node unless stated otherwise.
     pub struct TenantLimits {
         /// Decompressed OTLP bytes per second, of which each node takes an equal part. Default: the cluster's. Change: live.
         ingest_bytes_per_second: Option<Size> = None,
@@ -152,10 +153,10 @@ section! {
 }
 
 section! {
-    /// Who gets in beside the tokens in the tenant's Secrets, where the cluster's auth.access asks for any.
+    /// Identities that have access besides the tokens in the tenant's Secrets, if the cluster has auth.access.
     pub struct TenantAccess {
-        /// ServiceAccounts of its own namespace whose pods may send spans, * for all. They show a projected token with the audience
-        /// tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live.
+        /// ServiceAccounts of its own namespace whose pods may send spans, * for all. They present a projected token
+        /// with the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live.
         #[schemars(
             length(max = 16),
             inner(length(min = 1, max = 253), regex(pattern = "^([*]|[a-z0-9]([-a-z0-9.]*[a-z0-9])?)$")),
@@ -163,7 +164,8 @@ section! {
         )]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         service_accounts: Vec<String> = Vec::new(),
-        /// People who may see its spans, by what the JWT of their single sign-on says. Default: none. Change: live.
+        /// Users who may query its spans, matched by the claims of their single sign-on JWT. Default: none. Change:
+        /// live.
         #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         readers: Vec<JwtProof> = Vec::new(),
@@ -173,17 +175,17 @@ section! {
 section! {
     /// The tenant's data source.
     pub struct TenantGrafana {
-        /// Whether there is one, where the cluster makes one per tenant. Change: live.
+        /// Whether the data source is created, if the cluster has one per tenant. Change: live.
         enabled: bool = true,
         /// Its name in Grafana. Default: the cluster's data source and the display name. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
-        /// Data sources that this tenant's spans lead to. Default: the cluster's, field by field. Change: live.
+        /// Data sources that this tenant's spans link to. Default: the cluster's, field by field. Change: live.
         correlations: Correlations = Correlations::default(),
     }
 }
 
-/// What the operator says about a tenant.
+/// The observed state of a tenant.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TracingTenantStatus {
@@ -199,13 +201,13 @@ pub struct TracingTenantStatus {
     /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, Ready.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// What holds after the cluster's defaults and bounds.
+    /// The effective limits, after the cluster's defaults and bounds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effective: Option<TenantEffective>,
-    /// Nodes that have it, of how many: "6/6".
+    /// Nodes that have the tenant's settings, out of all nodes: "6/6".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied_on: Option<String>,
-    /// What the tenant uses.
+    /// The tenant's usage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<TenantUsage>,
     /// Metrics from its spans, while they are made.
@@ -220,7 +222,7 @@ pub struct TracingTenantStatus {
     pub datasource_uid: Option<String>,
 }
 
-/// What holds for a tenant after the cluster's defaults and bounds.
+/// The effective limits of a tenant, after the cluster's defaults and bounds.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TenantEffective {
@@ -240,7 +242,7 @@ pub struct TenantEffective {
     pub query_concurrency: i64,
 }
 
-/// What a tenant uses.
+/// A tenant's usage.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TenantUsage {

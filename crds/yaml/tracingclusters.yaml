@@ -65,21 +65,21 @@ spec:
           metadata:
             type: object
           spec:
-            description: What is wanted of one tracing store.
+            description: The desired state of one tracing store.
             properties:
               auth:
-                description: Whose a span is.
+                description: Multi-tenancy and access control.
                 properties:
                   access:
-                    description: "Who may send and ask. Default: whoever reaches the ports. Change: live."
+                    description: "Access control for writes and queries. Default: open to every client. Change: live."
                     properties:
                       grants:
-                        description: "Tokens for others than tenants: gateways, people. Default: none. Change: live."
+                        description: "Grants for clients other than tenants, such as gateways and users. Default: none. Change: live."
                         items:
-                          description: A token for somebody who is not a tenant, or what he can show instead.
+                          description: "A grant for a client that is not a tenant: by a token, a JWT or a client certificate."
                           properties:
                             certificate:
-                              description: "For whoever shows a certificate for this name, and no token; then there is no Secret. It needs clientTls.clientCaRef. Default: none. Change: live."
+                              description: "Authenticates clients that present a certificate for this name and no token; no Secret is created. It needs clientTls.clientCaRef. Default: none. Change: live."
                               properties:
                                 dns:
                                   description: "A DNS name, gateway.example.com. Default: none. Change: live."
@@ -95,7 +95,7 @@ spec:
                                   type: string
                               type: object
                             jwt:
-                              description: "For whoever shows a JWT that says this; then there is no Secret. Default: none. Change: live."
+                              description: "Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live."
                               properties:
                                 claims:
                                   additionalProperties:
@@ -106,7 +106,7 @@ spec:
                                   maxProperties: 8
                                   type: object
                                 issuer:
-                                  description: "Who has signed it: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
+                                  description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
                                   maxLength: 32
                                   minLength: 1
                                   type: string
@@ -126,9 +126,9 @@ spec:
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
                             roles:
-                              description: "What it opens. Required. Change: live."
+                              description: "Its permissions. Required. Change: live."
                               items:
-                                description: What a token opens.
+                                description: A permission of a token.
                                 enum:
                                 - Write
                                 - Read
@@ -161,9 +161,9 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       issuers:
-                        description: "Whose JWTs are taken, for grants and for the readers of TracingTenants. Default: none. Change: live."
+                        description: "Trusted issuers of JWTs, for grants and for the readers of TracingTenants. Default: none. Change: live."
                         items:
-                          description: Somebody who signs JWTs, such as a single sign-on.
+                          description: An issuer of JWTs, such as a single sign-on provider.
                           properties:
                             audiences:
                               description: "One of these has to be in the claim aud: tokens for others are refused. Required. Change: live."
@@ -175,7 +175,7 @@ spec:
                               minItems: 1
                               type: array
                             caConfigMapRef:
-                              description: "ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; what is in the ConfigMap is taken up live."
+                              description: "ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; the ConfigMap's content is reloaded live."
                               properties:
                                 key:
                                   default: ca.crt
@@ -198,12 +198,12 @@ spec:
                               pattern: ^https://[^ ]+$
                               type: string
                             jwksUrl:
-                              description: "Where its keys are. Default: where its discovery document says. Change: live."
+                              description: "URL of its JSON Web Key Set. Default: from its discovery document. Change: live."
                               maxLength: 512
                               pattern: ^https://[^ ]+$
                               type: string
                             name:
-                              description: "What grants call it. Required. Change: live."
+                              description: "Name by which grants refer to the issuer. Required. Change: live."
                               maxLength: 32
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -273,7 +273,7 @@ spec:
                     - Header
                     type: string
                   tenancy:
-                    description: Which tenants there may be.
+                    description: Admission of tenants.
                     properties:
                       adopt:
                         description: "TracingTenants of other namespaces that are given spans which their tenant had before them: NAMESPACE/NAME, or NAMESPACE/* for all of a namespace. Others are refused where auth.access asks for tokens. Default: none. Change: live."
@@ -286,7 +286,7 @@ spec:
                         x-kubernetes-list-type: set
                       maxTenants:
                         default: 1000
-                        description: "Tenants that may come into being by sending. Default: 1000. Change: rolling restart."
+                        description: "Most tenants that are created implicitly by sending spans. Default: 1000. Change: rolling restart."
                         format: int32
                         maximum: 10000.0
                         minimum: 0.0
@@ -378,18 +378,18 @@ spec:
                     type: integer
                   mode:
                     default: Disabled
-                    description: "Who decides. Default: Disabled. Change: live."
+                    description: "The source of the node count. Default: Disabled. Change: live."
                     enum:
                     - Disabled
                     - Operator
                     - External
                     type: string
                   scaleDown:
-                    description: How nodes are taken away.
+                    description: How nodes are removed.
                     properties:
                       cooldown:
                         default: 15m
-                        description: "Time between two decisions to take away. Default: 15m. Change: live."
+                        description: "Time between two decisions to remove. Default: 15m. Change: live."
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -399,7 +399,7 @@ spec:
                         type: boolean
                       maxStep:
                         default: 1
-                        description: "Nodes that may be taken away in one decision. Default: 1. Change: live."
+                        description: "Nodes that may be removed in one decision. Default: 1. Change: live."
                         format: int32
                         maximum: 5.0
                         minimum: 1.0
@@ -435,33 +435,33 @@ spec:
                         type: string
                     type: object
                   targets:
-                    description: "The load of one node that is aimed at; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only what it names counts. Change: live."
+                    description: "Target load per node; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only what it names counts. Change: live."
                     properties:
                       cpuUtilization:
-                        description: "Per cent of the CPU requested. Default: not looked at. Change: live."
+                        description: "Per cent of the CPU requested. Default: ignored. Change: live."
                         format: int32
                         maximum: 100.0
                         minimum: 1.0
                         type: integer
                       diskUtilization:
-                        description: "Per cent of the log's quota. Default: not looked at. Change: live."
+                        description: "Per cent of the log's quota. Default: ignored. Change: live."
                         format: int32
                         maximum: 100.0
                         minimum: 1.0
                         type: integer
                       ingestBytesPerSecond:
-                        description: "OTLP bytes per second, decompressed. Default: not looked at. Change: live."
+                        description: "OTLP bytes per second, decompressed. Default: ignored. Change: live."
                         maxLength: 14
                         pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                         type: string
                       memoryUtilization:
-                        description: "Per cent of the memory limit. Default: not looked at. Change: live."
+                        description: "Per cent of the memory limit. Default: ignored. Change: live."
                         format: int32
                         maximum: 100.0
                         minimum: 1.0
                         type: integer
                       queryQueueDepth:
-                        description: "Queries that wait. Default: not looked at. Change: live."
+                        description: "Queries that wait. Default: ignored. Change: live."
                         format: int32
                         maximum: 100000.0
                         minimum: 1.0
@@ -483,7 +483,7 @@ spec:
                 description: TLS between clients and nodes.
                 properties:
                   clientCaRef:
-                    description: "ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients are asked for one, and nobody must have one. Default: none. Change: rolling restart; what is in the ConfigMap is taken up live."
+                    description: "ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is reloaded live."
                     properties:
                       key:
                         default: ca.crt
@@ -520,7 +520,7 @@ spec:
                     type: object
                   mode:
                     default: Disabled
-                    description: "Where the certificate comes from that nodes show to clients. Lifetimes are those of tls. Default: Disabled. Change: rolling restart."
+                    description: "Source of the certificate that nodes present to clients. Lifetimes are those of tls. Default: Disabled. Change: rolling restart."
                     enum:
                     - Disabled
                     - SelfSigned
@@ -536,7 +536,7 @@ spec:
                     - Refuse
                     type: string
                   secretRef:
-                    description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; what is in the Secret is taken up live."
+                    description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live."
                     properties:
                       name:
                         description: Name of the object.
@@ -570,7 +570,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
                 default: Retain
-                description: "What goes with the resource when it is deleted. Default: Retain. Change: live."
+                description: "Which data is deleted together with the resource. Default: Retain. Change: live."
                 enum:
                 - Retain
                 - DeletePVCs
@@ -644,7 +644,7 @@ spec:
                         type: string
                       enabled:
                         default: false
-                        description: "Whether there is one. Default: false. Change: live."
+                        description: "Whether the object is created. Default: false. Change: live."
                         type: boolean
                       host:
                         description: "Host name; the paths are those of the node's own ports. Default: none. Change: live."
@@ -663,14 +663,14 @@ spec:
                       reason: FieldValueRequired
                       rule: "!has(self.enabled) || !self.enabled || (has(self.host) && self.host != '')"
                   networkPolicy:
-                    description: Who may reach the nodes, and whom they may reach.
+                    description: Ingress and egress rules of the nodes.
                     properties:
                       enabled:
                         default: true
-                        description: "Whether there is one. Default: true. Change: live."
+                        description: "Whether the object is created. Default: true. Change: live."
                         type: boolean
                       extraEgress:
-                        description: "Whom the nodes may reach beside each other, DNS and the object store; of a store behind a Service of this Kubernetes the ports of its pods are allowed. Default: nobody. Change: live."
+                        description: "Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of this Kubernetes the ports of its pods are allowed. Default: nobody. Change: live."
                         items:
                           description: >-
                             NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -865,7 +865,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       ingestFrom:
-                        description: "Who may send spans. Default: everybody. Change: live."
+                        description: "Peers that may send spans. Default: all. Change: live."
                         items:
                           description: >-
                             NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
@@ -1010,7 +1010,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       queryFrom:
-                        description: "Who may query and read metrics. Default: everybody. Change: live."
+                        description: "Peers that may query and read metrics. Default: all. Change: live."
                         items:
                           description: >-
                             NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
@@ -1213,12 +1213,12 @@ spec:
                     type: object
                 type: object
               grafana:
-                description: Wiring into Grafana.
+                description: Grafana data sources and dashboards.
                 properties:
                   api:
                     description: "By Grafana's HTTP API. Default: none. Change: live."
                     items:
-                      description: A Grafana that is told by its HTTP API.
+                      description: A Grafana that is provisioned through its HTTP API.
                       properties:
                         caConfigMapRef:
                           description: "ConfigMap with the certificates of Grafana's CA. Default: the usual authorities. Change: live."
@@ -1275,7 +1275,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   correlations:
-                    description: Data sources that spans lead to.
+                    description: Data sources that spans link to.
                     properties:
                       logsDatasourceUid:
                         description: "Loki, for the logs of a span. Default: none. Change: live."
@@ -1329,7 +1329,7 @@ spec:
                     properties:
                       editable:
                         default: false
-                        description: "Whether it may be edited in Grafana; what is edited is put back. Default: false. Change: live."
+                        description: "Whether it may be edited in Grafana; edits are reverted. Default: false. Change: live."
                         type: boolean
                       isDefault:
                         default: false
@@ -1360,7 +1360,7 @@ spec:
                     properties:
                       allowCrossNamespaceImport:
                         default: true
-                        description: "Whether Grafanas of other namespaces may take them. Default: true. Change: live, by making the object anew."
+                        description: "Whether Grafanas of other namespaces may take them. Default: true. Change: live, by recreating the object."
                         type: boolean
                       enabled:
                         default: Auto
@@ -1371,7 +1371,7 @@ spec:
                         - Never
                         type: string
                       instanceSelector:
-                        description: "Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by making the object anew."
+                        description: "Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by recreating the object."
                         properties:
                           matchExpressions:
                             description: >-
@@ -1440,7 +1440,7 @@ spec:
                         type: string
                       kind:
                         default: Secret
-                        description: "What the sidecar looks for. Default: Secret. Change: live."
+                        description: "Kind of object that the sidecar collects. Default: Secret. Change: live."
                         enum:
                         - ConfigMap
                         - Secret
@@ -1465,13 +1465,13 @@ spec:
                 type: object
               hibernated:
                 default: false
-                description: "Stops every node and keeps volumes and bucket: nothing is taken in and nothing answered until it is false again, and then the nodes go on as they were. Default: false. Change: live."
+                description: "Stops every node and keeps volumes and bucket: no spans are accepted and no queries answered until it is false again. Default: false. Change: live."
                 type: boolean
               image:
                 description: Where the node's image comes from.
                 properties:
                   digest:
-                    description: "Digest; with it the tag is only for the eye. Default: none. Change: rolling restart."
+                    description: "Digest; with it the tag is informational. Default: none. Change: rolling restart."
                     maxLength: 71
                     pattern: ^sha256:[a-f0-9]{64}$
                     type: string
@@ -1514,7 +1514,7 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What one tenant may do, unless its TracingTenant says otherwise.
+                description: Default limits of a tenant; a TracingTenant overrides them.
                 properties:
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused for good. Default: the node's, 30M. Change: live."
@@ -1522,7 +1522,7 @@ spec:
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   ingestBytesPerSecond:
-                    description: "Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it 429 with a time to come back. Default: 30M with auth.mode Header, else as much as the nodes can take. Change: live."
+                    description: "Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it 429 with a retry delay. Default: 30M with auth.mode Header, else as much as the nodes can take. Change: live."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -1551,7 +1551,7 @@ spec:
                     type: integer
                 type: object
               observability:
-                description: How the store itself is watched.
+                description: Monitoring and logging of the store itself.
                 properties:
                   logFormat:
                     default: json
@@ -1562,7 +1562,7 @@ spec:
                     type: string
                   logLevel:
                     default: info
-                    description: "Least level of the nodes' log lines. Default: info. Change: rolling restart."
+                    description: "Minimum level of the nodes' log lines. Default: info. Change: rolling restart."
                     enum:
                     - error
                     - warn
@@ -1651,7 +1651,7 @@ spec:
                 type: object
               paused:
                 default: false
-                description: "Stops everything that changes the cluster; status goes on. The annotation tracing.vivace.dev/paused: \"true\" does the same. Default: false. Change: live."
+                description: "Pauses reconciliation; the status is still updated. The annotation tracing.vivace.dev/paused: \"true\" does the same. Default: false. Change: live."
                 type: boolean
               persistence:
                 description: The nodes' volumes.
@@ -1670,7 +1670,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   autoReplaceAfter:
                     default: 30m
-                    description: "How long a node may be without its volume before the operator makes it a new one; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
+                    description: "How long a node may be without its volume before the operator replaces it; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -1698,7 +1698,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: "!has(self.size) || !quantity(self.size).isLessThan(quantity('1Gi'))"
               podTemplate:
-                description: "What is merged into every pod: affinity, tolerations, priority, more containers and volumes."
+                description: "Overlay for the pod template: affinity, tolerations, priority, more containers and volumes."
                 properties:
                   metadata:
                     description: Labels and annotations of the pods.
@@ -1744,7 +1744,7 @@ spec:
                     type: object
                 type: object
               raft:
-                description: The group that agrees on membership.
+                description: The Raft group for cluster membership.
                 properties:
                   voters:
                     description: "Nodes that vote; all others follow. Default: 3, from 9 nodes on 5, 1 with one or two. Change: rolling restart."
@@ -1853,7 +1853,7 @@ spec:
                     type: object
                 type: object
               replicas:
-                description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource. Change: live, one node at a time; nodes hand over their data before they go."
+                description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource. Change: live, one node at a time; nodes are drained before they are removed."
                 format: int32
                 maximum: 200.0
                 minimum: 1.0
@@ -1871,14 +1871,14 @@ spec:
                     additionalProperties:
                       description: Quantity is a fixed-point representation of a number.
                       x-kubernetes-int-or-string: true
-                    description: "What a node may not exceed. Default: by size, memory only (demo 1Gi, else as requested). Change: rolling restart."
+                    description: "Resource limits. Default: by size, memory only (demo 1Gi, else as requested). Change: rolling restart."
                     maxProperties: 8
                     type: object
                   requests:
                     additionalProperties:
                       description: Quantity is a fixed-point representation of a number.
                       x-kubernetes-int-or-string: true
-                    description: "What the scheduler sets aside. Default: by size (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4 and 8Gi). Change: rolling restart."
+                    description: "Resource requests. Default: by size (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4 and 8Gi). Change: rolling restart."
                     maxProperties: 8
                     type: object
                 type: object
@@ -1887,7 +1887,7 @@ spec:
                 properties:
                   default:
                     default: 14d
-                    description: "For tenants that say nothing. Default: 14d. Change: live."
+                    description: "Retention of tenants that set none. Default: 14d. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -1922,7 +1922,7 @@ spec:
                     minimum: 0.0
                     type: number
                   maximum:
-                    description: "The most that a TracingTenant may ask for; a longer wish is cut to it and says so. Default: no bound. Change: live."
+                    description: "The most that a TracingTenant may ask for; a longer one is cut to it, which the tenant's status reports. Default: no bound. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -1980,7 +1980,7 @@ spec:
                 type: object
               size:
                 default: small
-                description: "How big: fills in replicas, replication factor, resources and volumes that are not written out. Fields that are written out win. Default: small. Change: as for the fields it fills in."
+                description: "Size preset: the defaults of replicas, replication factor, resources and volumes. Explicit fields take precedence. Default: small. Change: as for the fields it fills in."
                 enum:
                 - demo
                 - small
@@ -2236,7 +2236,7 @@ spec:
                     - container
                     type: object
                   credentials:
-                    description: How the nodes prove who they are. Required but for Filesystem.
+                    description: Credentials for the object store. Required but for Filesystem.
                     properties:
                       azureClientId:
                         description: "Client id of the managed identity. Required with Azure and mode WorkloadIdentity, allowed with NodeIdentity. Change: rolling restart."
@@ -2250,7 +2250,7 @@ spec:
                         type: string
                       mode:
                         default: Static
-                        description: "Kind of proof. Default: Static. Change: rolling restart."
+                        description: "Source of the credentials. Default: Static. Change: rolling restart."
                         enum:
                         - Static
                         - WorkloadIdentity
@@ -2263,7 +2263,7 @@ spec:
                         pattern: ^arn:[^:]+:iam::[0-9]+:role/.+$
                         type: string
                       secretRef:
-                        description: "Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same Secret are taken up live with S3."
+                        description: "Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same Secret are reloaded live with S3."
                         properties:
                           name:
                             description: Name of the object.
@@ -2329,7 +2329,7 @@ spec:
                     - bucket
                     type: object
                   tls:
-                    description: Whom the nodes believe.
+                    description: TLS trust for the object store.
                     properties:
                       caConfigMapRef:
                         description: "ConfigMap with the certificates of the store's CA. Default: the authorities in the image. Change: rolling restart."
@@ -2447,13 +2447,13 @@ spec:
                 properties:
                   caDuration:
                     default: 1825d
-                    description: "How long the operator's CA is good for; it is renewed after 80 % of it, and old and new are both believed meanwhile. Default: 1825d. Change: live, with the next CA."
+                    description: "Lifetime of the operator's CA; it is rotated after 80 % of it, and both CAs are trusted meanwhile. Default: 1825d. Change: live, with the next CA."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   duration:
                     default: 90d
-                    description: "How long a node's certificate is good for. Default: 90d. Change: live, with the next certificate."
+                    description: "Lifetime of a node's certificate. Default: 90d. Change: live, with the next certificate."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2486,12 +2486,12 @@ spec:
                     type: string
                   renewBefore:
                     default: 30d
-                    description: "How long before its end a certificate is renewed. Default: 30d. Change: live."
+                    description: "How long before its expiry a certificate is renewed. Default: 30d. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   secretRef:
-                    description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; what is in the Secret is taken up live."
+                    description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live."
                     properties:
                       name:
                         description: Name of the object.
@@ -2520,7 +2520,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: "(int((has(self.duration) ? self.duration : '90d').substring(0, (has(self.duration) ? self.duration : '90d').size() - 1)) * ((has(self.duration) ? self.duration : '90d').endsWith('w') ? 604800 : (has(self.duration) ? self.duration : '90d').endsWith('d') ? 86400 : (has(self.duration) ? self.duration : '90d').endsWith('h') ? 3600 : (has(self.duration) ? self.duration : '90d').endsWith('m') ? 60 : 1)) < (int((has(self.caDuration) ? self.caDuration : '1825d').substring(0, (has(self.caDuration) ? self.caDuration : '1825d').size() - 1)) * ((has(self.caDuration) ? self.caDuration : '1825d').endsWith('w') ? 604800 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('d') ? 86400 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('h') ? 3600 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('m') ? 60 : 1))"
               topology:
-                description: Zones and how nodes are kept apart.
+                description: Zones and anti-affinity.
                 properties:
                   hostAntiAffinity:
                     default: Preferred
@@ -2576,21 +2576,21 @@ spec:
                     type: object
                   minReadySeconds:
                     default: 60
-                    description: "Seconds a replaced node must be well before the next one goes. Default: 60. Change: live."
+                    description: "Seconds a replaced node must be healthy before the next one is replaced. Default: 60. Change: live."
                     format: int32
                     maximum: 3600.0
                     minimum: 0.0
                     type: integer
                   partition:
                     default: 0
-                    description: "Nodes that stay as they are, to try something on the others first. Default: 0. Change: live."
+                    description: "Number of nodes that are not updated, for a canary rollout on the others. Default: 0. Change: live."
                     format: int32
                     maximum: 200.0
                     minimum: 0.0
                     type: integer
                   progressDeadline:
                     default: 30m
-                    description: "How long one node may take before the rollout stops and waits for a person. Default: 30m. Change: live."
+                    description: "How long one node may take before the rollout is reported as stalled. Default: 30m. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2690,13 +2690,13 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What the operator knows about a cluster.
+            description: The observed state of a cluster.
             properties:
               autoscaling:
-                description: What was decided about the number of nodes.
+                description: State of the autoscaler.
                 properties:
                   desiredReplicas:
-                    description: "Nodes wanted; with mode Operator this is the wish. Default: 0."
+                    description: "Desired node count; in mode Operator this replaces spec.replicas. Default: 0."
                     format: int32
                     type: integer
                   lastScaleTime:
@@ -2704,11 +2704,11 @@ spec:
                     format: date-time
                     type: string
                   lastScaleUpTime:
-                    description: When it last went up, which holds back going down.
+                    description: Time of the last scale-up, which delays a scale-down.
                     format: date-time
                     type: string
                   reason:
-                    description: Why.
+                    description: Reason for the current count.
                     maxLength: 1024
                     type: string
                   recommendations:
@@ -2716,18 +2716,18 @@ spec:
                       Recommendations inside the longer of the two stabilisation windows, newest
                       last, thinned out.
                     items:
-                      description: How many nodes the load asked for in one slice of time.
+                      description: The recommended node count in one period.
                       properties:
                         at:
-                          description: When the slice began.
+                          description: Start of the period.
                           format: date-time
                           type: string
                         high:
-                          description: "The most that was asked for in it. Default: 0."
+                          description: "Highest recommendation in the period. Default: 0."
                           format: int32
                           type: integer
                         low:
-                          description: "The least that was asked for in it. Default: 0."
+                          description: "Lowest recommendation in the period. Default: 0."
                           format: int32
                           type: integer
                       type: object
@@ -2735,7 +2735,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   signals:
-                    description: What was looked at.
+                    description: The load signals behind it.
                     items:
                       description: One signal.
                       properties:
@@ -2748,7 +2748,7 @@ spec:
                           maxLength: 1024
                           type: string
                         target:
-                          description: "What is aimed at. Default: 0."
+                          description: "Its target per node. Default: 0."
                           format: int64
                           type: integer
                       required:
@@ -2764,16 +2764,16 @@ spec:
                 description: "Whether the ring has been made; it is never made a second time without being asked for. Default: false."
                 type: boolean
               certificates:
-                description: Certificates and their ends.
+                description: Certificates and their expiry.
                 items:
-                  description: A certificate and its end.
+                  description: A certificate and its expiry.
                   properties:
                     name:
                       description: "What it is for: ca and peer between nodes, client-ca and client for clients."
                       maxLength: 1024
                       type: string
                     notAfter:
-                      description: Its end.
+                      description: Its expiry.
                       format: date-time
                       type: string
                   required:
@@ -2789,7 +2789,7 @@ spec:
                 maxLength: 1024
                 type: string
               conditions:
-                description: The state of things, one by one.
+                description: Conditions of the cluster.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2874,7 +2874,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               effective:
-                description: What holds after size and defaults.
+                description: Effective values, after the size preset and defaults.
                 properties:
                   image:
                     description: Image of the nodes.
@@ -2990,7 +2990,7 @@ spec:
                 format: int32
                 type: integer
               groups:
-                description: How many pods each zone shall have; changes only under an operation.
+                description: Desired pod count of each zone; changes only under an operation.
                 items:
                   description: One zone, or the one pool where no zones are written.
                   properties:
@@ -3001,7 +3001,7 @@ spec:
                       maxLength: 1024
                       type: string
                     pods:
-                      description: "Pods it shall have. Default: 0."
+                      description: "Desired pod count. Default: 0."
                       format: int32
                       type: integer
                   required:
@@ -3052,7 +3052,7 @@ spec:
                       format: int32
                       type: integer
                     state:
-                      description: "Where it stands. Default: Unreachable."
+                      description: "Its lifecycle state. Default: Unreachable."
                       enum:
                       - Joining
                       - Active
@@ -3086,10 +3086,10 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: "The lock: what is going on that disturbs nodes."
+                description: The running disruptive operation; only one runs at a time.
                 properties:
                   attempts:
-                    description: "How often something was done in it; every act counts before it happens. Default: 0."
+                    description: "Number of actions in this operation; each is counted before it runs. Default: 0."
                     format: int32
                     type: integer
                   kind:
@@ -3110,7 +3110,7 @@ spec:
                     format: date-time
                     type: string
                   step:
-                    description: What is done next.
+                    description: The current step.
                     maxLength: 1024
                     type: string
                   stepStartedAt:
@@ -3128,11 +3128,13 @@ spec:
                     maxLength: 1024
                     type: string
                   targetUID:
-                    description: Uid of the pod that is to go, so that its successor is not taken for it.
+                    description: >-
+                      Uid of the pod or claim to be replaced, so that its successor is not mistaken
+                      for it.
                     maxLength: 1024
                     type: string
                   trouble:
-                    description: Why the last of these came to nothing, while that is so.
+                    description: Error of the last action, if it failed.
                     maxLength: 1024
                     type: string
                 type: object
@@ -3141,14 +3143,14 @@ spec:
                 maxLength: 1024
                 type: string
               phase:
-                description: In one word, for people.
+                description: The state in one word, for display; tools should read the conditions.
                 maxLength: 1024
                 type: string
               raft:
-                description: The group that agrees on membership.
+                description: The Raft group for cluster membership.
                 properties:
                   commitIndex:
-                    description: Last index agreed on.
+                    description: Raft commit index.
                     format: int64
                     type: integer
                   leader:
@@ -3156,7 +3158,7 @@ spec:
                     maxLength: 1024
                     type: string
                   learners:
-                    description: "Number of members that follow. Default: 0."
+                    description: "Number of members without a vote. Default: 0."
                     format: int32
                     type: integer
                   term:
@@ -3164,7 +3166,9 @@ spec:
                     format: int64
                     type: integer
                   unseenSince:
-                    description: "Since when no leader has been seen, while that is so: this, the ring and the members are as they were then."
+                    description: >-
+                      Since when no leader has answered; meanwhile raft, ring and members show the
+                      last known state.
                     format: date-time
                     type: string
                   voters:
@@ -3180,7 +3184,7 @@ spec:
                 format: int32
                 type: integer
               replicas:
-                description: "Pods there are. Default: 0."
+                description: "Existing pods. Default: 0."
                 format: int32
                 type: integer
               restartedAt:
@@ -3223,9 +3227,9 @@ spec:
                     format: int32
                     type: integer
                   worst:
-                    description: The worst off, at most ten.
+                    description: The least healthy shards, at most ten.
                     items:
-                      description: One shard that is not well.
+                      description: An unhealthy shard.
                       properties:
                         id:
                           description: "Number of the shard. Default: 0."
@@ -3299,7 +3303,7 @@ spec:
                 maxLength: 1024
                 type: string
               shards:
-                description: Shards when it was made.
+                description: Shard count at creation.
                 format: int32
                 type: integer
               spanMetrics:
@@ -3310,7 +3314,7 @@ spec:
                     format: int64
                     type: integer
                   lastWritten:
-                    description: When a receiver last took any, to ten minutes.
+                    description: Time of the last successful remote write, to ten minutes.
                     format: date-time
                     type: string
                   overflowed:
@@ -3322,7 +3326,7 @@ spec:
                 description: The bucket.
                 properties:
                   lastProbe:
-                    description: When a node last looked.
+                    description: When a node last checked the bucket.
                     format: date-time
                     type: string
                   usedBytes:
@@ -3338,15 +3342,15 @@ spec:
                 description: TracingTenants of this cluster.
                 properties:
                   rejected:
-                    description: "Those that were refused. Default: 0."
+                    description: "Rejected tenants. Default: 0."
                     format: int32
                     type: integer
                   synced:
-                    description: "Those in effect on every node. Default: 0."
+                    description: "Tenants in effect on every node. Default: 0."
                     format: int32
                     type: integer
                   total:
-                    description: "All of them. Default: 0."
+                    description: "Number of TracingTenants. Default: 0."
                     format: int32
                     type: integer
                 type: object

@@ -22,7 +22,7 @@ pub enum AccessMode {
     Required,
 }
 
-/// What a token opens.
+/// A permission of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AccessRole {
     /// Sending spans.
@@ -35,11 +35,11 @@ pub enum AccessRole {
     Admin,
 }
 
-/// Somebody who signs JWTs, such as a single sign-on.
+/// An issuer of JWTs, such as a single sign-on provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessIssuer {
-    /// What grants call it. Required. Change: live.
+    /// Name by which grants refer to the issuer. Required. Change: live.
     #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
     /// Its URL, exactly as the claim iss has it. Required. Change: live.
@@ -48,12 +48,12 @@ pub struct AccessIssuer {
     /// One of these has to be in the claim aud: tokens for others are refused. Required. Change: live.
     #[schemars(length(min = 1, max = 8), inner(length(min = 1, max = 256)))]
     pub audiences: Vec<String>,
-    /// Where its keys are. Default: where its discovery document says. Change: live.
+    /// URL of its JSON Web Key Set. Default: from its discovery document. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = "^https://[^ ]+$"))]
     pub jwks_url: Option<String>,
-    /// ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; what is in the
-    /// ConfigMap is taken up live.
+    /// ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; the
+    /// ConfigMap's content is reloaded live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_config_map_ref: Option<ConfigMapKey>,
     /// Header with the token where Authorization has something else, as X-ID-Token of Grafana. Default: none. Change: live.
@@ -62,11 +62,11 @@ pub struct AccessIssuer {
     pub token_header: Option<String>,
 }
 
-/// What a JWT has to say.
+/// The claims that a JWT must have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JwtProof {
-    /// Who has signed it: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience
-    /// tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live.
+    /// The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need
+    /// the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live.
     #[schemars(length(min = 1, max = 32))]
     pub issuer: String,
     /// The claim sub; a * at the end stands for any characters. Default: anybody. Change: live.
@@ -92,7 +92,7 @@ pub struct CertificateProof {
     pub uri: Option<String>,
 }
 
-/// A token for somebody who is not a tenant, or what he can show instead.
+/// A grant for a client that is not a tenant: by a token, a JWT or a client certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessGrant {
@@ -107,19 +107,19 @@ pub struct AccessGrant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256), regex(pattern = "^claim[.].+$"))]
     pub tenants_from: Option<String>,
-    /// What it opens. Required. Change: live.
+    /// Its permissions. Required. Change: live.
     #[schemars(length(min = 1, max = 4))]
     pub roles: Vec<AccessRole>,
-    /// For whoever shows a JWT that says this; then there is no Secret. Default: none. Change: live.
+    /// Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtProof>,
-    /// For whoever shows a certificate for this name, and no token; then there is no Secret. It needs clientTls.clientCaRef. Default:
-    /// none. Change: live.
+    /// Authenticates clients that present a certificate for this name and no token; no Secret is created. It needs
+    /// clientTls.clientCaRef. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateProof>,
 }
 
-/// Who may send and ask.
+/// Access control for writes and queries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-validations" = rules([
     rule(
@@ -173,11 +173,11 @@ pub struct Access {
     /// What happens to a request without a valid token. Exporters drop what is refused, so write Observe first, and Required when
     /// every client has its token. Required. Change: live.
     pub mode: AccessMode,
-    /// Whose JWTs are taken, for grants and for the readers of TracingTenants. Default: none. Change: live.
+    /// Trusted issuers of JWTs, for grants and for the readers of TracingTenants. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub issuers: Vec<AccessIssuer>,
-    /// Tokens for others than tenants: gateways, people. Default: none. Change: live.
+    /// Grants for clients other than tenants, such as gateways and users. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub grants: Vec<AccessGrant>,

@@ -1,6 +1,7 @@
 //! Whether and how the number of nodes follows the load.
 //!
-//! In mode Operator the wish stands in the status and never in the spec, so that a GitOps tool has nothing to put back.
+//! In mode Operator the desired count is stored in the status, never in the spec, so that a GitOps tool has nothing to
+//! revert.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, REQUIRED, rule, rules, value};
 use crate::section::section;
 
-/// Who decides how many nodes there are.
+/// The source of the node count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum AutoscalingMode {
     /// spec.replicas, written by a person.
@@ -40,7 +41,7 @@ section! {
         ),
     ])))]
     pub struct Autoscaling {
-        /// Who decides. Change: live.
+        /// The source of the node count. Change: live.
         mode: AutoscalingMode = AutoscalingMode::Disabled,
         /// Never fewer nodes than this; never fewer than the replication factor, the voters and the zones either. Change:
         /// live.
@@ -49,39 +50,39 @@ section! {
         /// Never more nodes than this. Change: live.
         #[schemars(range(min = 1, max = 200))]
         max_replicas: i32 = 12,
-        /// The load of one node that is aimed at; only with mode Operator. Default: ingestBytesPerSecond 20Mi,
-        /// cpuUtilization 65, memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only
-        /// what it names counts. Change: live.
+        /// Target load per node; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65,
+        /// memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only what it names
+        /// counts. Change: live.
         targets: Option<Targets> = None,
         /// How nodes are added.
         scale_up: ScaleUp = ScaleUp::default(),
-        /// How nodes are taken away.
+        /// How nodes are removed.
         scale_down: ScaleDown = ScaleDown::default(),
     }
 }
 
 section! {
-    /// The load of one node that is aimed at.
+    /// Target load per node.
     pub struct Targets {
-        /// OTLP bytes per second, decompressed. Default: not looked at. Change: live.
+        /// OTLP bytes per second, decompressed. Default: ignored. Change: live.
         ingest_bytes_per_second: Option<Size> = None,
-        /// Per cent of the CPU requested. Default: not looked at. Change: live.
+        /// Per cent of the CPU requested. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100))]
         cpu_utilization: Option<i32> = None,
-        /// Per cent of the memory limit. Default: not looked at. Change: live.
+        /// Per cent of the memory limit. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100))]
         memory_utilization: Option<i32> = None,
-        /// Per cent of the log's quota. Default: not looked at. Change: live.
+        /// Per cent of the log's quota. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100))]
         disk_utilization: Option<i32> = None,
-        /// Queries that wait. Default: not looked at. Change: live.
+        /// Queries that wait. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100000))]
         query_queue_depth: Option<i32> = None,
     }
 }
 
 impl Targets {
-    /// What counts where nothing is written.
+    /// The default targets.
     pub fn usual() -> Self {
         Self {
             ingest_bytes_per_second: Some(Size::new("20Mi")),
@@ -107,16 +108,16 @@ section! {
 }
 
 section! {
-    /// How nodes are taken away: always one at a time, each after it handed over its data.
+    /// How nodes are removed: always one at a time, each after a drain.
     pub struct ScaleDown {
         /// Off: nodes are only added. Change: live.
         enabled: bool = true,
         /// The load counts only where it has been below the target this long. Change: live.
         stabilization: Period = Period::new("30m"),
-        /// Nodes that may be taken away in one decision. Change: live.
+        /// Nodes that may be removed in one decision. Change: live.
         #[schemars(range(min = 1, max = 5))]
         max_step: i32 = 1,
-        /// Time between two decisions to take away. Change: live.
+        /// Time between two decisions to remove. Change: live.
         cooldown: Period = Period::new("15m"),
     }
 }

@@ -9,7 +9,7 @@ use super::storage::ConfigMapKey;
 use crate::rule::{FORBIDDEN, REQUIRED, rule, rules, value};
 use crate::section::section;
 
-/// Where the certificate comes from that nodes show to clients.
+/// Source of the certificate that nodes present to clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ClientTlsMode {
     /// There is none: clients speak plain text.
@@ -19,8 +19,8 @@ pub enum ClientTlsMode {
     SelfSigned,
     /// cert-manager issues it. The issuer has to take names inside Kubernetes, which public ones refuse.
     CertManager,
-    /// A Secret that somebody else keeps: tls.crt, tls.key, and ca.crt unless everybody knows its CA. It has to be good for the
-    /// names of the Services, NAME-ingest.NAMESPACE.svc and NAME-query.NAMESPACE.svc.
+    /// An externally managed Secret: tls.crt, tls.key, and ca.crt unless the CA is publicly trusted. It has to be valid
+    /// for the names of the Services, NAME-ingest.NAMESPACE.svc and NAME-query.NAMESPACE.svc.
     Secret,
     /// OpenShift's service CA issues it, for the Service NAME alone.
     OpenShift,
@@ -69,16 +69,18 @@ section! {
         ),
     ])))]
     pub struct ClientTls {
-        /// Where the certificate comes from that nodes show to clients. Lifetimes are those of tls. Change: rolling restart.
+        /// Source of the certificate that nodes present to clients. Lifetimes are those of tls. Change: rolling
+        /// restart.
         mode: ClientTlsMode = ClientTlsMode::Disabled,
         /// cert-manager's issuer. Change: live.
         issuer_ref: Option<IssuerReference> = None,
-        /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; what is in the Secret is taken up live.
+        /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.
         secret_ref: Option<LocalReference> = None,
         /// What happens to clients that speak plain text. Write Refuse when every client uses https. Change: rolling restart.
         plaintext: ClientPlaintext = ClientPlaintext::Allow,
-        /// ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients are asked for one,
-        /// and nobody must have one. Default: none. Change: rolling restart; what is in the ConfigMap is taken up live.
+        /// ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients
+        /// are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is
+        /// reloaded live.
         client_ca_ref: Option<ConfigMapKey> = None,
     }
 }

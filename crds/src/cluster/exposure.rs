@@ -90,7 +90,7 @@ section! {
         gateway: GatewayExposure = GatewayExposure::default(),
         /// Routes of OpenShift to queries, OTLP/HTTP and OTLP/gRPC.
         route: RouteExposure = RouteExposure::default(),
-        /// Who may reach the nodes, and whom they may reach.
+        /// Ingress and egress rules of the nodes.
         network_policy: NetworkPolicyExposure = NetworkPolicyExposure::default(),
     }
 }
@@ -127,7 +127,7 @@ section! {
         "!has(self.enabled) || !self.enabled || (has(self.host) && self.host != '')",
     )])))]
     pub struct IngressExposure {
-        /// Whether there is one. Change: live.
+        /// Whether the object is created. Change: live.
         enabled: bool = false,
         /// Ingress class. Default: the cluster's default class. Change: live.
         #[schemars(length(min = 1, max = 253))]
@@ -215,18 +215,18 @@ section! {
 }
 
 section! {
-    /// Who may reach the nodes, and whom they may reach. It works where the network enforces NetworkPolicies.
+    /// Ingress and egress rules of the nodes. They apply where the network enforces NetworkPolicies.
     pub struct NetworkPolicyExposure {
-        /// Whether there is one. Change: live.
+        /// Whether the object is created. Change: live.
         enabled: bool = true,
-        /// Who may send spans. Default: everybody. Change: live.
+        /// Peers that may send spans. Default: all. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         ingest_from: Vec<NetworkPolicyPeer> = Vec::new(),
-        /// Who may query and read metrics. Default: everybody. Change: live.
+        /// Peers that may query and read metrics. Default: all. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         query_from: Vec<NetworkPolicyPeer> = Vec::new(),
-        /// Whom the nodes may reach beside each other, DNS and the object store; of a store behind a Service of this Kubernetes
-        /// the ports of its pods are allowed. Default: nobody. Change: live.
+        /// Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of
+        /// this Kubernetes the ports of its pods are allowed. Default: nobody. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         extra_egress: Vec<NetworkPolicyEgressRule> = Vec::new(),
     }

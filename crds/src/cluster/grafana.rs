@@ -1,7 +1,7 @@
-//! Wiring into Grafana: one data source, on up to three ways, under one uid.
+//! Grafana integration: data sources and dashboards.
 //!
-//! The ways: grafana-operator's GrafanaDatasource, a labelled Secret or ConfigMap for Grafana's sidecar, Grafana's own HTTP
-//! API. The uid is the same on all three, so that dashboards survive a change of way.
+//! There are three ways of provisioning: grafana-operator's GrafanaDatasource, a labelled Secret or ConfigMap for
+//! Grafana's sidecar, and Grafana's HTTP API. The uid is the same in all three, so that dashboards survive a switch.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +17,11 @@ use crate::quantity::Period;
 use crate::section::section;
 
 section! {
-    /// Wiring into Grafana.
+    /// Grafana data sources and dashboards.
     pub struct Grafana {
         /// The data source.
         datasource: Datasource = Datasource::default(),
-        /// Data sources that spans lead to.
+        /// Data sources that spans link to.
         correlations: Correlations = Correlations::default(),
         /// By grafana-operator.
         operator: GrafanaOperator = GrafanaOperator::default(),
@@ -46,7 +46,7 @@ section! {
         uid: Option<String> = None,
         /// Whether it is Grafana's default. Change: live.
         is_default: bool = false,
-        /// Whether it may be edited in Grafana; what is edited is put back. Change: live.
+        /// Whether it may be edited in Grafana; edits are reverted. Change: live.
         editable: bool = false,
         /// One more data source for every TracingTenant, with the tenant's header. Change: live.
         per_tenant: bool = true,
@@ -57,7 +57,7 @@ section! {
 }
 
 section! {
-    /// Data sources that spans lead to, by uid.
+    /// Data sources that spans link to, by uid.
     pub struct Correlations {
         /// Loki, for the logs of a span. Default: none. Change: live.
         #[schemars(length(min = 1, max = 40))]
@@ -79,16 +79,16 @@ section! {
     pub struct GrafanaOperator {
         /// When they are made; Auto: where the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by making the object anew.
+        /// Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by recreating the object.
         instance_selector: Option<LabelSelector> = None,
-        /// Whether Grafanas of other namespaces may take them. Change: live, by making the object anew.
+        /// Whether Grafanas of other namespaces may take them. Change: live, by recreating the object.
         allow_cross_namespace_import: bool = true,
         /// How often grafana-operator compares. Change: live.
         resync_period: Period = Period::new("10m"),
     }
 }
 
-/// What the sidecar looks for.
+/// Kind of object that the sidecar collects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum SidecarKind {
     /// A Secret, because headers are in it.
@@ -102,7 +102,7 @@ section! {
     pub struct Sidecar {
         /// When it is made; Auto: where another object with the label is in the namespace. Change: live.
         enabled: When = When::Auto,
-        /// What the sidecar looks for. Change: live.
+        /// Kind of object that the sidecar collects. Change: live.
         kind: SidecarKind = SidecarKind::Secret,
         /// Label of data sources. Change: live.
         #[schemars(length(min = 1, max = 63))]
@@ -116,7 +116,7 @@ section! {
     }
 }
 
-/// A Grafana that is told by its HTTP API.
+/// A Grafana that is provisioned through its HTTP API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GrafanaApi {

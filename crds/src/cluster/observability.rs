@@ -1,4 +1,4 @@
-//! How the store itself is watched: scraping, alerts, log lines.
+//! Monitoring and logging of the store itself: scraping, alerts, log lines.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::quantity::Period;
 use crate::section::section;
 
-/// Whether something is made that needs a kind which not every Kubernetes serves.
+/// When to create an object of a kind that not every Kubernetes cluster serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum When {
     /// Where it fits: the kind is served, the label is in use.
@@ -16,12 +16,12 @@ pub enum When {
     Auto,
     /// Always; a kind that is not served shows in a condition.
     Always,
-    /// Never; what there was is removed.
+    /// Never; an existing object is removed.
     Never,
 }
 
 section! {
-    /// How the store itself is watched.
+    /// Monitoring and logging of the store itself.
     pub struct Observability {
         /// Prometheus operator's ServiceMonitor.
         service_monitor: Monitor = Monitor::default(),
@@ -29,14 +29,14 @@ section! {
         pod_monitor: PodMonitor = PodMonitor::default(),
         /// Alerts.
         prometheus_rule: Alerts = Alerts::default(),
-        /// Least level of the nodes' log lines. Change: rolling restart.
+        /// Minimum level of the nodes' log lines. Change: rolling restart.
         log_level: LogLevel = LogLevel::Info,
         /// Form of the nodes' log lines. Change: rolling restart.
         log_format: LogFormat = LogFormat::Json,
     }
 }
 
-/// Least level that is printed.
+/// Minimum level that is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {

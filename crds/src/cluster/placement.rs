@@ -16,7 +16,7 @@ use crate::section::section;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClusterSize {
-    /// One node, one copy: to look at it.
+    /// One node and one copy, for evaluation.
     Demo,
     /// 3 nodes of 1 CPU and 2 GiB, 20 GiB volumes.
     #[default]
@@ -54,7 +54,7 @@ section! {
         /// Tag. Default: the version. Change: rolling restart.
         #[schemars(length(min = 1, max = 128), regex(pattern = "^[A-Za-z0-9_][A-Za-z0-9._-]*$"))]
         tag: Option<String> = None,
-        /// Digest; with it the tag is only for the eye. Default: none. Change: rolling restart.
+        /// Digest; with it the tag is informational. Default: none. Change: rolling restart.
         #[schemars(length(max = 71), regex(pattern = "^sha256:[a-f0-9]{64}$"))]
         digest: Option<String> = None,
         /// When the image is pulled. Change: rolling restart.
@@ -97,7 +97,7 @@ section! {
 }
 
 section! {
-    /// The group that agrees on membership, shards and the catalog.
+    /// The Raft group for membership, shards and the catalog.
     #[schemars(extend("x-kubernetes-validations" = rules([rule(
         INVALID,
         ".voters",
@@ -144,7 +144,7 @@ section! {
         /// What happens to the volume of a node that was scaled away, an hour after it handed over its data; what happens when
         /// the resource is deleted is deletionPolicy's. Change: live.
         when_scaled: VolumePolicy = VolumePolicy::Delete,
-        /// How long a node may be without its volume before the operator makes it a new one; 0s never. It does so only while
+        /// How long a node may be without its volume before the operator replaces it; 0s never. It does so only while
         /// everything the node held has another copy. Change: live.
         auto_replace_after: Period = Period::new("30m"),
     }
@@ -153,19 +153,19 @@ section! {
 section! {
     /// CPU and memory of one node. The node takes its budgets from the memory limit.
     pub struct Resources {
-        /// What the scheduler sets aside. Default: by size (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4
-        /// and 8Gi). Change: rolling restart.
+        /// Resource requests. Default: by size (demo 250m and 512Mi, small 1 and 2Gi, medium 2 and 4Gi, large 4 and
+        /// 8Gi). Change: rolling restart.
         #[schemars(extend("maxProperties" = 8))]
         requests: BTreeMap<String, Quantity> = BTreeMap::new(),
-        /// What a node may not exceed. Default: by size, memory only (demo 1Gi, else as requested). Change: rolling restart.
+        /// Resource limits. Default: by size, memory only (demo 1Gi, else as requested). Change: rolling restart.
         #[schemars(extend("maxProperties" = 8))]
         limits: BTreeMap<String, Quantity> = BTreeMap::new(),
     }
 }
 
 section! {
-    /// What is merged into every pod. Command, ports and probes of the container "node", the volumes "data", "config" and
-    /// "tls" and our labels stay the operator's; what is written there shows as condition PodTemplateIgnored.
+    /// Overlay for the pod template. Command, ports and probes of the container "node", the volumes "data", "config"
+    /// and "tls" and our labels stay the operator's; what is written there shows as condition PodTemplateIgnored.
     pub struct PodTemplate {
         /// Labels and annotations of the pods.
         metadata: PodMetadata = PodMetadata::default(),

@@ -35,9 +35,10 @@ section! {
         at_least_an_hour("thinAfter"),
     ])))]
     pub struct Retention {
-        /// For tenants that say nothing. Change: live.
+        /// Retention of tenants that set none. Change: live.
         default: Period = Period::new("14d"),
-        /// The most that a TracingTenant may ask for; a longer wish is cut to it and says so. Default: no bound. Change: live.
+        /// The most that a TracingTenant may ask for; a longer one is cut to it, which the tenant's status reports.
+        /// Default: no bound. Change: live.
         maximum: Option<Period> = None,
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
@@ -59,10 +60,11 @@ section! {
 }
 
 section! {
-    /// What one tenant may do, on each node where nothing else is said, unless its TracingTenant says otherwise.
+    /// Default limits of a tenant, per node unless stated otherwise; a TracingTenant overrides them.
     pub struct Limits {
-        /// Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it 429 with a
-        /// time to come back. Default: 30M with auth.mode Header, else as much as the nodes can take. Change: live.
+        /// Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it
+        /// 429 with a retry delay. Default: 30M with auth.mode Header, else as much as the nodes can take. Change:
+        /// live.
         ingest_bytes_per_second: Option<Size> = None,
         /// Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused for good. Default: the
         /// node's, 30M. Change: live.

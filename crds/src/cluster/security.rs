@@ -22,7 +22,7 @@ pub enum TlsMode {
     SelfSigned,
     /// cert-manager issues them.
     CertManager,
-    /// A Secret that somebody else keeps: tls.crt, tls.key, ca.crt.
+    /// An externally managed Secret: tls.crt, tls.key, ca.crt.
     Secret,
 }
 
@@ -67,14 +67,14 @@ section! {
         mode: TlsMode = TlsMode::SelfSigned,
         /// cert-manager's issuer. Change: live.
         issuer_ref: Option<IssuerReference> = None,
-        /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; what is in the Secret is taken up live.
+        /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.
         secret_ref: Option<LocalReference> = None,
-        /// How long the operator's CA is good for; it is renewed after 80 % of it, and old and new are both believed meanwhile.
-        /// Change: live, with the next CA.
+        /// Lifetime of the operator's CA; it is rotated after 80 % of it, and both CAs are trusted meanwhile. Change:
+        /// live, with the next CA.
         ca_duration: Period = Period::new("1825d"),
-        /// How long a node's certificate is good for. Change: live, with the next certificate.
+        /// Lifetime of a node's certificate. Change: live, with the next certificate.
         duration: Period = Period::new("90d"),
-        /// How long before its end a certificate is renewed. Change: live.
+        /// How long before its expiry a certificate is renewed. Change: live.
         renew_before: Period = Period::new("30d"),
     }
 }
@@ -104,13 +104,13 @@ pub enum AuthMode {
     /// Everything belongs to one tenant, single-tenant.
     #[default]
     None,
-    /// By the header X-Scope-OrgID. Without auth.access whoever reaches the ports is believed: keep them to a gateway or a
-    /// NetworkPolicy.
+    /// By the header X-Scope-OrgID. Without auth.access the header is trusted from any client: restrict the ports with
+    /// a gateway or a NetworkPolicy.
     Header,
 }
 
 section! {
-    /// Whose a span is.
+    /// Multi-tenancy and access control.
     #[schemars(extend("x-kubernetes-validations" = rules([
         rule(
             FORBIDDEN,
@@ -136,10 +136,10 @@ section! {
     pub struct Auth {
         /// How a tenant is recognised. Change: rolling restart.
         mode: AuthMode = AuthMode::None,
-        /// Who may send and ask. Default: whoever reaches the ports. Change: live.
+        /// Access control for writes and queries. Default: open to every client. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         access: Option<Access> = None,
-        /// Which tenants there may be.
+        /// Admission of tenants.
         tenancy: Tenancy = Tenancy::default(),
     }
 }
@@ -147,7 +147,7 @@ section! {
 /// Which tenants are let in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TenancyMode {
-    /// Whoever sends is a tenant, up to maxTenants.
+    /// Any tenant id is accepted, up to maxTenants.
     #[default]
     Open,
     /// Only tenants that have a TracingTenant.
@@ -155,11 +155,11 @@ pub enum TenancyMode {
 }
 
 section! {
-    /// Which tenants there may be.
+    /// Admission of tenants.
     pub struct Tenancy {
         /// Whether a tenant needs a TracingTenant. Change: rolling restart.
         mode: TenancyMode = TenancyMode::Open,
-        /// Tenants that may come into being by sending. Change: rolling restart.
+        /// Most tenants that are created implicitly by sending spans. Change: rolling restart.
         #[schemars(range(min = 0, max = 10000))]
         max_tenants: i32 = 1000,
         /// Namespaces beside the cluster's own that may hold TracingTenants for it. Default: none. Change: live.

@@ -2,8 +2,8 @@
 //!
 //! Owns [`TracingClusterStatus`]. Tools read `conditions`; people read `phase`. [`Operation`] is the lock under which
 //! every disruption happens: it is written before anything is done, and the next operator instance resumes from it.
-//! [`GroupStatus`] is the other thing that is remembered: how many pods each zone shall have, so that unobserved pods
-//! are never mistaken for unwanted ones.
+//! [`GroupStatus`] is the other saved state: the desired pod count of each zone, so that unobserved pods are never
+//! mistaken for unwanted ones.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ macro_rules! part {
     };
 }
 
-/// Absent values are not written: a status says what is known.
+/// Absent values are not serialized.
 trait Absent {
     fn absent(&self) -> bool;
 }
@@ -54,20 +54,20 @@ impl<K, V> Absent for BTreeMap<K, V> {
     }
 }
 
-/// Numbers and texts that are always said.
+/// Fields that are always serialized.
 macro_rules! always_said {
     ($($type:ty),*) => { $(impl Absent for $type { fn absent(&self) -> bool { false } })* };
 }
 always_said!(i32, i64, bool, String, OperationKind, MemberState, Role);
 
 part! {
-    /// What the operator knows about a cluster.
+    /// The observed state of a cluster.
     pub struct TracingClusterStatus {
         /// Generation of the spec that this status is about.
         observed_generation: Option<i64>,
-        /// In one word, for people.
+        /// The state in one word, for display; tools should read the conditions.
         phase: Option<String>,
-        /// Pods there are.
+        /// Existing pods.
         replicas: i32,
         /// Pods that serve.
         ready_replicas: i32,
@@ -88,26 +88,26 @@ part! {
         cluster_id: Option<String>,
         /// Whether the ring has been made; it is never made a second time without being asked for.
         bootstrapped: bool,
-        /// The state of things, one by one.
+        /// Conditions of the cluster.
         #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
         conditions: Vec<Condition>,
-        /// What holds after size and defaults.
+        /// Effective values, after the size preset and defaults.
         effective: Option<Effective>,
-        /// How many pods each zone shall have; changes only under an operation.
+        /// Desired pod count of each zone; changes only under an operation.
         #[schemars(length(max = 10), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         groups: Vec<GroupStatus>,
-        /// Shards when it was made.
+        /// Shard count at creation.
         shards: Option<i32>,
-        /// The group that agrees on membership.
+        /// The Raft group for cluster membership.
         raft: Option<RaftStatus>,
         /// Shards and their copies.
         ring: Option<RingStatus>,
         /// The nodes.
         #[schemars(length(max = 400), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["pod"]))]
         members: Vec<MemberStatus>,
-        /// What was decided about the number of nodes.
+        /// State of the autoscaler.
         autoscaling: Option<AutoscalingStatus>,
-        /// The lock: what is going on that disturbs nodes.
+        /// The running disruptive operation; only one runs at a time.
         operation: Option<Operation>,
         /// Raft ids of nodes that are gone for good; they never come back.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
@@ -116,7 +116,7 @@ part! {
         endpoints: Option<Endpoints>,
         /// The bucket.
         storage: Option<StorageStatus>,
-        /// Certificates and their ends.
+        /// Certificates and their expiry.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         certificates: Vec<CertificateStatus>,
         /// Data sources in Grafana.
@@ -135,7 +135,7 @@ part! {
 }
 
 part! {
-    /// What holds after size and defaults.
+    /// Effective values, after the size preset and defaults.
     pub struct Effective {
         /// Size whose defaults were filled in.
         size: Option<ClusterSize>,
@@ -163,25 +163,25 @@ part! {
     pub struct GroupStatus {
         /// Name of the zone, shortened where pods' names would be too long; "node" for the one pool.
         name: String,
-        /// Pods it shall have.
+        /// Desired pod count.
         pods: i32,
     }
 }
 
 part! {
-    /// The group that agrees on membership.
+    /// The Raft group for cluster membership.
     pub struct RaftStatus {
         /// Pod that leads.
         leader: Option<String>,
         /// Its term.
         term: Option<i64>,
-        /// Last index agreed on.
+        /// Raft commit index.
         commit_index: Option<i64>,
         /// Pods that vote.
         voters: Vec<String>,
-        /// Number of members that follow.
+        /// Number of members without a vote.
         learners: i32,
-        /// Since when no leader has been seen, while that is so: this, the ring and the members are as they were then.
+        /// Since when no leader has answered; meanwhile raft, ring and members show the last known state.
         unseen_since: Option<Time>,
     }
 }
@@ -201,14 +201,14 @@ part! {
         unavailable: i32,
         /// Shards on their way to other nodes.
         moving: i32,
-        /// The worst off, at most ten.
+        /// The least healthy shards, at most ten.
         #[schemars(length(max = 10))]
         worst: Vec<ShardStatus>,
     }
 }
 
 part! {
-    /// One shard that is not well.
+    /// An unhealthy shard.
     pub struct ShardStatus {
         /// Number of the shard.
         id: i32,
@@ -222,18 +222,18 @@ part! {
     }
 }
 
-/// Where a node stands in its life.
+/// Lifecycle state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum MemberState {
     /// Follows, and is not caught up.
     Joining,
     /// Holds shards.
     Active,
-    /// Hands over what it holds.
+    /// Is being drained.
     Leaving,
-    /// Holds nothing that anybody needs.
+    /// Is drained and can be removed.
     Drained,
-    /// Given up with its volume; its shards are made anew elsewhere.
+    /// Declared lost with its volume; its shards are re-replicated elsewhere.
     Lost,
     /// Does not answer, or has not joined yet.
     #[default]
@@ -259,7 +259,7 @@ part! {
         /// Its id in the ring; a new disk is a new id.
         #[serde(rename = "raftID")]
         raft_id: Option<String>,
-        /// Where it stands.
+        /// Its lifecycle state.
         state: MemberState,
         /// Whether it votes.
         role: Role,
@@ -281,17 +281,17 @@ part! {
 }
 
 part! {
-    /// What was decided about the number of nodes.
+    /// State of the autoscaler.
     pub struct AutoscalingStatus {
-        /// Nodes wanted; with mode Operator this is the wish.
+        /// Desired node count; in mode Operator this replaces spec.replicas.
         desired_replicas: i32,
         /// When that last changed.
         last_scale_time: Option<Time>,
-        /// When it last went up, which holds back going down.
+        /// Time of the last scale-up, which delays a scale-down.
         last_scale_up_time: Option<Time>,
-        /// Why.
+        /// Reason for the current count.
         reason: Option<String>,
-        /// What was looked at.
+        /// The load signals behind it.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         signals: Vec<SignalStatus>,
         /// Recommendations inside the longer of the two stabilisation windows, newest last, thinned out.
@@ -307,24 +307,24 @@ part! {
         name: String,
         /// Its value per node.
         current: i64,
-        /// What is aimed at.
+        /// Its target per node.
         target: i64,
     }
 }
 
 part! {
-    /// How many nodes the load asked for in one slice of time.
+    /// The recommended node count in one period.
     pub struct Recommendation {
-        /// When the slice began.
+        /// Start of the period.
         at: Option<Time>,
-        /// The least that was asked for in it.
+        /// Lowest recommendation in the period.
         low: i32,
-        /// The most that was asked for in it.
+        /// Highest recommendation in the period.
         high: i32,
     }
 }
 
-/// What disturbs nodes.
+/// Kind of disruptive operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
 pub enum OperationKind {
     #[default]
@@ -342,7 +342,7 @@ pub enum OperationKind {
 }
 
 part! {
-    /// The lock: what is going on that disturbs nodes.
+    /// The running disruptive operation; only one runs at a time.
     pub struct Operation {
         /// Kind; a new one starts only when this is None.
         kind: OperationKind,
@@ -351,18 +351,18 @@ part! {
         /// Raft id of the member it is about, where that matters after the pod has a new one.
         #[serde(rename = "targetID")]
         target_id: Option<String>,
-        /// Uid of the pod that is to go, so that its successor is not taken for it.
+        /// Uid of the pod or claim to be replaced, so that its successor is not mistaken for it.
         #[serde(rename = "targetUID")]
         target_uid: Option<String>,
-        /// What is done next.
+        /// The current step.
         step: Option<String>,
         /// When it began.
         started_at: Option<Time>,
         /// When this step began.
         step_started_at: Option<Time>,
-        /// How often something was done in it; every act counts before it happens.
+        /// Number of actions in this operation; each is counted before it runs.
         attempts: i32,
-        /// Why the last of these came to nothing, while that is so.
+        /// Error of the last action, if it failed.
         trouble: Option<String>,
     }
 }
@@ -385,7 +385,7 @@ part! {
 part! {
     /// The bucket.
     pub struct StorageStatus {
-        /// When a node last looked.
+        /// When a node last checked the bucket.
         last_probe: Option<Time>,
         /// Bytes under the prefix.
         used_bytes: Option<i64>,
@@ -393,11 +393,11 @@ part! {
 }
 
 part! {
-    /// A certificate and its end.
+    /// A certificate and its expiry.
     pub struct CertificateStatus {
         /// What it is for: ca and peer between nodes, client-ca and client for clients.
         name: String,
-        /// Its end.
+        /// Its expiry.
         not_after: Option<Time>,
     }
 }
@@ -421,11 +421,11 @@ part! {
 part! {
     /// TracingTenants of this cluster.
     pub struct TenantsStatus {
-        /// All of them.
+        /// Number of TracingTenants.
         total: i32,
-        /// Those in effect on every node.
+        /// Tenants in effect on every node.
         synced: i32,
-        /// Those that were refused.
+        /// Rejected tenants.
         rejected: i32,
     }
 }
@@ -437,7 +437,7 @@ part! {
         label_sets: i64,
         /// Label sets that are counted together because there are too many, to two digits.
         overflowed: i64,
-        /// When a receiver last took any, to ten minutes.
+        /// Time of the last successful remote write, to ten minutes.
         last_written: Option<Time>,
     }
 }

@@ -56,10 +56,10 @@ pub struct Storage {
     /// Options of Azure Blob Storage; with type Azure and only then.
     #[serde(default)]
     pub azure: Option<Azure>,
-    /// How the nodes prove who they are. Required but for Filesystem.
+    /// Credentials for the object store. Required but for Filesystem.
     #[serde(default)]
     pub credentials: Option<Credentials>,
-    /// Whom the nodes believe.
+    /// TLS trust for the object store.
     #[serde(default)]
     pub tls: StorageTls,
 }
@@ -114,7 +114,7 @@ pub struct Azure {
     pub endpoint: Option<String>,
 }
 
-/// How the nodes prove who they are.
+/// Credentials for the object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum CredentialsMode {
     /// Keys from a Secret, mounted as files.
@@ -129,13 +129,13 @@ pub enum CredentialsMode {
 }
 
 section! {
-    /// How the nodes prove who they are.
+    /// Credentials for the object store.
     pub struct Credentials {
-        /// Kind of proof. Change: rolling restart.
+        /// Source of the credentials. Change: rolling restart.
         mode: CredentialsMode = CredentialsMode::Static,
-        /// Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token where
-        /// there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same Secret are taken up
-        /// live with S3.
+        /// Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token
+        /// where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same
+        /// Secret are reloaded live with S3.
         secret_ref: Option<super::placement::LocalReference> = None,
         /// IAM role that the ServiceAccount takes on. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart.
         #[schemars(length(max = 2048), regex(pattern = "^arn:[^:]+:iam::[0-9]+:role/.+$"))]
@@ -152,7 +152,7 @@ section! {
 }
 
 section! {
-    /// Whom the nodes believe.
+    /// TLS trust for the object store.
     pub struct StorageTls {
         /// ConfigMap with the certificates of the store's CA. Default: the authorities in the image. Change: rolling restart.
         ca_config_map_ref: Option<ConfigMapKey> = None,

@@ -31,13 +31,13 @@ section! {
     pub struct Upgrade {
         /// When pods are replaced. Change: live.
         strategy: UpgradeStrategy = UpgradeStrategy::Automatic,
-        /// Nodes that stay as they are, to try something on the others first. Change: live.
+        /// Number of nodes that are not updated, for a canary rollout on the others. Change: live.
         #[schemars(range(min = 0, max = 200))]
         partition: i32 = 0,
-        /// Seconds a replaced node must be well before the next one goes. Change: live.
+        /// Seconds a replaced node must be healthy before the next one is replaced. Change: live.
         #[schemars(range(min = 0, max = 3600))]
         min_ready_seconds: i32 = 60,
-        /// How long one node may take before the rollout stops and waits for a person. Change: live.
+        /// How long one node may take before the rollout is reported as stalled. Change: live.
         progress_deadline: Period = Period::new("30m"),
         /// When new formats are switched on; after that the old version cannot come back. Change: live.
         finalize: Finalize = Finalize::Automatic,
@@ -46,7 +46,7 @@ section! {
     }
 }
 
-/// A time that comes back.
+/// A recurring time window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceWindow {
     /// When it opens, in UTC: minute, hour, day of month, month, day of week. Required. Change: live.

@@ -48,15 +48,15 @@ spec:
           metadata:
             type: object
           spec:
-            description: What one tenant may do and how long its spans are kept.
+            description: The limits, access and retention of one tenant.
             properties:
               access:
-                description: Who gets in beside the tokens in its Secrets.
+                description: Identities that have access besides the tokens in the tenant's Secrets.
                 properties:
                   readers:
-                    description: "People who may see its spans, by what the JWT of their single sign-on says. Default: none. Change: live."
+                    description: "Users who may query its spans, matched by the claims of their single sign-on JWT. Default: none. Change: live."
                     items:
-                      description: What a JWT has to say.
+                      description: The claims that a JWT must have.
                       properties:
                         claims:
                           additionalProperties:
@@ -67,7 +67,7 @@ spec:
                           maxProperties: 8
                           type: object
                         issuer:
-                          description: "Who has signed it: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
+                          description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
                           maxLength: 32
                           minLength: 1
                           type: string
@@ -84,7 +84,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   serviceAccounts:
-                    description: "ServiceAccounts of its own namespace whose pods may send spans, * for all. They show a projected token with the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live."
+                    description: "ServiceAccounts of its own namespace whose pods may send spans, * for all. They present a projected token with the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live."
                     items:
                       maxLength: 253
                       minLength: 1
@@ -112,13 +112,13 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: "What goes with the resource when it is deleted. Default: Retain. Change: live."
+                description: "Whether the tenant's spans are deleted together with the resource. Default: Retain. Change: live."
                 enum:
                 - Retain
                 - Delete
                 type: string
               displayName:
-                description: "Name for people, in Grafana. Default: the tenant id. Change: live."
+                description: "Display name in Grafana. Default: the tenant id. Change: live."
                 maxLength: 128
                 minLength: 1
                 type: string
@@ -126,7 +126,7 @@ spec:
                 description: Its data source.
                 properties:
                   correlations:
-                    description: "Data sources that this tenant's spans lead to. Default: the cluster's, field by field. Change: live."
+                    description: "Data sources that this tenant's spans link to. Default: the cluster's, field by field. Change: live."
                     properties:
                       logsDatasourceUid:
                         description: "Loki, for the logs of a span. Default: none. Change: live."
@@ -151,7 +151,7 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: "Whether there is one, where the cluster makes one per tenant. Default: true. Change: live."
+                    description: "Whether the data source is created, if the cluster has one per tenant. Default: true. Change: live."
                     type: boolean
                   name:
                     description: "Its name in Grafana. Default: the cluster's data source and the display name. Change: live."
@@ -160,7 +160,7 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What this tenant may do; what is not written follows the cluster.
+                description: This tenant's limits; unset fields default to the cluster's.
                 properties:
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node. Default: the cluster's. Change: live."
@@ -464,14 +464,14 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What the operator says about a tenant.
+            description: The observed state of a tenant.
             properties:
               acceptedAt:
                 description: When it was accepted first.
                 format: date-time
                 type: string
               appliedOn:
-                description: "Nodes that have it, of how many: \"6/6\"."
+                description: "Nodes that have the tenant's settings, out of all nodes: \"6/6\"."
                 maxLength: 1024
                 type: string
               conditions:
@@ -535,7 +535,7 @@ spec:
                 maxLength: 1024
                 type: string
               effective:
-                description: What holds after the cluster's defaults and bounds.
+                description: The effective limits, after the cluster's defaults and bounds.
                 properties:
                   ingestBurstBytes:
                     description: Bytes at once above the rate, at each node.
@@ -622,7 +622,7 @@ spec:
                     format: int64
                     type: integer
                   lastWritten:
-                    description: When a receiver last took any, to ten minutes.
+                    description: Time of the last successful remote write, to ten minutes.
                     format: date-time
                     type: string
                   overflowed:
@@ -635,7 +635,7 @@ spec:
                 maxLength: 1024
                 type: string
               usage:
-                description: What the tenant uses.
+                description: The tenant's usage.
                 properties:
                   ingestBytesPerSecond:
                     description: OTLP bytes per second, all nodes together.
