@@ -7,7 +7,6 @@
 
 use std::fmt;
 
-use crds::TracingCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
 

@@ -147,9 +147,10 @@ mod tests {
         let deleted = Some("2026-11-22T00:00:00Z");
         let held = tenant("Delete", names::FINALIZER, deleted);
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
-        let decide = |tenant: &TracingTenant, now: &str| decide(tenant, Some(&verdict(true)), Some(&observed), at(now));
-        assert_eq!(decide(&held, "2026-11-22T01:14:59Z"), FinalizerStep::Keep);
-        assert_eq!(decide(&held, "2026-11-22T01:15:00Z"), FinalizerStep::Remove);
+        let at_time =
+            |tenant: &TracingTenant, now: &str| decide(tenant, Some(&verdict(true)), Some(&observed), at(now));
+        assert_eq!(at_time(&held, "2026-11-22T01:14:59Z"), FinalizerStep::Keep);
+        assert_eq!(at_time(&held, "2026-11-22T01:15:00Z"), FinalizerStep::Remove);
         // Spans that are there hold it for longer, and so does a store that does not say.
         let mut unseen = observed.clone();
         unseen.saved.bootstrapped = true;
@@ -170,13 +171,13 @@ mod tests {
             assert_eq!(step, wanted);
         }
         // A clock that was put back is no reason to forget early.
-        assert_eq!(decide(&held, "2026-11-21T00:00:00Z"), FinalizerStep::Keep);
+        assert_eq!(at_time(&held, "2026-11-21T00:00:00Z"), FinalizerStep::Keep);
         // A deleted cluster, and a changed deletion policy.
         assert_eq!(
             decide(&held, None, None, at("2026-11-22T00:00:01Z")),
             FinalizerStep::Remove
         );
         let kept = tenant("Retain", names::FINALIZER, deleted);
-        assert_eq!(decide(&kept, "2026-11-22T00:00:01Z"), FinalizerStep::Remove);
+        assert_eq!(at_time(&kept, "2026-11-22T00:00:01Z"), FinalizerStep::Remove);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::admin::http::HttpAdmin;
 use crate::admin::standalone::StandaloneAdmin;
-use crate::admin::{AdminError, Command, NodeAddress, NodeStatus};
+use crate::admin::{AdminError, Command, NodeAddress, NodeAdmin as _, NodeStatus};
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;

@@ -12,7 +12,7 @@ use kube::{Client, ResourceExt as _};
 
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
-use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR, grants};
+use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR};
 use crate::names;
 use crate::objects::{SETTINGS_FILE, token};
 use crate::observe::ObserveError;

@@ -52,7 +52,7 @@ fn add_imports(path: &Path, depth: usize, imports: &mut BTreeSet<String>) {
             let line = line.replace(&"super::".repeat(depth), "crate::");
             for rest in line.split("crate::").skip(1) {
                 // `crate::{a, b}` gives "{a", which is no module and fails the test.
-                imports.extend(rest.split([':', ';', ',', ' ']).next().map(str::to_owned));
+                imports.extend(rest.split([':', ';', ',', ' ', ')']).next().map(str::to_owned));
             }
         }
     }

@@ -535,7 +535,7 @@ impl FakeCluster {
     }
 
     /// Performs an action. `began` is the world when the operator began to observe.
-    pub(crate) fn act(&mut self, act: &PlannedAction, began: &FakeCluster) {
+    pub(crate) fn perform(&mut self, act: &PlannedAction, began: &FakeCluster) {
         self.note(format!("act {act:?}"));
         for violation in self.wrong(act) {
             // An action that was right at observation time is excused, unless the resource has been written since,

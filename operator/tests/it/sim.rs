@@ -299,7 +299,7 @@ impl Run {
             }
         }
 
-        let Decision { saved, act, .. } = decide(&cluster, &observed, &hashes);
+        let Decision { saved, action: act, .. } = decide(&cluster, &observed, &hashes);
         let is_remembered = saved == observed.saved;
         if !is_remembered || act.is_some() {
             is_written = true;
@@ -334,7 +334,7 @@ impl Run {
             return true;
         }
         if let Some(act) = act {
-            self.world.action(&act, &began);
+            self.world.perform(&act, &began);
         }
         is_written
     }
