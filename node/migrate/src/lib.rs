@@ -7,7 +7,7 @@
 //! ```
 //! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported.
 //!
-//! Out of scope: command lines, credentials and clocks (`server::migration`); building blocks and recognising duplicates (the node).
+//! Out of scope: command lines, credentials and clocks (`server::commands::import_export`); building blocks and recognising duplicates (the node).
 
 pub mod checkpoint;
 pub mod endpoint;

@@ -14,7 +14,6 @@
 //!
 //! Without `access` in the settings everything is open.
 
-pub mod client;
 pub(crate) mod credential;
 mod denial;
 pub mod exposure;
@@ -23,7 +22,7 @@ pub(crate) mod jwks;
 pub(crate) mod jwt;
 pub mod keys;
 mod policy;
-pub mod token;
+pub mod tenant;
 mod verifier;
 
 use std::collections::BTreeMap;
@@ -39,11 +38,11 @@ use model::{Clock, TenantId};
 use settings::{AccessMode, AccessSettings, NodeSettings, Role, TokenDigest};
 use tokio::sync::Notify;
 
+use crate::access::tenant::{TENANT_HEADER, Tenancy};
 use crate::api_error::ApiError;
-use crate::metrics::{AccessLabels, Metrics};
-use crate::notice::Notices;
-use crate::tenant::{TENANT_HEADER, Tenancy};
-use client::Client;
+use crate::net::client_identity::Client;
+use crate::telemetry::metrics::{AccessLabels, Metrics};
+use crate::telemetry::notice::Notices;
 use credential::{CredentialError, PresentedToken};
 use denial::Denial;
 use identity::Identity;

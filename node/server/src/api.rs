@@ -18,6 +18,8 @@ mod ingest;
 mod mcp;
 pub(crate) mod params;
 mod partial;
+pub(crate) mod ports;
+mod pruning;
 mod queries;
 mod query_queue;
 mod retention;
@@ -26,20 +28,21 @@ mod scrape;
 mod span_metrics;
 mod status;
 pub(crate) mod streaming;
+mod tracediff;
 mod ui;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, VARY};
 use ::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, request};
 use arc_swap::ArcSwap;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::{Body, Frame};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Frame;
 use model::Clock;
 use query::answer::TraceMatch;
 use query::metrics::Series;
@@ -48,18 +51,19 @@ use tower::Service as _;
 use wire::tempopb::streaming_querier_server::StreamingQuerierServer;
 
 use crate::access::Access;
-use crate::access::client::Client;
+use crate::access::tenant::Tenancy;
+use crate::api::ports::{Ports, Purpose};
 use crate::api_error::{ApiError, Kind};
-use crate::cpu::CpuPool;
-use crate::framing::PREFIX_BYTES;
-use crate::metrics::{Metrics, RequestLabels};
+use crate::backend::querier::{HeldMemory, Querier};
 use crate::net::Received;
-use crate::notice::Notices;
-use crate::ports::{Ports, Purpose};
-use crate::querier::{HeldMemory, Querier};
-use crate::receiver::grpc;
+use crate::net::client_identity::Client;
+use crate::net::grpc;
+use crate::net::grpc::framing::PREFIX_BYTES;
+use crate::net::small_body::read_posted;
+use crate::process::cpu::CpuPool;
 use crate::span_metrics::counters::SpanCounters;
-use crate::tenant::Tenancy;
+use crate::telemetry::metrics::{Metrics, RequestLabels};
+use crate::telemetry::notice::Notices;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use explain::wants_explanation;
 use params::Shape;
@@ -71,10 +75,6 @@ const SPELL_INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// What an answer says is for whoever showed that credential, which proxies do not tell apart.
 const NOT_KEPT: HeaderValue = HeaderValue::from_static("private, no-store");
-
-/// Bytes of a query in a body, and how long it may take to arrive.
-const POSTED_BYTES_MAX: usize = 1 << 20;
-const POSTED_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Body of every answer on this port.
 pub type ApiBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
@@ -265,63 +265,6 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
         response.headers_mut().insert(consistency::HEADER, mark);
     }
     response
-}
-
-/// Reads a query that is in a body.
-pub(crate) async fn read_posted<B>(body: B) -> Result<Bytes, ApiError>
-where
-    B: Body<Data = Bytes> + Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let reading = Limited::new(body, POSTED_BYTES_MAX).collect();
-    match tokio::time::timeout(POSTED_TIME_MAX, reading).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            let message = format!("request body is larger than {POSTED_BYTES_MAX} bytes");
-            Err(ApiError::new(Kind::TooLarge, message))
-        }
-        Ok(Err(_)) => Err(ApiError::new(Kind::Rejected, "request body is cut short")),
-        Err(_) => Err(ApiError::new(Kind::TooSlow, "request body arrives too slowly")),
-    }
-}
-
-#[cfg(test)]
-mod posted_tests {
-    use http_body_util::{Full, StreamBody};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn questions_in_a_body_at_the_limit_and_one_beside_it() {
-        for (length, expected) in [
-            (POSTED_BYTES_MAX - 1, Ok(POSTED_BYTES_MAX - 1)),
-            (POSTED_BYTES_MAX, Ok(POSTED_BYTES_MAX)),
-            (POSTED_BYTES_MAX + 1, Err(Kind::TooLarge)),
-        ] {
-            let read = read_posted(Full::new(Bytes::from(vec![b'x'; length]))).await;
-            assert_eq!(read.map(|body| body.len()).map_err(|refusal| refusal.kind), expected);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_question_in_a_body_comes_in_time() {
-        let milli = Duration::from_millis(1);
-        for (after, expected) in [
-            (POSTED_TIME_MAX - milli, Ok(1)),
-            (POSTED_TIME_MAX + milli, Err(Kind::TooSlow)),
-        ] {
-            let frames = futures::stream::once(Box::pin(async move {
-                tokio::time::sleep(after).await;
-                Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))
-            }));
-            let read = read_posted(StreamBody::new(frames)).await;
-            assert_eq!(
-                read.map(|body| body.len()).map_err(|refusal| refusal.kind),
-                expected,
-                "{after:?}"
-            );
-        }
-    }
 }
 
 /// A status other than 200 without being an error: v1 says 404 with an empty body.

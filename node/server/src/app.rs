@@ -11,13 +11,14 @@
 //! |---|---|---|---|
 //! | one accept loop per port | its listener | [`App::run`] | stop token |
 //! | one per connection | its socket | accept | request served after stop, or grace over |
-//! | accept loop for scrapers (`span_metrics::last_scrape`) | the query port's listener | stop token, if there are any | their next scrape |
+//! | accept loop for scrapers (`last_scrape`) | the query port's listener | stop token, if there are any | their next scrape |
 //! | housekeeping | nothing | [`App::run`] | stop token |
 //! | watching certificates | nothing | [`App::run`] | stop token |
 //! | fetching keys of issuers | nothing | [`App::run`] | stop token |
 //! | one per UDP port | its socket and queue | [`App::run`] | stop token, once the queue is stored |
 //! | watching sampling strategies | nothing | [`App::run`] | stop token |
 
+mod last_scrape;
 mod optional_ports;
 
 use std::io::Write;
@@ -25,121 +26,27 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use model::Clock;
-use settings::memory::Budgets;
-use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::access::Access;
 use crate::access::exposure::Exposure;
 use crate::api::{Api, Readiness};
-use crate::cpu::CpuPool;
-use crate::ingest::Ingest;
-use crate::memory;
-use crate::metrics::Metrics;
+use crate::backend::Backend;
+use crate::context::NodeContext;
 use crate::net::tls::ClientTls;
 use crate::net::{ConnectionLimits, Listener, serve};
-use crate::notice::Notices;
-use crate::querier::Querier;
+use crate::process::cores;
+use crate::process::cpu::CpuPool;
 use crate::receiver::Receiver;
-use crate::span_metrics::counters::{OwnMetrics, SpanCounters};
-use crate::span_metrics::last_scrape::LastScrape;
-use crate::storage::chain;
-use crate::telemetry::RepeatGuard;
-use crate::tenant::Tenancy;
+use crate::telemetry::error_chain;
+use crate::telemetry::logging::RepeatGuard;
+use crate::telemetry::metrics::Metrics;
+use last_scrape::LastScrape;
 use optional_ports::OptionalPorts;
 
 /// How often gauges are brought up to date and dropped log lines are summed up.
 const HOUSEKEEPING: Duration = Duration::from_secs(10);
-
-/// The components that the listeners call.
-pub struct Backend {
-    pub ingest: Arc<dyn Ingest>,
-    pub querier: Arc<dyn Querier>,
-    /// Optional work before the node reports ready. Short, and may be dropped.
-    pub warm_up: BoxFuture<'static, ()>,
-    /// Closes the backend: flush, hand over, sync. Called once, after the last request.
-    pub close: Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send>,
-}
-
-impl std::fmt::Debug for Backend {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Backend").finish_non_exhaustive()
-    }
-}
-
-/// State shared by all components of a node.
-#[derive(Clone)]
-pub struct NodeContext {
-    pub settings: Arc<NodeSettings>,
-    /// How the memory that the process may have is divided.
-    pub budgets: Budgets,
-    /// The sections of the settings that are read again while the node runs.
-    pub limits: Arc<ArcSwap<LimitSettings>>,
-    pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
-    /// The span metrics counters, which follow the `span_metrics` settings.
-    pub span_counters: Arc<SpanCounters>,
-    pub tenancy: Arc<Tenancy>,
-    pub access: Arc<Access>,
-    pub clock: Arc<dyn Clock>,
-    pub metrics: Arc<Metrics>,
-    pub notices: Arc<Notices>,
-    pub cpu: CpuPool,
-    /// Threads for queries, which let those that receive go first; there are none of their own in tests.
-    pub computing: Option<tokio::runtime::Handle>,
-}
-
-impl std::fmt::Debug for NodeContext {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NodeContext")
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
-    }
-}
-
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-impl NodeContext {
-    /// From settings that were checked.
-    pub fn new(settings: NodeSettings, clock: Arc<dyn Clock>) -> Self {
-        let budgets = Budgets::of(&settings, memory::available());
-        let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));
-        let span_counters = Arc::new(SpanCounters::new(
-            Arc::clone(&span_metrics),
-            Arc::clone(&clock),
-            budgets.span_metrics.as_usize(),
-        ));
-        let (metrics, notices) = (Metrics::new(), Arc::<Notices>::default());
-        metrics.register(|registry| {
-            registry.register_collector(Box::new(OwnMetrics(Arc::clone(&span_counters))));
-        });
-        let access = Access::new(
-            &settings,
-            Arc::clone(&clock),
-            Arc::clone(&metrics),
-            Arc::clone(&notices),
-        );
-        Self {
-            limits: Arc::new(ArcSwap::from_pointee(settings.limits.clone())),
-            span_metrics,
-            span_counters,
-            tenancy: Arc::new(Tenancy::new(&settings)),
-            access: Arc::new(access),
-            clock,
-            metrics,
-            notices,
-            cpu: CpuPool::new(threads()),
-            computing: None,
-            budgets,
-            settings: Arc::new(settings),
-        }
-    }
-}
 
 /// A node with its sockets bound.
 #[derive(Debug)]
@@ -170,9 +77,11 @@ impl App {
             exposure.log();
         }
         let tls = match &listen.tls {
-            Some(settings) => Some(Arc::new(
-                ClientTls::load(settings).map_err(|error| anyhow::anyhow!("listen.tls: {}", chain(&error)))?,
-            )),
+            Some(settings) => {
+                Some(Arc::new(ClientTls::load(settings).map_err(|error| {
+                    anyhow::anyhow!("listen.tls: {}", error_chain(&error))
+                })?))
+            }
             None => None,
         };
         let bind = |field: &'static str, address: SocketAddr| async move {
@@ -269,7 +178,7 @@ impl App {
             Arc::clone(&common.metrics),
             Arc::clone(&common.notices),
             Arc::clone(&readiness),
-            CpuPool::on(common.computing.clone(), threads()),
+            CpuPool::on(common.computing.clone(), cores()),
         );
         let api = Arc::new(api.with_span_counters(Arc::clone(&common.span_counters)));
         let tasks = TaskTracker::new();
@@ -280,16 +189,16 @@ impl App {
             http,
         } = listeners;
         let shared = Arc::clone(&receiver);
-        let service = move |request| crate::receiver::grpc::serve(Arc::clone(&shared), request);
+        let service = move |request| crate::receiver::otlp_grpc::serve(Arc::clone(&shared), request);
         tasks.spawn(serve(otlp_grpc, limits.clone(), service, stop.clone(), tasks.clone()));
         let shared = Arc::clone(&receiver);
-        let service = move |request| crate::receiver::http::serve(Arc::clone(&shared), request);
+        let service = move |request| crate::receiver::otlp_http::serve(Arc::clone(&shared), request);
         tasks.spawn(serve(otlp_http, limits.clone(), service, stop.clone(), tasks.clone()));
         let (last_http, last_api) = (http.clone(), Arc::clone(&api));
         let service = move |request| crate::api::serve(Arc::clone(&api), request);
         tasks.spawn(serve(http, limits.clone(), service, stop.clone(), tasks.clone()));
         if let Some(tls) = tls {
-            tasks.spawn(crate::certificates::watch(
+            tasks.spawn(crate::net::certificates::watch(
                 "listen.tls",
                 move || tls.reload(),
                 Arc::clone(&common.metrics),

@@ -19,6 +19,7 @@ use crate::access::Access;
 use crate::access::credential::shown;
 use crate::access::jwks::KeySet;
 use crate::access::jwt::UnverifiedJwt;
+use crate::access::tenant::{TENANT_HEADER, Tenancy};
 use crate::api::params::{
     Params, Rules, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
 };
@@ -26,15 +27,14 @@ use crate::api::route::route;
 use crate::api::streaming::request;
 use crate::api::{Api, Readiness};
 use crate::api_error::{ApiError, Kind};
-use crate::cpu::CpuPool;
-use crate::framing;
-use crate::metrics::Metrics;
-use crate::progress::OnProgress;
-use crate::querier::{
+use crate::backend::progress::OnProgress;
+use crate::backend::querier::{
     CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, SearchAnswer, SearchQuery, TagsAnswer,
     TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
-use crate::tenant::{TENANT_HEADER, Tenancy};
+use crate::net::grpc::framing;
+use crate::process::cpu::CpuPool;
+use crate::telemetry::metrics::Metrics;
 
 const NOW: u64 = 1_700_000_000_000_000_000;
 

@@ -1,8 +1,8 @@
-//! The node's process: its listeners, and the one place that knows all components.
+//! The `vivace` program: a node's process and the commands around it.
 //!
-//! Requests come in through [`net`] to [`receiver`] (OTLP, ports 4317 and 4318) or [`api`] (queries, port 3200). Behind
-//! both are seams: [`ingest::Ingest`] takes spans, [`querier::Querier`] answers queries. [`app`] builds the backend and
-//! runs it until it is told to stop.
+//! Requests come in through [`net`] and [`access`] to [`receiver`] (OTLP, ports 4317 and 4318) or [`api`] (queries, port
+//! 3200). Both reach the [`node`] only through the traits of [`backend`]. [`app`] binds the ports and runs until it is
+//! told to stop. `tests/it/imports.rs` lists which of the modules below may import which.
 //!
 //! Invariants: every failure becomes an [`api_error::ApiError`], which alone knows status codes; every buffer that a
 //! client can fill is bounded; nothing panics on input, because a panic here takes the node down.
@@ -15,47 +15,22 @@
 )]
 
 pub mod access;
-pub mod admin;
-pub mod admission;
 pub mod api;
 pub mod api_error;
 pub mod app;
-pub mod body;
-pub mod catalog;
-pub mod certificates;
-pub mod cli;
-pub mod client;
-pub mod clock;
-pub mod connect;
-pub mod cpu;
-mod framing;
+pub mod backend;
+pub mod commands;
+pub mod context;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod ingest;
-pub mod ingest_stats;
-pub mod load;
-pub mod memory;
-pub mod metrics;
-pub mod migration;
 pub mod net;
 pub mod node;
-pub mod notice;
-pub mod output;
+pub mod object_store_client;
 pub mod peer;
-mod ports;
-pub mod progress;
-mod pruning;
-pub mod purge;
-pub mod querier;
+pub mod process;
 pub mod receiver;
-pub mod reload;
-pub mod salvage;
-mod server_verifier;
 pub mod span_metrics;
-pub mod storage;
 pub mod telemetry;
-pub mod tenant;
-mod tracediff;
 
 /// The version of the package.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

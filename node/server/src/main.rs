@@ -10,11 +10,13 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use server::access::exposure::Exposure;
-use server::app::{App, NodeContext, stop_on_signal};
-use server::cli::{Cli, Command, StandaloneArgs};
-use server::clock::SystemClock;
+use server::app::{App, stop_on_signal};
+use server::commands;
+use server::commands::cli::{Cli, Command, StandaloneArgs};
+use server::commands::output::Output;
+use server::context::NodeContext;
 use server::node::Node;
-use server::output::Output;
+use server::process::clock::SystemClock;
 
 // Tables of live spans grow by doubling and go all at once. jemalloc keeps freed pages for the next table instead of giving
 // them back at once, which saves the kernel from clearing them again, and needs half the memory of mimalloc for it. For how long
@@ -36,18 +38,18 @@ fn run(command: Command) -> anyhow::Result<()> {
     let out = &mut Output(std::io::stdout());
     match command {
         Command::Version => Ok(writeln!(out, "vivace {} ({})", server::VERSION, server::REVISION)?),
-        Command::Token(args) => server::access::token::command(args, out, &mut std::io::stderr()),
-        Command::Admin(args) => runtime()?.block_on(server::admin::command(args, out)),
-        Command::Query(args) => runtime()?.block_on(server::client::command(args, out)),
-        Command::Compare(args) => std::process::exit(runtime()?.block_on(server::client::compare::command(args, out))),
-        Command::Catalog(args) => runtime()?.block_on(server::catalog::command(args, out)),
-        Command::Fsck(args) => runtime()?.block_on(server::catalog::fsck(args, out)),
-        Command::Salvage(args) => runtime()?.block_on(server::salvage::command(args, out)),
-        Command::Import(args) => runtime()?.block_on(server::migration::import(args, out)),
-        Command::Export(args) => runtime()?.block_on(server::migration::export(args, out)),
-        Command::Retention(args) => runtime()?.block_on(server::client::retention::command(args, out)),
-        Command::Purge(args) => runtime()?.block_on(server::purge::command(args, out)),
-        Command::Load(args) => runtime()?.block_on(server::load::command(args, out)),
+        Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
+        Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
+        Command::Query(args) => runtime()?.block_on(commands::query::command(args, out)),
+        Command::Compare(args) => std::process::exit(runtime()?.block_on(commands::compare::command(args, out))),
+        Command::Catalog(args) => runtime()?.block_on(commands::rebuild::command(args, out)),
+        Command::Fsck(args) => runtime()?.block_on(commands::fsck::command(args, out)),
+        Command::Salvage(args) => runtime()?.block_on(commands::salvage::command(args, out)),
+        Command::Import(args) => runtime()?.block_on(commands::import_export::import(args, out)),
+        Command::Export(args) => runtime()?.block_on(commands::import_export::export(args, out)),
+        Command::Retention(args) => runtime()?.block_on(commands::retention::command(args, out)),
+        Command::Purge(args) => runtime()?.block_on(commands::purge::command(args, out)),
+        Command::Load(args) => runtime()?.block_on(commands::load::command(args, out)),
         Command::Standalone(args) => {
             let settings = match args.settings() {
                 Ok(settings) => settings,
@@ -63,7 +65,7 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
                 return Ok(writeln!(out, "settings are valid")?);
             }
-            let (runtime, computing) = (runtime()?, server::cpu::computing()?);
+            let (runtime, computing) = (runtime()?, server::process::cpu::computing()?);
             let outcome = runtime.block_on(standalone(settings, &args, computing.handle().clone(), out));
             // Threads that still read blocks for nobody are not waited for.
             computing.shutdown_background();
@@ -79,18 +81,21 @@ async fn standalone(
     computing: tokio::runtime::Handle,
     out: &mut Output<Stdout>,
 ) -> anyhow::Result<()> {
-    let repeats = server::telemetry::install(&settings.log)?;
+    let repeats = server::telemetry::logging::install(&settings.log)?;
     tracing::info!(version = server::VERSION, config = ?args.config, "starting");
-    server::reload::warn_without_effect(&settings.span_metrics);
+    server::context::reload::warn_without_effect(&settings.span_metrics);
     let stop = stop_on_signal()?;
     let mut common = NodeContext::new(settings, Arc::new(SystemClock::new()));
     common.computing = Some(computing);
-    let objects = server::storage::open(&common.settings)?;
+    let objects = server::object_store_client::open(&common.settings)?;
     if common.settings.storage.probe {
-        let (objects, prefix) = (Arc::clone(&objects), server::storage::prefix(&common.settings));
+        let (objects, prefix) = (
+            Arc::clone(&objects),
+            server::object_store_client::prefix(&common.settings),
+        );
         // A name of its own: in containers every process has the id 1, and nodes start together.
         let name = format!("{:016x}", rand::random::<u64>());
-        let probe = async move { server::storage::probe(&*objects, &prefix, &name).await };
+        let probe = async move { server::object_store_client::probe(&*objects, &prefix, &name).await };
         if Node::is_known(&common.settings) {
             // Start anyway: the log's data exists nowhere else, and spans can be acknowledged without the store.
             tokio::spawn(async move {
@@ -119,10 +124,14 @@ async fn standalone(
         writeln!(out, "listening peer {address}")?;
     }
     let watched = (Arc::clone(&common.settings), Arc::clone(&common.notices));
-    tokio::spawn(server::storage::watch::watch(watched.0, watched.1, stop.clone()));
+    tokio::spawn(server::object_store_client::watch::watch(
+        watched.0,
+        watched.1,
+        stop.clone(),
+    ));
     if let Some(path) = &args.config {
         // Ends with the stop token; a reload takes a millisecond, so the task is not awaited.
-        tokio::spawn(server::reload::watch(path.clone(), common, stop.clone()));
+        tokio::spawn(server::context::reload::watch(path.clone(), common, stop.clone()));
     }
     app.run(node.backend(), stop, out).await
 }

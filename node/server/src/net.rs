@@ -1,4 +1,5 @@
-//! Sockets: binding, accepting, connection limits, and connection draining.
+//! The HTTP and gRPC transport of all client ports: sockets, TLS, connection limits, request bodies, backpressure
+//! ([`admission`]) and error responses. This file binds, accepts and drains connections.
 //!
 //! Owns [`Listener`] and [`serve`]. One accept loop per address; connections of all of them share one cap. Each
 //! connection is a task of the tracker that `serve` was given, so it is always awaited.
@@ -14,9 +15,17 @@
 //! - HTTP/2 resets are capped, so that a flood of opened and reset streams (CVE-2023-44487) closes the connection;
 //! - when the token is cancelled no new connection is taken, requests in flight end, idle connections close.
 
+pub mod admission;
 mod bind;
+pub mod body;
+pub mod certificates;
+pub mod client_identity;
+pub mod grpc;
 mod heads;
 mod lingering;
+pub(crate) mod otlp_response;
+pub(crate) mod rpc_status;
+pub(crate) mod small_body;
 pub mod tls;
 
 use std::convert::Infallible;
@@ -49,7 +58,8 @@ pub use lingering::Received;
 use lingering::{UnreadBody, is_read_to_its_end};
 use tls::{Accepted, ClientTls};
 
-use crate::access::client::Client;
+use crate::net::client_identity::Client;
+use crate::telemetry::metrics::{Metrics, RequestLabels};
 
 /// How long an HTTP/1 connection may be idle between requests. Longer than the minute that load balancers keep theirs,
 /// so that we do not close while a request is on its way.
@@ -114,11 +124,11 @@ pub struct ConnectionLimits {
     slots_max: usize,
     header_timeout: Duration,
     streams_max: u32,
-    refused: crate::metrics::Count,
+    refused: crate::telemetry::metrics::Count,
 }
 
 impl ConnectionLimits {
-    pub fn new(listen: &ListenSettings, refused: crate::metrics::Count) -> Self {
+    pub fn new(listen: &ListenSettings, refused: crate::telemetry::metrics::Count) -> Self {
         let slots_max = usize::try_from(listen.connections_max)
             .unwrap_or(usize::MAX)
             .min(Semaphore::MAX_PERMITS);
@@ -296,6 +306,28 @@ fn builder(limits: &ConnectionLimits) -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_TIMEOUT);
     http
+}
+
+/// Records the duration of a request. A gRPC response is labelled as such, with the status in its head or else 0.
+pub(crate) fn observe_request<B>(
+    metrics: &Metrics,
+    route: &'static str,
+    method: &'static str,
+    response: &Response<B>,
+    begun: std::time::Instant,
+) {
+    let grpc_status = || response.headers().get("grpc-status")?.to_str().ok()?.parse().ok();
+    let (method, status_code) = match grpc::is_call(response.headers()) {
+        true => ("gRPC", grpc_status().unwrap_or(0)),
+        false => (method, response.status().as_u16()),
+    };
+    let labels = RequestLabels {
+        route,
+        method,
+        status_code,
+    };
+    let histogram = metrics.request_duration.get_or_create(&labels);
+    histogram.observe(begun.elapsed().as_secs_f64());
 }
 
 #[cfg(test)]

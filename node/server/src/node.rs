@@ -21,7 +21,7 @@
 //! | admin port, one per connection | sockets | open | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
 //! | tidy and resolve of [`read::live_tails`] | nothing | open, with peers | stop token |
-//! | watch over the process's memory ([`crate::memory`]) | nothing | open | stop token |
+//! | watch over the process's memory ([`crate::process::memory`]) | nothing | open | stop token |
 //! | ring clock, catalog watch, watch over the ring's log | nothing | open | stop token |
 //! | rounds of metrics from spans ([`crate::span_metrics::remote_write`]), and one task per receiver | series, requests | open; settings name it | stop token; settings name it no more |
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
@@ -30,7 +30,7 @@
 //! Invariants: success is answered only when every sub-batch of the request is committed, which means synced on a
 //! majority of voters; a node that is alone is the same with groups of one voter.
 
-pub mod admin;
+pub mod admin_api;
 mod membership;
 pub mod platform;
 mod read;
@@ -56,11 +56,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wal::Wal;
 
-use crate::app::{Backend, NodeContext};
-use crate::memory;
+use crate::backend::Backend;
+use crate::context::NodeContext;
+use crate::process::memory;
 use crate::span_metrics::remote_write::RemoteWrite;
-pub use admin::AdminCommand;
-use admin::observer::Observer;
+pub use admin_api::AdminCommand;
+use admin_api::observer::Observer;
 use membership::Membership;
 use membership::members::NodeInfo;
 use platform::Platform;
@@ -169,7 +170,7 @@ impl Node {
         let name = NodeInfo::of(&common.settings, id).name;
         let remote_write = RemoteWrite::new(common.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
-        let admin_address = admin::open(&common, &membership, &storage, &read, &remote_write, &background).await?;
+        let admin_address = admin_api::open(&common, &membership, &storage, &read, &remote_write, &background).await?;
         let view = membership.ring.view();
         let stored = view.tenants().map(|(tenant, _)| tenant.clone());
         common.tenancy.know(stored.chain(storage.shards.live_tenants()));
@@ -226,7 +227,12 @@ impl Node {
     ///
     /// Errors: it is nobody's, or that of a cluster by another name than these settings', or the store cannot be asked.
     pub async fn owner_of(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<u128> {
-        storage::prefix_owner::of(objects, &crate::storage::prefix(settings), &settings.node.cluster).await
+        storage::prefix_owner::of(
+            objects,
+            &crate::object_store_client::prefix(settings),
+            &settings.node.cluster,
+        )
+        .await
     }
 
     /// Names of blocks sort by time and never repeat. The catalog refuses those that are old by the ring's time.

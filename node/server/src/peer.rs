@@ -54,7 +54,7 @@ use self::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use self::hello::{ConnectionKind, Hello, HelloError, HelloResponder};
 use self::stream_network::{StreamNetwork, Tcp};
 use self::tls::PeerTls;
-use crate::certificates::TlsError;
+use crate::net::certificates::TlsError;
 
 const CALL: &str = "/vivace.peer.v1.Peer/Call";
 const APPEND: &str = "/vivace.peer.v1.Peer/Append";

@@ -1,7 +1,7 @@
 //! Receivers: from a request on the wire to [`Ingest::ingest`].
 //!
 //! Owns [`Receiver`], the steps that both transports share: whose, how large, how encoded, how fast. The transports
-//! differ in framing and in how they say no ([`grpc`], [`http`]). Nothing here looks into spans. Zipkin and Jaeger
+//! differ in framing and in how they say no ([`otlp_grpc`], [`otlp_http`]). Nothing here looks into spans. Zipkin and Jaeger
 //! are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
 //!
 //! Order of the checks: cheapest first, so that a refused request costs little. Credential and tenant, admission, size
@@ -10,11 +10,10 @@
 mod converted;
 pub(crate) mod cors;
 pub mod datagram;
-pub mod grpc;
-pub mod http;
 mod import;
 pub(crate) mod jaeger;
-pub(crate) mod rpc_status;
+pub mod otlp_grpc;
+pub mod otlp_http;
 pub mod sampling;
 mod signals;
 pub(crate) mod xray;
@@ -23,26 +22,27 @@ pub(crate) mod zipkin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ::http::HeaderMap;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use compat::Converted;
+use http::HeaderMap;
 use model::{Clock, TenantId};
 use settings::memory::Budgets;
 use settings::{ByteSize, LimitSettings, NodeSettings, Role};
 use wire::inflate::{Encoding, InflateLimits, inflate};
 
-use crate::access::client::Client;
+use crate::access::tenant::Tenancy;
 use crate::access::{Access, AccessRequest};
-use crate::admission::{InFlight, Permit, RateLimiter};
+use crate::api::ports::Ports;
 use crate::api_error::{ApiError, Kind};
-use crate::body::BodyLimits;
-use crate::cpu::CpuPool;
-use crate::ingest::{Ingest, IngestOutcome};
-use crate::memory;
-use crate::metrics::Metrics;
-use crate::ports::Ports;
-use crate::tenant::Tenancy;
+use crate::backend::ingest::{Ingest, IngestOutcome};
+use crate::net::admission::{InFlight, Permit, RateLimiter};
+use crate::net::body::BodyLimits;
+use crate::net::client_identity::Client;
+use crate::net::otlp_response::BodyFormat;
+use crate::process::cpu::CpuPool;
+use crate::process::memory;
+use crate::telemetry::metrics::Metrics;
 
 /// Bodies up to this size are inflated where they are; larger ones cost more than a trip to the CPU pool (about
 /// 0.5 ms of gzip on one core).
@@ -71,13 +71,6 @@ impl std::fmt::Debug for Receiver {
             .field("in_flight", &self.in_flight)
             .finish_non_exhaustive()
     }
-}
-
-/// The format of a request's decompressed body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BodyFormat {
-    Protobuf,
-    Json,
 }
 
 impl Receiver {

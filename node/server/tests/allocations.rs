@@ -12,10 +12,10 @@ use futures::FutureExt as _;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use model::ManualClock;
-use server::access::client::Client;
+use server::access::tenant::Tenancy;
 use server::access::{Access, AccessRequest};
-use server::metrics::Metrics;
-use server::tenant::Tenancy;
+use server::net::client_identity::Client;
+use server::telemetry::metrics::Metrics;
 use settings::Role;
 
 struct Counting;

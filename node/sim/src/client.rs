@@ -15,8 +15,10 @@ use std::sync::Arc;
 use model::TenantId;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use server::api_error::{ApiError, Kind};
-use server::ingest::IngestOutcome;
-use server::querier::{Consistency, MetricsAnswer, MetricsQuery, TraceAnswer, TraceQuery, TraceSources, budget_limits};
+use server::backend::ingest::IngestOutcome;
+use server::backend::querier::{
+    Consistency, MetricsAnswer, MetricsQuery, TraceAnswer, TraceQuery, TraceSources, budget_limits,
+};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 

@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 8 << 10;
 /// Shorter tokens could be guessed from their digest, so they are never looked up.
 pub(crate) const TOKEN_BYTES_MIN: usize = 32;
 /// The prefix of tokens that Vivace generates.
-pub(super) const TOKEN_PREFIX: &str = "vvt_";
+pub(crate) const TOKEN_PREFIX: &str = "vvt_";
 
 /// A token that was shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

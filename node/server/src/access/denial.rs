@@ -11,7 +11,7 @@ use settings::Role;
 
 use super::AccessRequest;
 use crate::api_error::{ApiError, Kind};
-use crate::receiver::grpc::is_call;
+use crate::net::grpc::is_call;
 
 const MISSING_TEXT: &str =
     r#"no credential: send "Authorization: Bearer TOKEN", or basic auth with the token as password"#;
@@ -157,8 +157,8 @@ mod tests {
     use http::HeaderMap;
 
     use super::*;
-    use crate::access::client::Client;
-    use crate::receiver::grpc;
+    use crate::net::client_identity::Client;
+    use crate::net::grpc;
 
     #[test]
     fn each_denial_has_its_answer() {

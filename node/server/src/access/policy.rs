@@ -14,14 +14,14 @@ use quick_cache::sync::Cache;
 use settings::access::{ANY_TENANT, CLAIM_PREFIX};
 use settings::{AccessSettings, CertificateProof, JwtProof, Role};
 
-use super::client::{Client, ClientCertificate};
 use super::credential::{CredentialError, PresentedToken};
 use super::denial::{Denial, UNKNOWN};
 use super::identity::Identity;
 use super::jwt::{self, Claims};
 use super::keys::IssuerKeys;
 use super::verifier::Verifier;
-use crate::metrics::Count;
+use crate::net::client_identity::{Client, ClientCertificate};
+use crate::telemetry::metrics::Count;
 
 /// Certificates whose grants are remembered.
 const CERTIFICATES_MAX: usize = 1_024;
@@ -266,7 +266,7 @@ impl ActiveGrant {
     pub(super) fn writer(&self, named: Option<&str>) -> Result<TenantId, Denial> {
         match (&self.tenants, named) {
             (Tenants::Single(tenant), _) => Ok(tenant.clone()),
-            (Tenants::Any, Some(name)) => Ok(crate::tenant::parse(name)?),
+            (Tenants::Any, Some(name)) => Ok(crate::access::tenant::parse(name)?),
             (Tenants::Named(tenants), Some(name)) => match find(tenants, name) {
                 Some(tenant) => Ok(tenant.clone()),
                 None => Err(Denial::Tenant),

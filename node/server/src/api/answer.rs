@@ -32,7 +32,7 @@ use super::full;
 use super::params::cursor_text;
 use super::queries::FoundTrace;
 use crate::api_error::{ApiError, Kind};
-use crate::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
+use crate::backend::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 
 /// Says why an answer is not complete, in the answers whose bodies have no place for it.
 pub(crate) const PARTIAL_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial");

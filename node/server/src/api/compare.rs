@@ -10,7 +10,7 @@ use super::answer::EncodedAnswer;
 use super::params::{Params, parse_compare, refuse};
 use super::{Answer, Api, status};
 use crate::api_error::{ApiError, Kind};
-use crate::querier::{CompareQuery, budget_limits};
+use crate::backend::querier::{CompareQuery, budget_limits};
 
 impl Api {
     /// `body`: empty, or that of a webhook of Flagger.

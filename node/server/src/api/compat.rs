@@ -19,11 +19,11 @@ use settings::query::QuerySettings;
 
 use super::answer::EncodedAnswer;
 use super::params::{decode, percent_decode, refuse};
-use super::streaming::request::read_message;
-use super::{Api, ApiBody, answer, compression, consistency, failure, full, read_posted, status};
+use super::{Api, ApiBody, answer, compression, consistency, failure, full, status};
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::receiver::grpc;
+use crate::net::grpc;
+use crate::net::small_body::{read_message, read_posted};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -93,7 +93,7 @@ pub(crate) fn serve<'a>(
             response.headers_mut().insert(consistency::HEADER, mark);
         }
         let method = if head.method == Method::POST { "POST" } else { "GET" };
-        api.metrics.observe(system.prefix(), method, &response, begun);
+        crate::net::observe_request(&api.metrics, system.prefix(), method, &response, begun);
         response
     })
 }

@@ -15,7 +15,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 
 use super::{ApiBody, full};
-use crate::cpu::CpuPool;
+use crate::process::cpu::CpuPool;
 
 /// Bodies below this are not worth compressing.
 pub(super) const BYTES_MIN: usize = 1024;

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::params::refuse;
 use crate::api_error::ApiError;
-use crate::querier::Consistency;
+use crate::backend::querier::Consistency;
 
 pub(super) const HEADER: HeaderName = HeaderName::from_static("x-vivace-consistency");
 

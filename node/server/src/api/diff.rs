@@ -1,4 +1,4 @@
-//! Two traces side by side: reads the query, fetches both, and hands them to [`crate::tracediff`].
+//! Two traces side by side: reads the query, fetches both, and hands them to [`crate::api::tracediff`].
 
 use ::http::header::CONTENT_TYPE;
 use ::http::{HeaderMap, HeaderValue};
@@ -12,8 +12,8 @@ use super::Api;
 use super::answer::EncodedAnswer;
 use super::params::{TraceParams, refuse, unix_nanos};
 use super::queries::Caller;
+use crate::api::tracediff::{Format, document};
 use crate::api_error::{ApiError, Kind};
-use crate::tracediff::{Format, document};
 
 #[derive(Debug, Deserialize)]
 struct Query {

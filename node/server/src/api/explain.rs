@@ -13,7 +13,7 @@ use super::answer::EncodedAnswer;
 use super::params::{Params, flag};
 use super::status;
 use crate::api_error::ApiError;
-use crate::querier::{MetricsAnswer, ScanStats, SearchAnswer};
+use crate::backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 
 pub(super) fn wants_explanation(query: Option<&str>) -> Result<bool, ApiError> {
     Ok(flag(&Params::parse(query)?, "explain")?.unwrap_or(false))

@@ -9,7 +9,7 @@ use super::Api;
 use super::answer::EncodedAnswer;
 use super::status::json_page;
 use crate::api_error::ApiError;
-use crate::ingest_stats::{Reason, ServiceIngest};
+use crate::telemetry::ingest_stats::{Reason, ServiceIngest};
 
 impl Api {
     pub(super) fn ingest_status(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {

@@ -20,7 +20,7 @@ use settings::Limits;
 use settings::query::QuerySettings;
 
 use crate::api_error::{ApiError, Kind};
-use crate::querier::TraceSources;
+use crate::backend::querier::TraceSources;
 
 pub(crate) use compare::parse_compare;
 pub(crate) use metrics::{MetricsParams, Shape, flag, parse_metrics, parse_scrape, window_of};

@@ -6,7 +6,7 @@ use query::value::Static;
 
 use super::answer::series::completeness;
 use crate::api_error::{ApiError, Kind};
-use crate::querier::MetricsAnswer;
+use crate::backend::querier::MetricsAnswer;
 
 /// The reader of a metrics answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

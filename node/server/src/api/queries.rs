@@ -21,10 +21,10 @@ use super::params::{
 };
 use super::partial::Audience;
 use super::{consistency, full};
+use crate::api::pruning::{Pruned, Pruning};
 use crate::api_error::{ApiError, Kind};
-use crate::progress::OnProgress;
-use crate::pruning::{Pruned, Pruning};
-use crate::querier::{
+use crate::backend::progress::OnProgress;
+use crate::backend::querier::{
     Consistency, MetricsAnswer, MetricsQuery, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, Tenants, TraceAnswer,
     TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
 };

@@ -8,7 +8,7 @@ use super::answer::EncodedAnswer;
 use super::params::refuse;
 use super::{Api, status};
 use crate::api_error::ApiError;
-use crate::reload::check_rules;
+use crate::context::reload::check_rules;
 
 impl Api {
     pub(super) async fn try_rules(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {

@@ -11,9 +11,9 @@ use super::params::{Params, refuse};
 use super::route::Route;
 use super::{Api, Readiness};
 use crate::api_error::{ApiError, Kind};
-use crate::memory;
-use crate::metrics::Metrics;
-use crate::querier::Querier;
+use crate::backend::querier::Querier;
+use crate::process::memory;
+use crate::telemetry::metrics::Metrics;
 
 fn page(body: impl Into<Vec<u8>>, content_type: &'static str) -> EncodedAnswer {
     let mut headers = HeaderMap::new();

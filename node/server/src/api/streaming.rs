@@ -26,8 +26,8 @@ use super::params::{self, Params, Shape, TagScope};
 use super::queries::{count_or_all, field_v1, field_v2};
 use super::{Api, ids, params::refuse};
 use crate::api_error::ApiError;
-use crate::progress::{OnProgress, Progress};
-use crate::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
+use crate::backend::progress::{OnProgress, Progress};
+use crate::backend::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
 
 /// Bytes of one message, about; Tempo cuts there too.
 pub(super) const PIECE_BYTES: usize = 1 << 20;

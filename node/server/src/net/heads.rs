@@ -9,7 +9,7 @@
 //! sentence that all other errors have; hyper writes them without. For HTTP/2 there is [`too_large`], which answers
 //! before hyper would.
 //!
-//! Out of scope: how long a connection may be idle, bodies that trickle and bodies that nobody reads ([`super`], [`crate::body`],
+//! Out of scope: how long a connection may be idle, bodies that trickle and bodies that nobody reads ([`super`], [`crate::net::body`],
 //! [`super::lingering`]).
 
 use std::future::Future as _;
@@ -29,8 +29,8 @@ use tokio::time::Sleep;
 
 use super::HEADER_BYTES_MAX;
 use super::lingering::Lingering;
-use crate::access::client::Client;
 use crate::api_error::{ApiError, Kind};
+use crate::net::client_identity::Client;
 
 /// The overhead that RFC 9113 counts per header field.
 const FIELD_BYTES: usize = 32;
@@ -292,7 +292,7 @@ pub(super) fn too_large<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     );
     let content_type = request.headers().get(CONTENT_TYPE);
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
-        return Some(crate::receiver::grpc::failure(&refusal).map(|_| Bytes::new()));
+        return Some(crate::net::grpc::failure(&refusal).map(|_| Bytes::new()));
     }
     let mut response = Response::new(Bytes::from(refusal.message.into_owned()));
     *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;

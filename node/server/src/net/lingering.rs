@@ -29,7 +29,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use super::heads::Requests;
-use crate::access::client::Client;
+use crate::net::client_identity::Client;
 
 /// Four times the largest request that is taken by default.
 const BYTES_MAX: usize = 256 << 20;

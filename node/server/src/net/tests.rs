@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::access::client::ClientCertificate;
+use crate::net::client_identity::ClientCertificate;
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -16,10 +16,7 @@ fn connected() -> DuplexStream {
 
 fn connected_as(accept: impl FnOnce(DuplexStream) -> Accepted<DuplexStream>) -> DuplexStream {
     let (client, server) = tokio::io::duplex(1 << 16);
-    let limits = ConnectionLimits::new(
-        &ListenSettings::default(),
-        crate::metrics::Metrics::new().refused_connections.clone(),
-    );
+    let limits = ConnectionLimits::new(&ListenSettings::default(), Metrics::new().refused_connections.clone());
     assert_eq!(limits.header_timeout, HEADER_TIMEOUT);
     let service = |_: Request<Received>| async { Response::new(Full::new(Bytes::from_static(b"ok"))) };
     let http = builder(&limits);

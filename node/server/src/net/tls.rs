@@ -28,10 +28,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::access::client::ClientCertificate;
 use crate::api_error::{ApiError, Kind};
-use crate::certificates::{FromFiles, TlsError, authorities, identity};
-use crate::receiver::{grpc, http as over_http};
+use crate::net::certificates::{FromFiles, TlsError, authorities, identity};
+use crate::net::client_identity::ClientCertificate;
+use crate::net::{grpc, otlp_response};
 
 /// The first byte of a TLS connection: a record with a handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -171,8 +171,8 @@ pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
         return grpc::failure(&ApiError::new(Kind::Unavailable, message)).map(|_| Bytes::new());
     }
     let refusal = ApiError::new(Kind::Rejected, message);
-    if let Ok(form) = over_http::form(request.headers()) {
-        return over_http::failure(&refusal, form);
+    if let Ok(form) = otlp_response::form(request.headers()) {
+        return otlp_response::failure(&refusal, form);
     }
     let mut response = Response::new(Bytes::from_static(message.as_bytes()));
     *response.status_mut() = refusal.kind.http_status();

@@ -32,8 +32,8 @@ use super::platform::{self, Platform};
 use super::read::ReadPath;
 use super::storage::Storage;
 use super::write::WritePath;
-use crate::app::NodeContext;
-use crate::certificates;
+use crate::context::NodeContext;
+use crate::net::certificates;
 use crate::peer::PeerTransport;
 
 /// This node as a member of its cluster.
@@ -60,7 +60,8 @@ impl Membership {
         let founding = match known {
             0 => {
                 let peers = peers.as_ref().map(|peers| &peers.transport);
-                bootstrap_mode::for_empty_disk(common, objects, &crate::storage::prefix(settings), peers).await?
+                bootstrap_mode::for_empty_disk(common, objects, &crate::object_store_client::prefix(settings), peers)
+                    .await?
             }
             _ => None,
         };

@@ -22,7 +22,7 @@ use super::Background;
 use super::membership::Membership;
 use super::storage::Storage;
 use super::write::router::Router;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// The components that answer queries from clients and peers.
 pub(crate) struct ReadPath {

@@ -24,11 +24,11 @@ use self::housekeeping::{Caches, Housekeeping, Rewrites};
 use self::scrub::DamagedLog;
 use self::shards::{ReplicaContext, Shards};
 use self::stored_blocks::StoredBlocks;
-use super::admin::gauges::Gauges;
+use super::admin_api::gauges::Gauges;
 use super::membership::Membership;
 use super::platform::Platform;
 use super::{Background, Node, RECOVERY_MAX};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// The node's log, the shards that are replicated here, and the blocks of the cluster.
 pub(crate) struct Storage {

@@ -15,7 +15,7 @@ use self::trace_limits::TraceLimiter;
 use self::writer::Writer;
 use super::membership::Membership;
 use super::storage::Storage;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// The components that accept spans from receivers and from other nodes.
 pub(crate) struct WritePath {

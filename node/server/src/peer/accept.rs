@@ -38,7 +38,7 @@ use super::{
     APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CONNECTION_WINDOW, CONTROL_BYTES_MAX, Duplex, FRAME_BYTES_MAX,
     PING_AFTER, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
 };
-use crate::certificates::TlsError;
+use crate::net::certificates::TlsError;
 
 /// Two from each of a thousand nodes, twice over for those that reconnect.
 pub const CONNECTIONS_MAX: usize = 4_000;

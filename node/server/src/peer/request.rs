@@ -15,7 +15,7 @@ use query::source::TimeRange;
 use wire::ingest::TraceExcess;
 
 use crate::api_error::{ApiError, Kind};
-use crate::querier::{Consistency, HeldMemory, ScanStats, TraceAnswer, TraceQuery, TraceSources};
+use crate::backend::querier::{Consistency, HeldMemory, ScanStats, TraceAnswer, TraceQuery, TraceSources};
 
 const FORMAT: u8 = 1;
 

@@ -263,7 +263,7 @@ async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes
         .transport
         .ask(to.id(), Bytes::from_static(text.as_bytes()), SOON)
         .await;
-    asked.map_err(|error| crate::storage::chain(&error))
+    asked.map_err(|error| crate::telemetry::error_chain(&error))
 }
 
 #[tokio::test]
@@ -311,7 +311,7 @@ async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place()
     // Node 9 lived where node 2 lives now.
     nodes[0].transport.book().record(NodeId(9), &nodes[1].address());
     let asked = nodes[0].transport.ask(NodeId(9), Bytes::new(), SOON).await;
-    let error = crate::storage::chain(&asked.unwrap_err());
+    let error = crate::telemetry::error_chain(&asked.unwrap_err());
     let refusal = HelloRefusal::OtherNode { node: NodeId(2) };
     assert!(error.contains(&refusal.to_string()), "{error}");
 }

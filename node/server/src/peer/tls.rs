@@ -14,7 +14,7 @@ use settings::PeerTlsSettings;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::Duplex;
-use crate::certificates::{FromFiles, TlsError, authorities, identity};
+use crate::net::certificates::{FromFiles, TlsError, authorities, identity};
 
 /// Refuses to talk to anything else that happens to speak TLS here.
 const ALPN: &[u8] = b"vivace-peer/1";

@@ -15,13 +15,13 @@ use settings::receivers::Port;
 use wire::inflate::{Encoding, inflate};
 
 use super::cors::Cors;
-use super::grpc::{self, Reply};
 use super::{INLINE_BYTES_MAX, Receiver, refuse};
+use crate::api::ports::Purpose;
 use crate::api_error::{ApiError, Kind};
-use crate::body::collect;
-use crate::framing;
 use crate::net::Received;
-use crate::ports::Purpose;
+use crate::net::body::collect;
+use crate::net::grpc::framing;
+use crate::net::grpc::{self, Reply};
 
 /// The path pattern of a request, for metrics, and the converter of its body.
 pub(super) type Route = Result<(&'static str, Converter), ApiError>;
@@ -73,7 +73,7 @@ impl Receiver {
                 failure(&refusal, is_call)
             }
         };
-        self.metrics.observe(pattern, "POST", &answer, begun);
+        crate::net::observe_request(&self.metrics, pattern, "POST", &answer, begun);
         answer
     }
 
@@ -87,7 +87,7 @@ impl Receiver {
         let is_call = grpc::is_call(request.headers());
         let mut encoding = match is_call {
             true => framing::declared(request.headers())?,
-            false => super::http::encoding(request.headers())?,
+            false => super::otlp_http::encoding(request.headers())?,
         };
         let mut permit = self.in_flight.permit();
         let mut body = collect(request.into_body(), &self.body_limits, &mut permit).await?;

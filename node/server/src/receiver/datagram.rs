@@ -18,9 +18,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
 use super::Receiver;
-use crate::admission::{InFlight, Permit};
 use crate::api_error::ApiError;
-use crate::metrics::DatagramLabels;
+use crate::net::admission::{InFlight, Permit};
+use crate::telemetry::metrics::DatagramLabels;
 
 /// Asked of the kernel, which grants at most `net.core.rmem_max`.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;

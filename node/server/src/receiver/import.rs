@@ -6,11 +6,11 @@ use http::{HeaderValue, Method, Request, Response};
 use http_body_util::Full;
 use migrate::receipt::Receipt;
 
-use super::http::{failure, form};
-use super::{BodyFormat, Receiver};
+use super::Receiver;
 use crate::api_error::{ApiError, Kind};
-use crate::body::collect;
 use crate::net::Received;
+use crate::net::body::collect;
+use crate::net::otlp_response::{BodyFormat, failure, form};
 
 pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Full<Bytes>> {
     match import(receiver, request).await {

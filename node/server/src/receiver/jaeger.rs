@@ -8,10 +8,10 @@ use settings::receivers::Port;
 use super::Receiver;
 use super::converted::{Route, media_type};
 use super::cors::Cors;
-use super::grpc::{self, Reply};
 use super::sampling::{GET_STRATEGY, Sampling};
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
+use crate::net::grpc::{self, Reply};
 
 const POST_SPANS: &str = "/jaeger.api_v2.CollectorService/PostSpans";
 const TRACES: &str = "/api/traces";

@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Receiver;
 use super::converted::{failure, text};
-use super::grpc::{self, Reply};
 use crate::api::compat::parameters;
-use crate::api::streaming::request::read_message;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::notice::Notices;
+use crate::net::grpc::{self, Reply};
+use crate::net::small_body::read_message;
+use crate::telemetry::notice::Notices;
 
 pub(super) const GET_STRATEGY: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy";
 const NOTICE: &str = "sampling";
@@ -70,7 +70,7 @@ impl Sampling {
         let (begun, is_call) = (Instant::now(), grpc::is_call(request.headers()));
         let answer = self.answer(receiver, port, request).await;
         let answer = answer.unwrap_or_else(|refusal| failure(&refusal, is_call));
-        receiver.metrics.observe("/sampling", "GET", &answer, begun);
+        crate::net::observe_request(&receiver.metrics, "/sampling", "GET", &answer, begun);
         answer
     }
 

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use settings::receivers::{Port, XraySettings};
 use wire::inflate::inflate;
 
-use super::grpc::Reply;
 use super::{Receiver, refuse};
+use crate::access::tenant::TENANT_HEADER;
 use crate::api_error::{ApiError, Kind};
-use crate::body::collect;
 use crate::net::Received;
-use crate::tenant::TENANT_HEADER;
+use crate::net::body::collect;
+use crate::net::grpc::Reply;
 
 const SEGMENTS: &str = "/TraceSegments";
 const RULES: &str = "/GetSamplingRules";
@@ -62,9 +62,7 @@ pub(crate) async fn serve(
             failure(&error)
         }
     };
-    receiver
-        .metrics
-        .observe(route.unwrap_or("other"), "POST", &response, begun);
+    crate::net::observe_request(&receiver.metrics, route.unwrap_or("other"), "POST", &response, begun);
     response
 }
 
@@ -79,7 +77,7 @@ async fn put_segments(
         .tenant(port.name(), request.headers(), &request.body().client())
         .await?;
     *authorised = Some(tenant.clone());
-    let (encoding, limits) = (super::http::encoding(request.headers())?, receiver.inflate_limits);
+    let (encoding, limits) = (super::otlp_http::encoding(request.headers())?, receiver.inflate_limits);
     let mut permit = receiver.in_flight.permit();
     let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
     let convert = move || {

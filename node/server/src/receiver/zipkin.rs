@@ -9,8 +9,8 @@ use settings::receivers::Port;
 use super::Receiver;
 use super::converted::{Route, failure, media_type};
 use super::cors::Cors;
-use super::grpc::{self, Reply};
 use crate::net::Received;
+use crate::net::grpc::{self, Reply};
 
 const V1: &str = "/api/v1/spans";
 const V2: &str = "/api/v2/spans";

@@ -43,8 +43,8 @@ use settings::span_metrics::remote_write::RemoteWriteSettings;
 use span_metrics::Series;
 use tokio_util::sync::CancellationToken;
 
-use crate::app::NodeContext;
-use crate::tenant::TENANT_HEADER;
+use crate::access::tenant::TENANT_HEADER;
+use crate::context::NodeContext;
 use queue::Counted;
 use round::{TenantLabels, TenantSeries};
 use target::Target;

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::json;
 use server::api_error::{ApiError, Kind};
-use server::app::NodeContext;
-use server::reload::{Reload, reload};
+use server::context::NodeContext;
+use server::context::reload::{Reload, reload};
 use tokio::net::TcpStream;
 use wire::tempopb;
 

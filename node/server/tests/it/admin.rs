@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use model::{Clock as _, TenantId};
 use serde_json::{Value, json};
-use server::admin::{Action, AdminArgs, Mode};
-use server::app::{Backend, NodeContext};
-use server::clock::SystemClock;
-use server::load::template::Templates;
+use server::backend::Backend;
+use server::commands::admin::{Action, AdminArgs, Mode};
+use server::commands::load::template::Templates;
+use server::context::NodeContext;
 use server::node::{AdminCommand, Node};
+use server::process::clock::SystemClock;
 use tempfile::TempDir;
 
 use crate::strict;
@@ -33,7 +34,7 @@ impl Open {
         .unwrap();
         settings.node.data_dir = folder.path().to_owned();
         let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::storage::open(&common.settings).unwrap();
+        let objects = server::object_store_client::open(&common.settings).unwrap();
         let node = Node::open(common, objects).await.unwrap();
         Self {
             at: node.admin_address().unwrap(),
@@ -66,7 +67,7 @@ impl Open {
             action,
         };
         let mut out = Vec::new();
-        let done = server::admin::command(args, &mut out).await;
+        let done = server::commands::admin::command(args, &mut out).await;
         done.map_err(|error| format!("{error:#}"))?;
         Ok(String::from_utf8(out).unwrap())
     }

@@ -13,7 +13,7 @@ use query::source::TimeRange;
 use query::value::{Static, Status};
 use serde_json::{Value, json};
 use server::api_error::{ApiError, Kind};
-use server::querier::{
+use server::backend::querier::{
     Consistency, MetricsAnswer, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, TraceSources, ValuesAnswer,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

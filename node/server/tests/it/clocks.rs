@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use model::Clock;
-use server::admin::Action;
-use server::clock::SystemClock;
+use server::commands::admin::Action;
+use server::process::clock::SystemClock;
 
 use crate::cluster::{LIVE, Member, Shape, start_by, until};
 use crate::damaged::send_one;

@@ -10,15 +10,16 @@ use std::time::{Duration, Instant};
 use catalog::GroupKey;
 use clap::Parser as _;
 use model::{Clock, TenantId, TraceId};
-use server::admin::{Action, AdminArgs, Mode};
-use server::app::{App, NodeContext};
-use server::cli::{Cli, Command};
-use server::clock::SystemClock;
-use server::load::report::Tally;
-use server::load::template::Templates;
-use server::load::{LoadEnd, Plan, Protocol, run};
+use server::app::App;
+use server::commands::admin::{Action, AdminArgs, Mode};
+use server::commands::cli::{Cli, Command};
+use server::commands::load::report::Tally;
+use server::commands::load::template::Templates;
+use server::commands::load::{LoadEnd, Plan, Protocol, run};
+use server::context::NodeContext;
 use server::node::Node;
-use server::node::admin::observer::Observer;
+use server::node::admin_api::observer::Observer;
+use server::process::clock::SystemClock;
 use settings::storage::FilesystemSettings;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -113,7 +114,7 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
         path: Some(bucket.to_owned()),
     });
     let common = NodeContext::new(settings, clock);
-    let objects = server::storage::open(&common.settings).unwrap();
+    let objects = server::object_store_client::open(&common.settings).unwrap();
     let app = App::bind(common.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
     let node = tokio::time::timeout(SOON, Node::open(common, objects))
@@ -163,7 +164,7 @@ impl Member {
             action,
         };
         let mut out = Vec::new();
-        let told = server::admin::command(args, &mut out).await;
+        let told = server::commands::admin::command(args, &mut out).await;
         told.map_err(|error| error.to_string())?;
         Ok(String::from_utf8(out).unwrap())
     }
@@ -495,7 +496,7 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
         let Command::Salvage(args) = Cli::try_parse_from(words).unwrap().command else {
             panic!("not what was said");
         };
-        server::salvage::command(args, &mut Vec::new()).await.unwrap();
+        server::commands::salvage::command(args, &mut Vec::new()).await.unwrap();
         members.push(start((folder, peer), &[]).await);
     }
     until("it is given up", async || {

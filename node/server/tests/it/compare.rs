@@ -4,7 +4,7 @@ use std::path::Path;
 
 use clap::Parser as _;
 use serde_json::{Value, json};
-use server::cli::{Cli, Command};
+use server::commands::cli::{Cli, Command};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::template::{PREFIX_BYTES, Templates};
 
@@ -56,7 +56,7 @@ async fn command(node: &Running, words: &str) -> (i32, String) {
     };
     let mut out = Vec::new();
     (
-        server::client::compare::command(args, &mut out).await,
+        server::commands::compare::command(args, &mut out).await,
         String::from_utf8(out).unwrap(),
     )
 }
@@ -256,7 +256,7 @@ async fn a_verdict_is_only_for_its_tenant() {
     let Command::Load(args) = Cli::parse_from(words.split(' ')).command else {
         panic!()
     };
-    server::load::command(args, &mut Vec::new()).await.unwrap();
+    server::commands::load::command(args, &mut Vec::new()).await.unwrap();
     let (_, text) = command(&node, "storefront --tenant shop").await;
     assert!(
         text.contains("storefront 2026.51.0 against 2026.50.2, after 5 minutes"),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
 use serde_json::json;
-use server::cli::{Cli, Command};
+use server::commands::cli::{Cli, Command};
 
 use crate::whole::{Running, start_with};
 
@@ -113,7 +113,7 @@ async fn what_only_a_log_has_is_brought_to_another_cluster() {
             panic!("not what was said");
         };
         let mut out = Vec::new();
-        server::salvage::command(args, &mut out).await.unwrap();
+        server::commands::salvage::command(args, &mut out).await.unwrap();
         String::from_utf8(out).unwrap()
     };
     let said = salvage(&["--dry-run"]).await;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use server::api_error::{ApiError, Kind};
-use server::ingest::IngestOutcome;
-use server::load::report::Tally;
-use server::load::template::Templates;
-use server::load::{LoadEnd, Plan, Protocol, Report, run};
+use server::backend::ingest::IngestOutcome;
+use server::commands::load::report::Tally;
+use server::commands::load::template::Templates;
+use server::commands::load::{LoadEnd, Plan, Protocol, Report, run};
 
 use crate::test_server::{TestServer, open};
 

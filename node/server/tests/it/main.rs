@@ -13,6 +13,7 @@ mod compare;
 mod connections;
 mod corpus;
 mod damaged;
+mod imports;
 mod issuer;
 mod jwt;
 mod live_limits;

@@ -3,7 +3,7 @@
 use query::metrics::Series;
 use query::value::Static;
 use serde_json::{Value, json};
-use server::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
+use server::backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 
 use crate::test_server::{self, TestServer, open};
 

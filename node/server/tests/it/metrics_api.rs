@@ -6,7 +6,7 @@ use query::Inspected;
 use query::metrics::{Series, SeriesExemplar};
 use query::value::{Static, Status};
 use serde_json::{Value, json};
-use server::querier::{MetricsAnswer, ScanStats};
+use server::backend::querier::{MetricsAnswer, ScanStats};
 use wire::tempopb;
 
 use crate::test_server::{TestServer, open, unread};

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use model::TenantId;
 use serde_json::json;
-use server::load::report::Tally;
-use server::load::template::Templates;
-use server::load::{LoadEnd, Plan, Protocol, run};
+use server::commands::load::report::Tally;
+use server::commands::load::template::Templates;
+use server::commands::load::{LoadEnd, Plan, Protocol, run};
 
 use crate::live_limits::now_unix_nanos;
 use crate::whole::{Running, start_with};

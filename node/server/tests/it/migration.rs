@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Parser as _;
 use serde_json::{Value, json};
-use server::cli::{Cli, Command};
+use server::commands::cli::{Cli, Command};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::access::{READ, READ_SHA256};
@@ -25,8 +25,8 @@ pub(crate) async fn vivace(line: &str) -> Result<String, String> {
         .unwrap()
         .command
     {
-        Command::Import(command) => server::migration::import(command, &mut out).await,
-        Command::Export(args) => server::migration::export(args, &mut out).await,
+        Command::Import(command) => server::commands::import_export::import(command, &mut out).await,
+        Command::Export(args) => server::commands::import_export::export(args, &mut out).await,
         other => panic!("{other:?}"),
     };
     let out = String::from_utf8(out).unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use server::api_error::{ApiError, Kind};
-use server::ingest::IngestOutcome;
+use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::{compressed, framed, grpc_call, noise, open};
 

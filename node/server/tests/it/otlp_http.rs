@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value, json};
 use server::api_error::{ApiError, Kind};
-use server::ingest::IngestOutcome;
+use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::{RpcStatus, compressed, noise, open};
 

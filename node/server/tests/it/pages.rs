@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use server::api_error::{ApiError, Kind};
-use server::ingest::IngestOutcome;
+use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::open;
 

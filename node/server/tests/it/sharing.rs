@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
-use server::load::template::Templates;
+use server::commands::load::template::Templates;
 
 use crate::cluster::{LIVE, Member, Shape, start_with, until, write};
 use crate::strict;

@@ -7,7 +7,7 @@ use prost::Message as _;
 use query::answer::TraceMatch;
 use query::metrics::Series;
 use query::value::Static;
-use server::querier::{MetricsAnswer, ScanStats, SearchAnswer};
+use server::backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 use tokio::sync::Notify;
 use wire::tempopb;
 

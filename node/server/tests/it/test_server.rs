@@ -12,21 +12,21 @@ use http_body_util::{BodyExt as _, Full};
 use model::{ManualClock, TenantId};
 use parking_lot::Mutex;
 use server::access::Access;
+use server::access::tenant::Tenancy;
 use server::api::{Api, Readiness};
 use server::api_error::ApiError;
-use server::cpu::CpuPool;
-use server::ingest::{Ingest, IngestOutcome};
-use server::metrics::Metrics;
-use server::net::tls::ClientTls;
-use server::net::{ConnectionLimits, Listener, serve};
-use server::notice::Notices;
-use server::progress::OnProgress;
-use server::querier::{
+use server::backend::ingest::{Ingest, IngestOutcome};
+use server::backend::progress::OnProgress;
+use server::backend::querier::{
     CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
     TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
+use server::net::tls::ClientTls;
+use server::net::{ConnectionLimits, Listener, serve};
+use server::process::cpu::CpuPool;
 use server::receiver::Receiver;
-use server::tenant::Tenancy;
+use server::telemetry::metrics::Metrics;
+use server::telemetry::notice::Notices;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -242,9 +242,9 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
     let tasks = TaskTracker::new();
     tokio::spawn(server::access::keys::keep(access.clone(), stop.clone()));
     let shared = receiver.clone();
-    let grpc_service = move |request| server::receiver::grpc::serve(shared.clone(), request);
+    let grpc_service = move |request| server::receiver::otlp_grpc::serve(shared.clone(), request);
     let shared = receiver.clone();
-    let http_service = move |request| server::receiver::http::serve(shared.clone(), request);
+    let http_service = move |request| server::receiver::otlp_http::serve(shared.clone(), request);
     tasks.spawn(serve(grpc, limits.clone(), grpc_service, stop.clone(), tasks.clone()));
     tasks.spawn(serve(http, limits.clone(), http_service, stop.clone(), tasks.clone()));
     let api_service = move |request| server::api::serve(api.clone(), request);

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use prost::Message as _;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
-use server::certificates::report;
-use server::connect::{ConnectArgs, Encryption};
+use server::commands::connect::{ConnectArgs, Encryption};
+use server::net::certificates::report;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 use model::otlp::{self, Repeated, read_span};
 use model::proto::Malformed;
 use serde_json::{Value, json};
-use server::app::{App, NodeContext};
-use server::clock::SystemClock;
-use server::load::report::Tally;
-use server::load::template::Templates;
-use server::load::{LoadEnd, Plan, Protocol, run};
+use server::app::App;
+use server::commands::load::report::Tally;
+use server::commands::load::template::Templates;
+use server::commands::load::{LoadEnd, Plan, Protocol, run};
+use server::context::NodeContext;
 use server::node::Node;
+use server::process::clock::SystemClock;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +50,7 @@ listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'
     let mut settings = settings::parse(&format!("{ports}{wal}{settings}")).unwrap();
     settings.node.data_dir = dir.to_owned();
     let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let objects = server::storage::open(&common.settings).unwrap();
+    let objects = server::object_store_client::open(&common.settings).unwrap();
     let app = App::bind(common.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
     let node = Node::open(common, objects).await.unwrap();
@@ -428,7 +429,7 @@ async fn a_new_data_directory_does_not_take_over_what_another_has_in_the_object_
         let mut settings = settings::parse(&settings).unwrap();
         settings.node.data_dir = dir.to_owned();
         let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::storage::open(&common.settings).unwrap();
+        let objects = server::object_store_client::open(&common.settings).unwrap();
         Node::open(common, objects).await.map(drop).unwrap_err().to_string()
     };
     // Nothing was flushed yet, and still.

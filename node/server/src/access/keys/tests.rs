@@ -4,7 +4,7 @@ use model::ManualClock;
 use settings::NodeSettings;
 
 use super::*;
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 
 #[test]
 fn a_file_that_cannot_be_read_settles_nothing() {

@@ -14,7 +14,7 @@ use wire::tempopb::{SearchTagValuesV2Response, Trace};
 
 use super::intrinsic_tags;
 use crate::api_error::{ApiError, Kind};
-use crate::querier::{TagsAnswer, TraceAnswer};
+use crate::backend::querier::{TagsAnswer, TraceAnswer};
 
 /// One object per span, by start; absent fields are omitted.
 pub(crate) fn trace(answer: &TraceAnswer) -> Result<Vec<u8>, ApiError> {

@@ -13,7 +13,7 @@ use wire::tempopb::{
 
 use super::{EncodedAnswer, ResponseFormat, any_value, columns, search_metrics, spell, too_large, within};
 use crate::api_error::ApiError;
-use crate::querier::MetricsAnswer;
+use crate::backend::querier::MetricsAnswer;
 
 const MILLI: u64 = 1_000_000;
 /// A sample without a value, as short as it gets: tag, length, and the tag and varint of a time of our days.

@@ -18,7 +18,7 @@ use crate::api::params::{self, NAMES_UNLIMITED, Params, Shape, TraceParams, Valu
 use crate::api::queries::Caller;
 use crate::api::{Api, full};
 use crate::api_error::{ApiError, Kind};
-use crate::querier::HeldMemory;
+use crate::backend::querier::HeldMemory;
 
 /// Traces that are read at once. Each holds up to four times `trace_bytes_max` of the tenant's `queries_memory_max`.
 const LOOKUPS_AT_ONCE: usize = 4;

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::time::instant;
 use super::{NANOS, Params, Rules, check_length, refuse, shown};
 use crate::api_error::ApiError;
-use crate::querier::Compared;
+use crate::backend::querier::Compared;
 
 const OF_BOTH: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
 const OF_ROLLOUTS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];

@@ -4,8 +4,8 @@ use query::{Levels, SpanPick};
 
 use super::metrics::flag;
 use super::{Params, Rules, check_length, refuse};
+use crate::api::pruning::Pruning;
 use crate::api_error::ApiError;
-use crate::pruning::Pruning;
 
 /// Reads `q`, `keep_hierarchy`, `match_depth` and `ancestor_depth`; each is checked also where it means nothing.
 pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<SpanPick>, ApiError> {

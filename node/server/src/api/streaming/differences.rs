@@ -1,7 +1,7 @@
 //! What is new in an answer since the last message about it.
 //!
 //! Each kind of answer remembers what it has said. What was said is never taken back: searches and series show only what
-//! is certain ([`crate::querier::Querier`]), names and values only come to be more.
+//! is certain ([`crate::backend::querier::Querier`]), names and values only come to be more.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use wire::tempopb;
 
 use super::PIECE_BYTES;
 use crate::api::answer::{self, Ids, series};
-use crate::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
+use crate::backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
 
 /// Turns answers in the making into messages.
 pub(super) trait Difference<A> {

@@ -8,13 +8,11 @@ use http::HeaderMap;
 use hyper::body::{Body, Bytes};
 use prost::{DecodeError, Message};
 use settings::Role;
-use wire::inflate::{InflateLimits, inflate};
 use wire::tempopb;
 
 use crate::api::params::Params;
-use crate::api::{POSTED_BYTES_MAX, read_posted};
 use crate::api_error::{ApiError, Kind};
-use crate::framing;
+use crate::net::small_body::read_message;
 
 const SERVICE: &str = "/tempopb.StreamingQuerier/";
 /// How much of the name of an unknown method is echoed; several times the longest that there is.
@@ -37,22 +35,6 @@ where
     let message = read_message(headers, body).await?;
     check(path, &message)?;
     Ok(message)
-}
-
-/// As [`read`], for a method of any service.
-pub(crate) async fn read_message<B>(headers: &HeaderMap, body: B) -> Result<Bytes, ApiError>
-where
-    B: Body<Data = Bytes> + Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let declared = framing::declared(headers)?;
-    let mut body = read_posted(body).await?;
-    let encoding = framing::open(&mut body, declared)?;
-    let limits = InflateLimits {
-        bytes_max: POSTED_BYTES_MAX,
-        ..InflateLimits::default()
-    };
-    Ok(inflate(encoding, body, &limits)?)
 }
 
 /// How a method looks at the bytes of its message.

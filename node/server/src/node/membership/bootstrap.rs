@@ -21,7 +21,7 @@ use super::members::{self, NodeInfo};
 use super::peer_service::PeerServiceParts;
 use super::peers::Peers;
 use super::ring::{self, RingClient};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
 
 /// The address of a node that no other one can reach; the node says where it is when it is opened with peers.

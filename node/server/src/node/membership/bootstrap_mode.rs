@@ -19,7 +19,7 @@ use shard::restore::restore;
 use shard::store::Store;
 
 use super::identity;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::Node;
 use crate::node::storage::prefix_owner;
 use crate::peer::PeerTransport;

@@ -207,12 +207,12 @@ mod tests {
     use wire::ingest::{IngestLimits, scan};
 
     use super::*;
-    use crate::app::NodeContext;
-    use crate::clock::SystemClock;
-    use crate::load::template::Templates;
+    use crate::commands::load::template::Templates;
+    use crate::context::NodeContext;
     use crate::node::Node;
     use crate::node::membership::placement;
     use crate::peer::hello::ConnectionKind;
+    use crate::process::clock::SystemClock;
 
     const SOON: Duration = Duration::from_secs(60);
 
@@ -248,9 +248,11 @@ mod tests {
         settings.storage.filesystem = Some(FilesystemSettings {
             path: Some(bucket.clone()),
         });
-        let flushed = bucket.join(crate::storage::prefix(&settings).as_ref()).join("l0");
+        let flushed = bucket
+            .join(crate::object_store_client::prefix(&settings).as_ref())
+            .join("l0");
         let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = crate::storage::open(&common.settings).unwrap();
+        let objects = crate::object_store_client::open(&common.settings).unwrap();
         let node = Node::open(common, objects).await.unwrap();
         let parts = node
             .membership

@@ -8,8 +8,8 @@ use search::executor::ProgressObserver;
 use search::stats::ScanStats;
 
 use crate::api_error::{ApiError, Kind};
-use crate::progress::Progress;
-use crate::querier::{HeldMemory, MetricsAnswer, SearchAnswer};
+use crate::backend::progress::Progress;
+use crate::backend::querier::{HeldMemory, MetricsAnswer, SearchAnswer};
 
 /// Makes series of the sums, at most `series_max`.
 pub(super) fn finish(

@@ -18,7 +18,7 @@ use search::whole_traces::{self, Visitor};
 
 use super::reader::Reader;
 use crate::api_error::{ApiError, Kind};
-use crate::querier::{CompareQuery, Compared, ScanStats};
+use crate::backend::querier::{CompareQuery, Compared, ScanStats};
 
 const VERDICTS_MAX: usize = 64;
 /// Spans that arrive late enter a verdict after this time.

@@ -38,12 +38,12 @@ use tokio_util::sync::CancellationToken;
 
 use self::quorum_loss::{PATIENCE, QuorumLosses, QuorumOf};
 pub(crate) use self::stuck_generations::WAY_OUT;
+use crate::backend::querier::Consistency;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::{Replica, Shards};
-use crate::notice::Notices;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse, TailEntry};
-use crate::querier::Consistency;
+use crate::telemetry::notice::Notices;
 
 /// A round to a majority, for a query.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(2);

@@ -34,16 +34,16 @@ use super::compare::VerdictCache;
 use super::live_tails::LiveTails;
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use crate::api_error::{ApiError, Kind};
-use crate::app::NodeContext;
+use crate::backend::progress::OnProgress;
+use crate::backend::querier::{
+    CompareAnswer, CompareQuery, Consistency, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer,
+    SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
+};
+use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::stored_blocks::StoredBlocks;
 use crate::node::write::router::Router;
 use crate::peer::PeerTransport;
-use crate::progress::OnProgress;
-use crate::querier::{
-    CompareAnswer, CompareQuery, Consistency, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer,
-    SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
-};
 
 /// Threads of one query per CPU: most of them wait for the object store, whose answers take tens of milliseconds.
 const THREADS_PER_CPU: usize = 4;

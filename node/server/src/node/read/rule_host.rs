@@ -16,7 +16,7 @@ use shard::catalog_client::CatalogClient;
 
 use super::reader::Reader;
 use crate::api_error::ApiError;
-use crate::querier::{Consistency, Querier as _, budget_limits};
+use crate::backend::querier::{Consistency, Querier as _, budget_limits};
 
 /// Few, so that queries keep most of their memory.
 const BACKGROUND_THREADS: usize = 2;

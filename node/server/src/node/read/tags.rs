@@ -19,8 +19,8 @@ use search::scan::{ScanObserver, Scanned};
 
 use super::reader::Reader;
 use crate::api_error::{ApiError, Kind};
-use crate::progress::{OnProgress, Progress};
-use crate::querier::{ScanStats, TagsAnswer, TagsQuery, ValuesAnswer, ValuesQuery};
+use crate::backend::progress::{OnProgress, Progress};
+use crate::backend::querier::{ScanStats, TagsAnswer, TagsQuery, ValuesAnswer, ValuesQuery};
 
 impl Reader {
     pub(crate) async fn read_tags(

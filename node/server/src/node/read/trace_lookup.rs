@@ -14,9 +14,9 @@ use query::source::TimeRange;
 use super::reader::Reader;
 use super::trace_assembly;
 use crate::api_error::{ApiError, Kind};
+use crate::backend::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, TraceSources, budget_limits};
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
-use crate::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, TraceSources, budget_limits};
 
 /// One try at another node.
 const ASK_WITHIN: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use query::{SearchPlan, SearchRequest};
 use search::snapshot::Snapshot;
 
 use super::reader::Reader;
-use crate::querier::budget_limits;
+use crate::backend::querier::budget_limits;
 
 /// Short enough not to delay readiness noticeably.
 const TIME_MAX: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use shard::retention::{Safeguard, Safeguards};
 use tokio_util::sync::CancellationToken;
 
 use super::housekeeping::say;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// How often the clocks are compared.
 const LOOK: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use settings::NodeSettings;
 use shard::disk_cache::DiskCache;
 use wal::{RealVfs, Vfs as _, Wal, WalError, WalOptions, WriterMode};
 
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::membership::snapshot_dir;
 use crate::node::platform::{self, Platform};
 

@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use wal::{Level, Wal};
 
 use super::scrub::DamagedLog;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::state_machine::ShardMachine;
-use crate::notice::Notices;
+use crate::telemetry::notice::Notices;
 
 /// How often is looked. A tail grows by some megabytes in that time.
 const LOOK: Duration = Duration::from_millis(250);
@@ -99,14 +99,14 @@ struct FlushNotices {
 
 impl FlushNotices {
     fn failed(&self, error: &anyhow::Error, text: &str) {
-        crate::storage::watch::refused(&self.notices, self.part, Some(error));
+        crate::object_store_client::watch::refused(&self.notices, self.part, Some(error));
         let text: String = text.chars().take(NOTICE_CHARS).collect();
         let notice = format!("blocks cannot be made or stored; the log keeps their spans: {text}");
         self.notices.set_of("flush", self.part, Some(notice));
     }
 
     fn well(&self) {
-        crate::storage::watch::refused(&self.notices, self.part, None);
+        crate::object_store_client::watch::refused(&self.notices, self.part, None);
         self.notices.set_of("flush", self.part, None);
     }
 }

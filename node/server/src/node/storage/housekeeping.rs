@@ -44,9 +44,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::clock_watch::{ClockWatch, ObservedRingTime};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::Background;
-use crate::notice::Notices;
+use crate::telemetry::notice::Notices;
 
 /// Listing the bucket costs a request per thousand objects, so it is done more rarely than looking into the catalog.
 const COLLECT_EVERY: u32 = 6;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use wal::{DamagedPlace, Scrub, Wal};
 
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// Read at once; the disk is left alone between two of these.
 const STEP_BYTES: u64 = 1 << 20;

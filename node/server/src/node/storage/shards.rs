@@ -40,7 +40,7 @@ use wal::Wal;
 
 use super::flusher::{self, FlushContext};
 use super::scrub::DamagedLog;
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::proposal_batcher::ProposalBatcher;
 use crate::node::write::state_machine::ShardMachine;
@@ -167,7 +167,7 @@ impl Shards {
                 if repair::is_damage(&error) {
                     self.damaged.lock().insert(*key);
                 }
-                let error = crate::storage::chain(&*error);
+                let error = crate::telemetry::error_chain(&*error);
                 tracing::error!(shard = %key, error, "a generation cannot be opened");
             }
         }
@@ -194,7 +194,7 @@ impl Shards {
                     tracing::info!(shard = %key, "a generation is over and forgotten");
                 }
                 Err(error) => {
-                    let error = crate::storage::chain(&error);
+                    let error = crate::telemetry::error_chain(&error);
                     tracing::error!(shard = %key, error, "a generation cannot be forgotten");
                 }
             }

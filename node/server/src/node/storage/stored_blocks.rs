@@ -20,7 +20,7 @@ use shard::store::Store;
 
 use super::disk;
 use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 
 /// See the module's documentation.
@@ -45,7 +45,7 @@ impl StoredBlocks {
         let settings = &common.settings;
         let store = open_store(common, ring, &objects).await?;
         let reads = Arc::new(WatchedReader::new(
-            crate::storage::for_reads(settings, objects)?,
+            crate::object_store_client::for_reads(settings, objects)?,
             Arc::clone(&common.clock),
         ));
         let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(Arc::clone(&reads) as _));
@@ -82,7 +82,7 @@ async fn open_store(
     objects: &Arc<dyn ObjectStore>,
 ) -> anyhow::Result<Store> {
     let settings = &common.settings;
-    let prefix = crate::storage::prefix(settings);
+    let prefix = crate::object_store_client::prefix(settings);
     let catalog = Arc::clone(ring);
     let claim = PrefixClaim {
         cluster: ring.ring_view().state.cluster,
@@ -92,6 +92,6 @@ async fn open_store(
     };
     let owned = OwnedStore::new(Arc::clone(objects), &prefix, claim);
     prefix_owner::confirm_at_start(&owned).await?;
-    let uploads = crate::storage::unfinished(settings)?;
+    let uploads = crate::object_store_client::unfinished(settings)?;
     Ok(Store::new(Arc::new(Owned(owned)), prefix).with_uploads(uploads))
 }

@@ -34,9 +34,9 @@ use wire::ingest::{IngestLimits, Outcome, scan};
 
 use self::overlap::Overlap;
 use super::writer::ingest_limits;
-use crate::admission::RateLimiter;
 use crate::api_error::{ApiError, Kind};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
+use crate::net::admission::RateLimiter;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::Storage;
 

@@ -18,7 +18,7 @@ use wire::frame::{EntryBuilder, SubBatch};
 
 use super::state_machine::ShardMachine;
 use crate::api_error::{ApiError, Kind};
-use crate::cpu::CpuPool;
+use crate::process::cpu::CpuPool;
 
 /// Sub-batches waiting to be gathered. Their bytes are in the receiver's in-flight budget.
 const QUEUE: usize = 1024;

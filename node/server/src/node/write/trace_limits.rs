@@ -30,7 +30,7 @@ use wire::ingest::{Limited, TraceExcess, TraceLimits};
 
 use super::writer::{INLINE_BYTES_MAX, ingest_limits};
 use crate::api_error::{ApiError, Kind};
-use crate::app::NodeContext;
+use crate::context::NodeContext;
 
 /// Rare enough to be cheap: each recount makes writes wait once for those in flight.
 const COUNTED_FOR: Duration = Duration::from_secs(1);

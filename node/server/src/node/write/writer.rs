@@ -16,8 +16,8 @@ use wire::ingest::{IngestLimits, Outcome, Routed, scan};
 use super::importer::Importer;
 use super::router::Router;
 use crate::api_error::{ApiError, Kind};
-use crate::app::NodeContext;
-use crate::ingest::{Ingest, IngestOutcome};
+use crate::backend::ingest::{Ingest, IngestOutcome};
+use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::Shards;
 

@@ -16,8 +16,8 @@ use wire::remote_write::Version;
 
 use super::answer::{self, Answer};
 use super::round::{CONNECTIONS, WriteBatch};
-use crate::storage::{aws_credentials, read_secret};
-use crate::tenant::TENANT_HEADER;
+use crate::access::tenant::TENANT_HEADER;
+use crate::object_store_client::{aws_credentials, read_secret};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// Bytes of an answer that are read; the rest is of no use.

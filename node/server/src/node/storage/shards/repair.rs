@@ -10,7 +10,7 @@
 //! before a block has it.
 //!
 //! Out of scope: finding damage while its spans are in memory ([`crate::node::storage::scrub`]); a damaged ring, without
-//! which a node does not start ([`crate::salvage`]).
+//! which a node does not start ([`crate::commands::salvage`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl Shards {
             let Some(error) = replica.group.damage() else { continue };
             let is_new = self.damaged.lock().insert(replica.key);
             if is_new {
-                let error = crate::storage::chain(&error);
+                let error = crate::telemetry::error_chain(&error);
                 tracing::error!(shard = %replica.key, error, "the log of a shard is damaged here; it is replaced");
             }
             let status = replica.group.status();

@@ -1,0 +1,97 @@
+//! Lets scrapers of `/metrics/spans` read the final values before a node exits.
+//!
+//! Owns [`LastScrape`]. It takes over the query port when the node begins to stop, so that no scraper finds it closed, and
+//! answers that page alone. It is there only if the page was read lately: other nodes stop at once.
+//!
+//! The wait comes after everything else is closed. Killing the node meanwhile loses these values and nothing else.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use model::TenantId;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::api::route::{Route, route};
+use crate::api::{Api, ApiBody};
+use crate::context::NodeContext;
+use crate::net::{ConnectionLimits, Listener, Received, serve};
+use crate::span_metrics::counters::SpanCounters;
+
+/// The operator gives a node 300 s to stop, and requests in flight and the log need some of it.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+/// How often it is looked whether the pages were read.
+const LOOK: Duration = Duration::from_millis(20);
+/// How long the last answer may take to arrive.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(crate) struct LastScrape {
+    counters: Arc<SpanCounters>,
+    /// The tenants that were scraped before the node began to stop.
+    tenants: HashSet<TenantId>,
+    wait_max: Duration,
+    stop: CancellationToken,
+    tasks: TaskTracker,
+}
+
+impl LastScrape {
+    /// Takes over the port. `None`, and the port closes, if no page was read in the last two intervals.
+    pub(crate) fn begin(
+        common: &NodeContext,
+        listener: Listener,
+        limits: ConnectionLimits,
+        api: Arc<Api>,
+    ) -> Option<Self> {
+        let interval = common.span_metrics.load().interval.duration();
+        let since = common.clock.monotonic().saturating_sub(interval * 2);
+        let tenants = common.span_counters.read_since(since);
+        if tenants.is_empty() {
+            return None;
+        }
+        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let service = move |request| answer(Arc::clone(&api), request);
+        tasks.spawn(serve(listener, limits, service, stop.clone(), tasks.clone()));
+        tasks.close();
+        Some(Self {
+            counters: Arc::clone(&common.span_counters),
+            tenants,
+            // Scrapers are not exact.
+            wait_max: (interval * 11 / 10).min(WAIT_MAX),
+            stop,
+            tasks,
+        })
+    }
+
+    /// Waits until every page was read since [`SpanCounters::end`], for an interval at most, and closes the port.
+    pub(crate) async fn finish(self) {
+        let are_read = async {
+            while !self.tenants.is_subset(&self.counters.read_since(Duration::ZERO)) {
+                tokio::time::sleep(LOOK).await;
+            }
+        };
+        if tokio::time::timeout(self.wait_max, are_read).await.is_err() {
+            tracing::info!("stopping without another scrape of /metrics/spans");
+        }
+        self.stop.cancel();
+        // Clients that are slower than that are not waited for.
+        let _ = tokio::time::timeout(ANSWER_WITHIN, self.tasks.wait()).await;
+    }
+}
+
+async fn answer(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+    if route(request.uri().path()) == Some(Route::SpanMetrics) {
+        return Box::pin(crate::api::serve(api, request)).await;
+    }
+    let text = Full::<Bytes>::from("this node is stopping\n");
+    let body: ApiBody = text.map_err(|never: Infallible| match never {}).boxed_unsync();
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response
+}

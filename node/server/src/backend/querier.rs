@@ -1,0 +1,285 @@
+//! The seam between the query API and what answers queries.
+//!
+//! Queries are checked and planned before they come here; answers are plain data that [`crate::api`] spells out.
+//! Every answer says in [`ScanStats::missing`] what could not be read: an answer with an empty list is complete.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+pub use comparison::answer::Answer as CompareAnswer;
+use futures::future::BoxFuture;
+use lifecycle::ErasureStatus;
+use lifecycle::trial::Trial;
+use model::{Scope, TenantId, TraceId};
+use query::SearchPlan;
+use query::answer::{Place, TraceMatch};
+use query::ast::Expr;
+use query::budget::{Budget, Limits};
+use query::field::Field;
+use query::metrics::{MetricsPlan, Series};
+use query::source::TimeRange;
+use query::tags::ValueList;
+pub use search::stats::ScanStats;
+use settings::retention_rules::RetentionRules;
+
+use crate::api_error::ApiError;
+use crate::backend::progress::OnProgress;
+
+/// Whose spans are asked about: sorted, without doubles, never empty.
+pub type Tenants = Arc<[TenantId]>;
+
+/// Where to look for a trace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TraceSources {
+    All,
+    /// Live spans alone.
+    Recent,
+    /// Blocks alone.
+    Blocks,
+}
+
+/// How much an answer may lack that was acknowledged before the query.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Consistency {
+    /// Nothing: majorities confirm the map, the catalog and every leader. What cannot be confirmed is answered all the same,
+    /// and named as missing.
+    #[default]
+    Strict,
+    /// What the ring agreed on in the last moment: this node's view of it is taken as it is. Leaders are confirmed.
+    Recent,
+    /// Whatever has not reached the next copy yet: nobody is asked to confirm anything.
+    Stale,
+}
+
+/// Asks for one trace.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TraceQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub trace_id: TraceId,
+    /// A hint where to look: blocks outside need not be read. `None`: everywhere.
+    pub window: Option<TimeRange>,
+    pub sources: TraceSources,
+    /// OTLP bytes beyond which the trace may be cut.
+    pub bytes_max: u64,
+    /// Which of its spans. `None`: all.
+    pub pick: Option<query::SpanPick>,
+}
+
+/// One trace, as far as it could be read.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TraceAnswer {
+    /// OTLP `TracesData`; empty when there is no such trace.
+    pub trace: Bytes,
+    /// Whether spans were left out because of `bytes_max`.
+    pub is_cut: bool,
+    /// Whether spans were left out because the query does not want them.
+    pub is_picked: bool,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// What one query of a tenant may cost. How much memory all of its queries may hold is a limit of the tenant.
+pub fn budget_limits(limits: &settings::Limits) -> Limits {
+    Limits {
+        bytes_max: limits.query_bytes_max.bytes(),
+        spans_max: limits.query_spans_max.into(),
+        join_steps_max: limits.query_join_steps_max.into(),
+        samples_max: limits.query_samples_max.into(),
+        memory_max: limits.query_memory_max.bytes(),
+        series_max: Limits::default().series_max,
+    }
+}
+
+/// The memory of an answer, counted in its query's budget until the answer is gone.
+#[derive(Debug, Clone, Default)]
+pub struct HeldMemory(Option<Budget>);
+
+impl HeldMemory {
+    /// What the query held when it was answered.
+    pub fn bytes(&self) -> u64 {
+        self.0.as_ref().map_or(0, Budget::held)
+    }
+
+    /// Counts what is made of the answer: messages and texts.
+    ///
+    /// Errors: there is no room for it; the limit is named.
+    pub fn grow(&self, bytes: usize) -> query::Result<()> {
+        self.0.as_ref().map_or(Ok(()), |budget| budget.hold(bytes))
+    }
+
+    /// Gives back a part of what [`HeldMemory::grow`] counted.
+    pub fn shrink(&self, bytes: usize) {
+        if let Some(budget) = &self.0 {
+            budget.release(bytes);
+        }
+    }
+}
+
+impl From<Budget> for HeldMemory {
+    fn from(budget: Budget) -> Self {
+        Self(Some(budget))
+    }
+}
+
+/// Answers are compared by what they say.
+impl PartialEq for HeldMemory {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// Asks for traces that satisfy a query.
+#[derive(Debug, Clone)]
+pub struct SearchQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub plan: Arc<SearchPlan>,
+}
+
+/// Traces in the plan's order, at most as many as the plan's limit.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SearchAnswer {
+    pub traces: Vec<TraceMatch>,
+    /// The cursor of the next page; `None` on the last one.
+    pub next: Option<Place>,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// Asks for series.
+#[derive(Debug, Clone)]
+pub struct MetricsQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    /// Beyond `series_max` series of the answer, those with the smallest labels stay.
+    pub limits: Limits,
+    pub plan: Arc<MetricsPlan>,
+}
+
+/// Series by their labels.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MetricsAnswer {
+    pub series: Vec<Series>,
+    /// Whether there were more series than asked for.
+    pub is_cut: bool,
+    /// In a preview: samples of intervals that begin before this may still grow. `None`: nothing grows any more.
+    pub unfinished_to: Option<u64>,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// The two sides of a comparison.
+#[derive(Debug, Clone)]
+pub enum Compared {
+    Rollout(comparison::plan::Question),
+    Selection(comparison::selection::Selection),
+}
+
+/// Asks how two sets of requests differ.
+#[derive(Debug, Clone)]
+pub struct CompareQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub compared: Compared,
+    pub thresholds: comparison::rollout::Thresholds,
+    /// Of each side of a rollout.
+    pub requests_max: usize,
+}
+
+/// Asks which attributes there are.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TagsQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    /// `None`: all scopes.
+    pub scope: Option<Scope>,
+    /// Only attributes of spans that satisfy this.
+    pub filter: Option<Expr>,
+    /// `None`: live spans and what blocks are recent.
+    pub window: Option<TimeRange>,
+    /// Names per scope.
+    pub names_max: usize,
+    /// After this the answer is what was found until then.
+    pub time_max: Duration,
+}
+
+/// Attribute names by scope, each sorted.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TagsAnswer {
+    pub scopes: Vec<(Scope, Vec<String>)>,
+    pub stats: ScanStats,
+    /// Whether there are more than `names_max`, or time was up.
+    pub is_cut: bool,
+}
+
+/// Asks which values a field has.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ValuesQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub field: Field,
+    pub filter: Option<Expr>,
+    pub window: Option<TimeRange>,
+    pub values_max: usize,
+    /// Bytes of all values.
+    pub bytes_max: usize,
+    /// After this the answer is what was found until then.
+    pub time_max: Duration,
+}
+
+/// Values in their order, each once.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ValuesAnswer {
+    pub values: ValueList,
+    pub stats: ScanStats,
+    pub is_cut: bool,
+}
+
+/// Answers queries. Boxed futures because it is called through `dyn`: the node behind it, or the script of the tests.
+///
+/// Cancel: dropping the future stops the work soon after; deadlines are the caller's, who drops it.
+/// Errors: a refused query, or a failure that leaves nothing worth answering with. What is only partly readable is an
+/// answer with `missing`.
+pub trait Querier: Send + Sync + 'static {
+    fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
+    fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
+    /// Traces shown to who watches stay in the answer, at their place.
+    fn search(
+        &self,
+        query: SearchQuery,
+        watching: OnProgress<SearchAnswer>,
+    ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>>;
+    fn metrics(
+        &self,
+        query: MetricsQuery,
+        watching: OnProgress<MetricsAnswer>,
+    ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
+    /// Who watches is shown the names found so far.
+    fn tags(&self, query: TagsQuery, watching: OnProgress<TagsAnswer>) -> BoxFuture<'_, Result<TagsAnswer, ApiError>>;
+    /// Who watches is shown the values found so far.
+    fn tag_values(
+        &self,
+        query: ValuesQuery,
+        watching: OnProgress<ValuesAnswer>,
+    ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
+    /// The first `count_max` tenants after that name, in order, that have spans in blocks or live on this node.
+    fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
+    /// A dry run of `keep` and `erase`. This default, and the next two, are those of a store without blocks.
+    fn try_rules(&self, _tenant: TenantId, _rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
+        Box::pin(async { Ok(Trial::default()) })
+    }
+    /// This node's part of the condition `Erased`.
+    fn erasure_status(&self) -> ErasureStatus {
+        ErasureStatus::default()
+    }
+    /// The end of the tenant's latest thinned block, in nanoseconds since the epoch.
+    fn thinned_until(&self, _tenant: &TenantId) -> Option<u64> {
+        None
+    }
+}

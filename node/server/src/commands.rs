@@ -1,0 +1,21 @@
+//! The command line: its arguments ([`cli`]), and one module for each subcommand except `standalone`.
+//!
+//! A running node uses nothing in here. Commands that call a node share [`connect`] (credentials, TLS) and
+//! `api_client`; the others work on the object store or a data directory directly.
+
+pub mod admin;
+mod api_client;
+pub mod cli;
+pub mod compare;
+pub mod connect;
+pub mod fsck;
+pub mod import_export;
+pub mod load;
+pub mod output;
+pub mod purge;
+pub mod query;
+pub mod rebuild;
+pub mod retention;
+pub mod salvage;
+mod server_verifier;
+pub mod token;

@@ -1,0 +1,329 @@
+//! `vivace admin`: the command-line client of a node's admin API.
+//!
+//! Owns [`AdminArgs`]. The request is built from the arguments alone ([`message`]); the only thing that waits is the
+//! request. A command that only the leader of the ring can carry out is refused with the leader's id: ask that node.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::{Value, json};
+
+/// A command may wait for an election, or for a snapshot to be written.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Where `listen.admin` is in the example of the settings.
+const DEFAULT_URL: &str = "http://127.0.0.1:3300";
+
+#[derive(Debug, Clone, Args)]
+pub struct AdminArgs {
+    /// Address of the admin API
+    #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
+    pub url: String,
+    /// PEM: the authority that signs nodes
+    #[arg(long, env = "VIVACE_ADMIN_CA", value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// PEM: our certificate and its key
+    #[arg(long, env = "VIVACE_ADMIN_IDENTITY", value_name = "FILE")]
+    pub identity: Option<PathBuf>,
+    #[command(subcommand)]
+    pub action: Action,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
+pub enum Action {
+    /// All the node says, as JSON
+    Status,
+    /// Members of the ring
+    Members,
+    /// The settings with which a new node joins this cluster
+    Join,
+    /// Shards and their copies
+    Shards,
+    /// Let a node hand over, to be restarted or removed
+    Drain {
+        /// Id of the member, or its name
+        node: String,
+        #[arg(value_enum)]
+        mode: Mode,
+    },
+    /// Let a node stop handing over
+    Undrain { node: String },
+    /// Take a drained node out for good
+    Remove {
+        node: String,
+        /// Its disk is gone for good: replace its copies with those of others
+        #[arg(long)]
+        lost: bool,
+    },
+    /// Let another voter lead the ring
+    Transfer { to: String },
+    /// Take snapshots, and let go of the log they cover
+    Snapshot,
+    /// Put the cluster's time right, once the clocks of its nodes are: the ring's leader knows what they show
+    ResetClock,
+    /// Switch on a level of formats
+    Finalize { format: u32 },
+    /// Give up what a sealed generation still has in no block: its nodes are lost, or most of their logs are damaged
+    Abandon {
+        shard: u32,
+        generation: u64,
+        /// What the damaged logs still had was sent with `vivace salvage`
+        #[arg(long)]
+        salvaged: bool,
+    },
+    /// What to do when the ring has lost its majority
+    Recover,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Mode {
+    Restart,
+    Remove,
+}
+
+/// The command as it is sent; `None` asks for the status.
+fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> anyhow::Result<Option<Value>> {
+    Ok(Some(match action {
+        Action::Status | Action::Members | Action::Shards | Action::Join => return Ok(None),
+        Action::Drain { node, mode } => {
+            let mode = match mode {
+                Mode::Restart => "restart",
+                Mode::Remove => "remove",
+            };
+            json!({"command": "drain", "member": member(node)?, "mode": mode})
+        }
+        Action::Undrain { node } => json!({"command": "undrain", "member": member(node)?}),
+        Action::Remove { node, lost } => json!({"command": "remove", "member": member(node)?, "lost": lost}),
+        Action::Transfer { to } => json!({"command": "transferLeadership", "to": member(to)?}),
+        Action::Snapshot => json!({"command": "snapshot"}),
+        Action::ResetClock => json!({"command": "resetClock"}),
+        Action::Finalize { format } => json!({"command": "finalize", "format": format}),
+        Action::Abandon {
+            shard,
+            generation,
+            salvaged,
+        } => {
+            json!({"command": "abandon", "shard": shard, "generation": generation, "salvaged": salvaged})
+        }
+        Action::Recover => json!({"command": "recover", "member": 0, "cluster": ""}),
+    }))
+}
+
+/// A member by its id, in decimal or as its disk is named, or by its name.
+fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
+    let members = status["view"]["members"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    let is_meant = |member: &&Value| {
+        member["pod"] == word
+            || member["incarnation"] == word
+            || member["raftId"].as_u64().is_some_and(|id| word.parse() == Ok(id))
+    };
+    let mut found = members.iter().filter(is_meant);
+    match (found.next(), found.next()) {
+        (Some(member), None) => member["raftId"].as_u64().context("the node gives no id"),
+        (Some(_), Some(_)) => bail!("several members are called {word}: say the id"),
+        (None, _) => bail!("no member is {word}"),
+    }
+}
+
+/// Runs the subcommand and prints the answer.
+pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
+    let client = client(&args)?;
+    let base = args.url.trim_end_matches('/');
+    if args.action == Action::Join {
+        let answer = client.get(format!("{base}/admin/v1/join")).send().await;
+        let answer = answer.with_context(|| format!("{base} does not answer"))?;
+        let (code, settings) = (answer.status(), answer.text().await?);
+        anyhow::ensure!(code.is_success(), "{settings}");
+        return Ok(write!(out, "{settings}")?);
+    }
+    let status = client.get(format!("{base}/admin/v1/status")).send().await;
+    let status = status.with_context(|| format!("{base} does not answer"))?;
+    let status: Value = status.error_for_status()?.json().await?;
+    match message(&args.action, |word| member_of(&status, word))? {
+        None => write!(out, "{}", text(&args.action, &status)?)?,
+        Some(message) => {
+            let answer = client
+                .post(format!("{base}/admin/v1/command"))
+                .json(&message)
+                .send()
+                .await?;
+            let code = answer.status();
+            if !code.is_success() {
+                bail!("{}", answer.text().await?);
+            }
+            writeln!(out, "done")?;
+        }
+    }
+    Ok(())
+}
+
+fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
+    let read = |path: &PathBuf| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let mut builder = reqwest::Client::builder().timeout(TIMEOUT);
+    if let Some(path) = &args.ca {
+        builder = builder.tls_certs_only([reqwest::Certificate::from_pem(&read(path)?)?]);
+    }
+    if let Some(path) = &args.identity {
+        let identity = reqwest::Identity::from_pem(&read(path)?);
+        let what = || format!("--identity {}: needs certificate and key", path.display());
+        builder = builder.identity(identity.with_context(what)?);
+    }
+    Ok(builder.build()?)
+}
+
+/// Points to the ring's leader, if the node that answered is another one.
+fn leader_elsewhere(status: &Value) -> Option<String> {
+    let view = &status["view"];
+    if view["leader"].is_u64() && view["leader"] == status["raftId"] {
+        return None;
+    }
+    let mut members = view["members"].as_array().into_iter().flatten();
+    let leader = members.find(|member| member["raftId"] == view["leader"]);
+    Some(match leader {
+        Some(leader) => format!("ask {}", leader["pod"].as_str().unwrap_or("another node")),
+        None => "it has none at the moment".to_owned(),
+    })
+}
+
+fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
+    let view = &status["view"];
+    let elsewhere = leader_elsewhere(status);
+    Ok(match action {
+        Action::Members => {
+            let mut text = format!(
+                "{:<22}{:<24}{:<12}{:<9}{:<9}{:<11}{:>7}{:>8}\n",
+                "ID", "NAME", "ZONE", "ROLE", "STATE", "REACHABLE", "LAG", "SHARDS"
+            );
+            for member in view["members"].as_array().map(Vec::as_slice).unwrap_or_default() {
+                let word = |field: &str| member[field].as_str().unwrap_or("-").to_owned();
+                let is_known = elsewhere.is_none() || member["raftId"] == status["raftId"];
+                let known = |field: &str| match is_known {
+                    true => member[field].to_string(),
+                    false => "-".to_owned(),
+                };
+                text += &format!(
+                    "{:<22}{:<24}{:<12}{:<9}{:<9}{:<11}{:>7}{:>8}{}\n",
+                    member["raftId"].to_string(),
+                    word("pod"),
+                    word("zone"),
+                    word("role"),
+                    word("state"),
+                    known("reachable"),
+                    known("lag"),
+                    member["shards"].to_string(),
+                    if view["leader"] == member["raftId"] {
+                        "  leads the ring"
+                    } else {
+                        ""
+                    }
+                );
+            }
+            if let Some(whom) = elsewhere {
+                text += &format!("\nOnly the leader of the ring knows who is reachable and how far behind: {whom}\n");
+            }
+            text
+        }
+        Action::Shards => {
+            if let Some(whom) = elsewhere {
+                bail!("only the leader of the ring knows how the shards are: {whom}");
+            }
+            format!("{}\n", serde_json::to_string_pretty(&view["shards"])?)
+        }
+        _ => format!("{}\n", serde_json::to_string_pretty(status)?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status() -> Value {
+        json!({"view": {"leader": 7, "members": [
+            {"raftId": 7, "incarnation": "0000000000000007", "pod": "a"},
+            {"raftId": 8, "incarnation": "0000000000000008", "pod": "b"},
+            {"raftId": 9, "incarnation": "0000000000000009", "pod": "b"},
+        ]}})
+    }
+
+    #[test]
+    fn a_member_is_meant_by_id_by_disk_or_by_a_name_that_only_it_has() {
+        let status = status();
+        let found = |word| member_of(&status, word).ok();
+        assert_eq!(
+            (found("7"), found("0000000000000008"), found("a")),
+            (Some(7), Some(8), Some(7))
+        );
+        assert_eq!((found("b"), found("c")), (None, None));
+    }
+
+    #[test]
+    fn what_only_the_leader_knows_is_not_said_by_others() {
+        let mut status = status();
+        status["view"]["members"][0]["reachable"] = json!(true);
+        status["view"]["members"][1]["reachable"] = json!(false);
+        status["raftId"] = json!(7);
+        let members = text(&Action::Members, &status).unwrap();
+        assert!(members.contains("false") && !members.contains("Only"), "{members}");
+        assert!(text(&Action::Shards, &status).is_ok());
+
+        status["raftId"] = json!(8);
+        let members = text(&Action::Members, &status).unwrap();
+        assert!(!members.contains("true"), "{members}");
+        assert!(
+            members.ends_with("who is reachable and how far behind: ask a\n"),
+            "{members}"
+        );
+        let refused = text(&Action::Shards, &status).unwrap_err().to_string();
+        assert!(refused.ends_with(": ask a"), "{refused}");
+
+        status["view"]["leader"] = Value::Null;
+        let members = text(&Action::Members, &status).unwrap();
+        assert!(members.ends_with("it has none at the moment\n"), "{members}");
+    }
+
+    #[test]
+    fn without_an_address_the_node_of_the_example_is_asked() {
+        let address = DEFAULT_URL.trim_start_matches("http://");
+        let example = include_str!("../../../settings/example.yaml");
+        assert!(example.contains(&format!("# admin: {address} ")), "{address}");
+    }
+
+    #[test]
+    fn every_command_is_one_that_the_node_understands() {
+        let node = || "a".to_owned();
+        let all = [
+            Action::Drain {
+                node: node(),
+                mode: Mode::Restart,
+            },
+            Action::Drain {
+                node: node(),
+                mode: Mode::Remove,
+            },
+            Action::Undrain { node: node() },
+            Action::Remove {
+                node: node(),
+                lost: true,
+            },
+            Action::Transfer { to: node() },
+            Action::Snapshot,
+            Action::ResetClock,
+            Action::Finalize { format: 1 },
+            Action::Abandon {
+                shard: 1,
+                generation: 2,
+                salvaged: true,
+            },
+            Action::Recover,
+        ];
+        for what in all {
+            let message = message(&what, |_| Ok(7)).unwrap().unwrap();
+            serde_json::from_value::<crate::node::AdminCommand>(message).unwrap();
+        }
+    }
+}

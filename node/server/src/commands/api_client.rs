@@ -1,0 +1,77 @@
+//! The HTTP client of a node's query API, for `query`, `compare` and `retention`.
+
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+
+/// Percent-encodes a path segment or a parameter's value.
+pub(super) fn escape(tag: &str) -> String {
+    tag.bytes().fold(String::new(), |mut out, byte| {
+        if byte.is_ascii_alphanumeric() || b".-_~:".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
+        }
+        out
+    })
+}
+
+/// A node's address, and the tenant and credential to send.
+pub(super) struct ApiClient {
+    pub(super) client: reqwest::Client,
+    pub(super) url: String,
+    pub(super) tenant: Option<String>,
+    pub(super) authorization: Option<HeaderValue>,
+}
+
+pub(super) struct Fetched {
+    pub(super) body: bytes::Bytes,
+    pub(super) missing: Option<String>,
+}
+
+impl ApiClient {
+    pub(super) async fn get(&self, path: &str, parameters: &[(&str, String)], accept: &str) -> anyhow::Result<Fetched> {
+        let query: Vec<String> = parameters
+            .iter()
+            .map(|(name, value)| format!("{name}={}", escape(value)))
+            .collect();
+        let url = format!("{}{path}?{}", self.url, query.join("&"));
+        self.send(self.client.get(&url).header("accept", accept)).await
+    }
+
+    pub(super) async fn send(&self, request: reqwest::RequestBuilder) -> anyhow::Result<Fetched> {
+        let mut request = request.header("x-vivace-fields", "all");
+        if let Some(tenant) = &self.tenant {
+            request = request.header("x-scope-orgid", tenant);
+        }
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let response = request
+            .send()
+            .await
+            .map_err(|error| anyhow::anyhow!("cannot ask {}: {}", self.url, root_cause(&error)))?;
+        let status = response.status();
+        let missing = response.headers().get("x-vivace-partial");
+        let missing = missing.and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let body = response.bytes().await?;
+        if !status.is_success() {
+            let text = String::from_utf8_lossy(&body);
+            anyhow::bail!(
+                "{}",
+                if text.is_empty() {
+                    status.to_string()
+                } else {
+                    text.into_owned()
+                }
+            );
+        }
+        Ok(Fetched { body, missing })
+    }
+}
+
+fn root_cause(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(source) => root_cause(source),
+        None => error.to_string(),
+    }
+}

@@ -1,0 +1,194 @@
+//! `vivace fsck`: checks the object store against its catalog checkpoint, without a node. It writes nothing.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use clap::Args;
+use serde::Serialize;
+use settings::NodeSettings;
+use shard::fsck::{Depth, Findings};
+use shard::incomplete_uploads::IncompleteUpload;
+use shard::store::Store;
+
+use super::query::time::instant;
+use crate::node::Node;
+use crate::telemetry::error_chain;
+
+/// What to check.
+#[derive(Debug, Clone, Args)]
+pub struct FsckArgs {
+    /// Settings file (YAML) of the nodes whose bucket it is
+    #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
+    config: PathBuf,
+    /// Read every byte: checksums, indexes and pages. Otherwise only names and lengths
+    #[arg(long)]
+    deep: bool,
+    /// Instead, prove that a secret is gone: read every object, decompressed, and end with 1 if one holds a line of this file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["deep", "output"])]
+    absent: Option<PathBuf>,
+    /// Form of the answer
+    #[arg(short, long, value_enum, default_value = "text")]
+    output: Output,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Output {
+    Text,
+    Json,
+}
+
+/// The output of `vivace fsck -o json`.
+#[derive(Serialize)]
+struct Checked<'a> {
+    cluster: String,
+    revision: Option<u64>,
+    #[serde(rename = "takenUnixNanos")]
+    taken_unix_nanos: Option<u64>,
+    blocks: usize,
+    objects: usize,
+    bytes: u64,
+    spans: u64,
+    unnamed: u64,
+    foreign: u64,
+    /// `null` where they cannot be listed.
+    #[serde(rename = "unfinishedUploads")]
+    unfinished_uploads: Option<usize>,
+    problems: Vec<FoundProblem<'a>>,
+}
+
+#[derive(Serialize)]
+struct FoundProblem<'a> {
+    object: &'a str,
+    problem: &'a str,
+}
+
+/// Checks, and reports on `out`.
+///
+/// Errors: that there are problems, after they were reported; or that the store cannot be asked.
+pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
+    let settings = settings::load(&args.config)?;
+    let (store, cluster) = open_store(&settings).await?;
+    if let Some(file) = &args.absent {
+        return prove_absent(&store, file, out).await;
+    }
+    let depth = if args.deep { Depth::Bytes } else { Depth::Names };
+    let findings = shard::fsck::fsck(&store, cluster, depth).await?;
+    let unfinished = store.unfinished().await;
+    match args.output {
+        Output::Text => {
+            show(&findings, out)?;
+            show_unfinished(&unfinished, out)?;
+        }
+        Output::Json => {
+            let checked = Checked {
+                cluster: format!("{cluster:032x}"),
+                revision: findings.root.map(|(revision, _)| revision),
+                taken_unix_nanos: findings.root.map(|(_, taken)| taken),
+                blocks: findings.blocks,
+                objects: findings.objects,
+                bytes: findings.bytes,
+                spans: findings.spans,
+                unnamed: findings.unnamed,
+                foreign: findings.foreign,
+                unfinished_uploads: unfinished.ok().map(|found| found.len()),
+                problems: findings
+                    .problems
+                    .iter()
+                    .map(|(object, problem)| FoundProblem { object, problem })
+                    .collect(),
+            };
+            serde_json::to_writer_pretty(&mut *out, &checked)?;
+            writeln!(out)?;
+        }
+    }
+    match findings.problems.len() {
+        0 => Ok(()),
+        problems => bail!("{problems} problems in the object store"),
+    }
+}
+
+/// Line by line, because an editor's line ending after the secret would make it absent everywhere.
+async fn prove_absent(store: &Store, file: &Path, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
+    let text = settings::read_text(file)?;
+    let secrets: Vec<&[u8]> = text
+        .lines()
+        .map(|line| line.trim().as_bytes())
+        .filter(|line| !line.is_empty())
+        .collect();
+    anyhow::ensure!(!secrets.is_empty(), "{} is empty", file.display());
+    let (objects, holding) = shard::fsck::absence::objects_holding(store, &secrets).await?;
+    for key in &holding {
+        writeln!(out, "{key}")?;
+    }
+    match holding.len() {
+        0 => Ok(writeln!(
+            out,
+            "none of {objects} objects holds a line of {}",
+            file.display()
+        )?),
+        count => bail!("{count} of {objects} objects hold a line of {}", file.display()),
+    }
+}
+
+/// Of uploads a listing says nothing, though the store bills what is there of them.
+fn show_unfinished(
+    unfinished: &shard::Result<Vec<(String, IncompleteUpload)>>,
+    out: &mut (dyn Write + Send),
+) -> std::io::Result<()> {
+    let found = match unfinished {
+        Ok(found) => found,
+        Err(error) => return writeln!(out, "unfinished uploads cannot be listed: {}", error_chain(error)),
+    };
+    let begun = found.iter().map(|(_, upload)| upload.begun_unix_nanos);
+    match begun.min() {
+        None => Ok(()),
+        Some(oldest) => writeln!(
+            out,
+            "{} uploads are not finished, the oldest was begun at {}; those that a crash left go after \
+             retention.orphan_age, or by a lifecycle rule of the bucket",
+            found.len(),
+            instant(oldest)
+        ),
+    }
+}
+
+fn show(findings: &Findings, out: &mut (dyn Write + Send)) -> std::io::Result<()> {
+    let Findings {
+        blocks,
+        objects,
+        bytes,
+        spans,
+        ..
+    } = findings;
+    for (key, why) in &findings.problems {
+        writeln!(out, "{key}: {why}")?;
+    }
+    match findings.root {
+        Some((revision, taken)) => writeln!(out, "catalog of {} (revision {revision})", instant(taken))?,
+        None if findings.problems.is_empty() => {
+            writeln!(out, "no catalog in the object store yet: nothing to compare with")?;
+        }
+        None => {}
+    }
+    writeln!(
+        out,
+        "{spans} spans in {blocks} blocks in {objects} objects of {bytes} bytes"
+    )?;
+    let (unnamed, foreign) = (findings.unnamed, findings.foreign);
+    writeln!(
+        out,
+        "{unnamed} objects came since, or wait to be collected; {foreign} are not ours"
+    )
+}
+
+/// The store, and the id of the cluster that owns its prefix.
+pub(super) async fn open_store(settings: &NodeSettings) -> anyhow::Result<(Store, u128)> {
+    let objects = crate::object_store_client::open(settings)?;
+    let cluster = Node::owner_of(settings, &*objects).await?;
+    let store = Store::new(objects, crate::object_store_client::prefix(settings));
+    Ok((
+        store.with_uploads(crate::object_store_client::unfinished(settings)?),
+        cluster,
+    ))
+}

@@ -1,0 +1,306 @@
+//! `vivace load`: sends generated traces to an OTLP receiver and measures how it takes them.
+//!
+//! Owns [`LoadArgs`] (the words), [`Plan`] (what they mean) and [`run`], which benches and tests call too. What is sent
+//! comes from [`template`]: the traffic of a web shop. How it is sent and retried is
+//! [`send`]; what is said at the end is [`report`].
+//!
+//! A generator must cost far less than what it measures: requests are encoded once and copied with new ids and times
+//! (`--dry-run` measures that part alone).
+
+pub mod report;
+mod rollout;
+mod send;
+
+use std::io::{IsTerminal as _, Write as _};
+use std::net::ToSocketAddrs as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum};
+use http::HeaderValue;
+use settings::Period;
+pub use traffic::template;
+
+use crate::commands::connect::{ConnectArgs, Encryption};
+pub use report::Report;
+use report::Tally;
+use template::{Layout, Templates};
+
+#[derive(Debug, Clone, Args)]
+pub struct LoadArgs {
+    /// Receiver to send to, host:port or https://host:port [default: 127.0.0.1:4317, or :4318 with --protocol http]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub endpoint: Option<String>,
+    /// OTLP over gRPC, or OTLP over HTTP/1.1 with protobuf
+    #[arg(long, value_enum, default_value_t = Protocol::Grpc)]
+    pub protocol: Protocol,
+    /// Spans per second, sent as they happen; without it, as fast as they are acknowledged
+    #[arg(long, value_name = "SPANS_PER_SECOND")]
+    pub rate: Option<f64>,
+    /// Stop after this many spans, rounded up to whole traces
+    #[arg(long, conflicts_with = "duration")]
+    pub spans: Option<u64>,
+    /// Spread the traces of --spans over this much time before now
+    #[arg(long, default_value = "30m", conflicts_with_all = ["rate", "duration"], requires = "spans")]
+    pub history: Period,
+    /// Stop after this time; with --rate, when all that is due in it was sent [default: 30s, unless --spans is given]
+    #[arg(long)]
+    pub duration: Option<Period>,
+    /// Connections
+    #[arg(long, default_value_t = 4)]
+    pub connections: u32,
+    /// Requests in flight on each connection (gRPC; HTTP/1.1 has one)
+    #[arg(long, default_value_t = 4)]
+    pub in_flight: u32,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+    /// Tenant, sent as X-Scope-OrgID
+    #[arg(long)]
+    pub tenant: Option<String>,
+    /// The same seed gives the same traces
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Give up on a request after retrying it for this long
+    #[arg(long, default_value = "1m")]
+    pub retry_for: Period,
+    /// Print the report as one JSON object
+    #[arg(long)]
+    pub json: bool,
+    /// Make the requests and send nothing: what the generator itself costs
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub rollout: rollout::RolloutArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Protocol {
+    Grpc,
+    Http,
+}
+
+/// When to stop.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum LoadEnd {
+    Spans(u64),
+    Elapsed(Duration),
+}
+
+/// What to send where.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub endpoint: std::net::SocketAddr,
+    pub protocol: Protocol,
+    /// Spans per second; `None`: as fast as they are acknowledged.
+    pub rate: Option<f64>,
+    pub until: LoadEnd,
+    pub connections: u32,
+    pub in_flight: u32,
+    pub tenant: Option<String>,
+    /// Value of that header.
+    pub authorization: Option<HeaderValue>,
+    /// `None`: plain text.
+    pub encryption: Option<Encryption>,
+    pub retry_for: Duration,
+}
+
+/// Spans of `--dry-run` without `--spans`.
+const DRY_SPANS: u64 = 5_000_000;
+
+impl LoadArgs {
+    /// Errors: an endpoint that has no address, or numbers that make no sense.
+    pub fn plan(&self) -> anyhow::Result<Plan> {
+        let default = match self.protocol {
+            Protocol::Grpc => "127.0.0.1:4317",
+            Protocol::Http => "127.0.0.1:4318",
+        };
+        let endpoint = self.endpoint.as_deref().unwrap_or(default);
+        let encrypted = endpoint.strip_prefix("https://");
+        let name = encrypted.unwrap_or(endpoint.trim_start_matches("http://"));
+        let name = name.trim_end_matches('/');
+        let protocol = match self.protocol {
+            Protocol::Grpc => "h2",
+            Protocol::Http => "http/1.1",
+        };
+        let host = name.rsplit_once(':').map_or(name, |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let encryption = encrypted.map(|_| self.connect.encryption(host, protocol)).transpose()?;
+        let mut addresses = name
+            .to_socket_addrs()
+            .map_err(|error| anyhow::anyhow!("--endpoint {name}: {error}"))?;
+        let endpoint = addresses
+            .next()
+            .ok_or_else(|| anyhow::anyhow!("--endpoint {name}: no address"))?;
+        if let Some(rate) = self.rate {
+            anyhow::ensure!(rate.is_finite() && rate > 0.0, "--rate must be above 0");
+        }
+        anyhow::ensure!(
+            self.connections > 0 && self.in_flight > 0,
+            "--connections and --in-flight must be above 0"
+        );
+        let until = match (self.spans, self.duration) {
+            (Some(spans), _) => LoadEnd::Spans(spans),
+            (None, duration) => LoadEnd::Elapsed(duration.unwrap_or(Period::secs(30)).duration()),
+        };
+        Ok(Plan {
+            endpoint,
+            protocol: self.protocol,
+            rate: self.rate,
+            until,
+            connections: self.connections,
+            in_flight: if self.protocol == Protocol::Http {
+                1
+            } else {
+                self.in_flight
+            },
+            tenant: self.tenant.clone(),
+            authorization: self.connect.authorization()?,
+            encryption,
+            retry_for: self.retry_for.duration(),
+        })
+    }
+}
+
+impl Plan {
+    /// Traffic for this plan. With a number of spans it is whole copies, so that no trace is torn at the end.
+    fn layout(&self, history: Duration) -> Layout {
+        /// The traffic of a copy repeats itself after this time at the latest, if the rate is low.
+        const WINDOW_SECONDS_MAX: f64 = 3600.0;
+        let mut layout = Layout::default();
+        if let LoadEnd::Spans(spans) = self.until {
+            layout.copies = spans.div_ceil(layout.spans).max(1);
+            layout.spans = spans.div_ceil(layout.copies);
+        }
+        if let Some(rate) = self.rate {
+            layout.is_live = true;
+            if matches!(self.until, LoadEnd::Elapsed(_)) {
+                layout.spans = layout.spans.min((rate * WINDOW_SECONDS_MAX) as u64).max(1_000);
+            }
+            let window = Duration::try_from_secs_f64(layout.spans as f64 / rate).unwrap_or(Duration::MAX);
+            layout.window_nanos = u64::try_from(window.as_nanos()).unwrap_or(u64::MAX).min(1 << 60);
+        } else if matches!(self.until, LoadEnd::Spans(_)) && !history.is_zero() {
+            let history = u64::try_from(history.as_nanos()).unwrap_or(u64::MAX);
+            layout.window_nanos = history / layout.copies;
+        }
+        layout
+    }
+}
+
+/// The command: runs the plan, shows progress on a terminal, prints the report.
+pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
+    if args.dry_run {
+        let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));
+        return Ok(writeln!(out, "{dry}")?);
+    }
+    let (plan, tally) = (args.plan()?, Arc::new(Tally::default()));
+    let trouble = tokio::spawn(tell_trouble(plan.clone(), Arc::clone(&tally)));
+    let report = match args.rollout.rollout {
+        Some(scenario) => rollout::run(scenario, &args, plan, &tally).await,
+        None => run_copies(&args, plan, &tally).await,
+    };
+    trouble.abort();
+    if args.json {
+        writeln!(out, "{}", serde_json::to_string(&report)?)?;
+    } else {
+        writeln!(out, "{report}")?;
+    }
+    anyhow::ensure!(
+        report.spans_failed == 0,
+        "{} spans were not acknowledged",
+        report.spans_failed
+    );
+    Ok(())
+}
+
+async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
+    let layout = plan.layout(args.history.duration());
+    let templates = Arc::new(Templates::laid_out(args.seed, layout));
+    if let LoadEnd::Spans(spans) = &mut plan.until {
+        *spans = layout.copies * templates.spans();
+    }
+    let progress = std::io::stderr()
+        .is_terminal()
+        .then(|| tokio::spawn(show_progress(plan.until, Arc::clone(tally))));
+    let report = run(&plan, templates, tally).await;
+    if let Some(progress) = progress {
+        progress.abort();
+        eprint!("\r\x1b[K");
+    }
+    report
+}
+
+/// Sends until the plan is fulfilled and reports. `tally` may be watched meanwhile.
+pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
+    let begun = Instant::now();
+    let cpu_begun = crate::process::cpu_time();
+    let schedule = Arc::new(send::Schedule::new(plan, Arc::clone(&templates)));
+    let mut workers = tokio::task::JoinSet::new();
+    for _ in 0..plan.connections {
+        workers.spawn(send::connection(plan.clone(), Arc::clone(&schedule), Arc::clone(tally)));
+    }
+    while workers.join_next().await.is_some() {}
+    let cpu = crate::process::cpu_time()
+        .zip(cpu_begun)
+        .map(|(now, then)| now.saturating_sub(then));
+    tally.report(begun.elapsed(), cpu)
+}
+
+/// What making requests costs, on one thread.
+fn dry_run(templates: &Templates, spans: u64) -> String {
+    let begun = Instant::now();
+    let (mut made, mut bytes, mut request) = (0, 0, 0);
+    while made < spans {
+        let copy = (request / templates.len()) as u64;
+        let body = templates.copy(copy, request % templates.len(), 1_700_000_000_000_000_000);
+        // Without looking at it the compiler might leave the copy out.
+        bytes += std::hint::black_box(body).len() as u64;
+        made += u64::from(templates.spans_of(request));
+        request += 1;
+    }
+    let took = begun.elapsed();
+    format!(
+        "{made} spans in {took:.2?}: {:.0} ns per span, {} bytes per span, {} requests of {} spans",
+        took.as_nanos() as f64 / made as f64,
+        bytes / made,
+        request,
+        made / request as u64,
+    )
+}
+
+/// Says once, and at once, that requests do not arrive: a wrong address would otherwise be silent until they are given up.
+async fn tell_trouble(plan: Plan, tally: Arc<Tally>) {
+    let why = tally.trouble().await;
+    let (endpoint, retry_for) = (plan.endpoint, plan.retry_for);
+    let clear = if std::io::stderr().is_terminal() {
+        "\r\x1b[K"
+    } else {
+        ""
+    };
+    eprintln!("{clear}{endpoint}: {why}; every request is sent again for up to {retry_for:?}");
+}
+
+async fn show_progress(until: LoadEnd, tally: Arc<Tally>) {
+    const WIDTH: usize = 30;
+    let begun = Instant::now();
+    let mut tick = tokio::time::interval(Duration::from_millis(250));
+    loop {
+        tick.tick().await;
+        let elapsed = begun.elapsed();
+        let acknowledged = tally.acknowledged();
+        let share = match until {
+            LoadEnd::Spans(spans) => acknowledged as f64 / spans.max(1) as f64,
+            LoadEnd::Elapsed(all) => elapsed.as_secs_f64() / all.as_secs_f64(),
+        };
+        let filled = (share.clamp(0.0, 1.0) * WIDTH as f64) as usize;
+        let rate = acknowledged as f64 / elapsed.as_secs_f64().max(0.001);
+        eprint!(
+            "\r\x1b[K[{}{}] {:3.0} %  {acknowledged} spans  {rate:.0}/s  p99 {:.1?}  retries {}",
+            "#".repeat(filled),
+            "-".repeat(WIDTH - filled),
+            share.clamp(0.0, 1.0) * 100.0,
+            tally.quantile(0.99),
+            tally.retries(),
+        );
+        let _ = std::io::stderr().flush();
+    }
+}

@@ -1,0 +1,246 @@
+//! `vivace salvage`: sends the spans that only a log on disk has to a cluster that runs.
+//!
+//! For when the ring can never have a majority again, or a lone node's own log of it is damaged:
+//! `vivace catalog rebuild` makes a new cluster from the object store; data acknowledged after the last flush is on the
+//! disks that are left, and this brings it over, from one of them after the other.
+//!
+//! **Invariant:** nothing on the disk is deleted; it may be repeated, and the same spans may come from several disks: a span
+//! that is stored twice is answered once. Out of scope: a damaged shard of a node that runs, which mends itself
+//! ([`crate::node`]).
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use bytes::Bytes;
+use clap::Args;
+use consensus::GroupId;
+use model::{LogIndex, TenantId};
+use prost::Message as _;
+use reqwest::StatusCode;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use settings::Period;
+use shard::command::ShardCommand;
+use wal::Wal;
+use wire::assemble::TraceAssembler;
+use wire::frame::Entry;
+
+use crate::access::tenant::TENANT_HEADER;
+use crate::commands::connect::ConnectArgs;
+use crate::context::NodeContext;
+use crate::net::rpc_status::Status;
+use crate::node::Node;
+use crate::process::clock::SystemClock;
+
+/// Log read at once.
+const READ_BYTES: usize = 8 << 20;
+/// Approximate OTLP bytes per request, well below a node's limit.
+const REQUEST_BYTES: usize = 4 << 20;
+const PAUSE: Duration = Duration::from_secs(1);
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Args)]
+pub struct SalvageArgs {
+    /// Settings file (YAML) of the node whose disk it was
+    #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Its data directory, in place of the settings' node.data_dir. No node may run on it
+    #[arg(long, env = "VIVACE_DATA_DIR", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// OTLP/HTTP receiver of a node of the cluster that takes the spans
+    #[arg(long, default_value = "http://127.0.0.1:4318", value_name = "URL")]
+    to: String,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    /// Go on asking a receiver that is busy or away for this long
+    #[arg(long, default_value = "5m")]
+    retry_for: Period,
+    /// Say what there is, send nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Totals of the data found on the disk.
+#[derive(Debug, Default)]
+struct Found {
+    spans: u64,
+    /// Entries of the log that cannot be read.
+    lost: u64,
+}
+
+/// Runs the command and reports on `out`.
+pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
+    let mut settings = match &args.config {
+        Some(path) => settings::load(path)?,
+        None => settings::NodeSettings::default(),
+    };
+    if let Some(data_dir) = &args.data_dir {
+        settings.node.data_dir.clone_from(data_dir);
+    }
+    let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    let wal = Node::log_of(&common)?;
+    let sender = Sender {
+        client: args.connect.client(reqwest::Client::builder().timeout(ANSWER_WITHIN))?,
+        url: format!("{}/v1/traces", args.to.trim_end_matches('/')),
+        authorization: args.connect.authorization()?,
+        retry_for: args.retry_for.duration(),
+        is_dry: args.dry_run,
+    };
+    let mut found = Found::default();
+    for group in consensus::groups_in(&wal) {
+        if matches!(group, GroupId::Shard(..)) {
+            bring(&wal, group, &sender, &mut found).await?;
+        }
+    }
+    wal.close();
+    let Found { spans, lost } = found;
+    let what = if args.dry_run {
+        "in no block yet"
+    } else {
+        "brought over"
+    };
+    writeln!(out, "spans {what}: {spans}")?;
+    if lost > 0 {
+        writeln!(
+            out,
+            "damaged entries of the log, whose spans are lost on this disk: {lost}"
+        )?;
+    }
+    Ok(())
+}
+
+/// Sends the entries of one shard's log above its recorded flush point.
+async fn bring(wal: &Wal, group: GroupId, sender: &Sender, found: &mut Found) -> anyhow::Result<()> {
+    let mut after = flushed(wal, group)?;
+    let mut tenants = BTreeMap::new();
+    loop {
+        let part = consensus::salvage(wal, group, after, READ_BYTES)?;
+        found.lost += part.lost;
+        for (_, payload) in &part.entries {
+            if let Ok(ShardCommand::Append { entry, .. }) = ShardCommand::decode(payload.data()) {
+                found.lost += u64::from(add(&entry, &mut tenants).is_err());
+            }
+            let is_full = |_: &TenantId, spans: &mut TraceAssembler| spans.bytes() >= REQUEST_BYTES;
+            for (tenant, spans) in tenants.extract_if(.., is_full) {
+                found.spans += sender.send(&tenant, spans).await?;
+            }
+        }
+        let Some(reached) = part.reached else { break };
+        after = reached;
+    }
+    for (tenant, spans) in tenants {
+        found.spans += sender.send(&tenant, spans).await?;
+    }
+    Ok(())
+}
+
+/// Up to where the log itself says that blocks have it.
+fn flushed(wal: &Wal, group: GroupId) -> anyhow::Result<LogIndex> {
+    let (mut after, mut flushed) = (LogIndex(0), LogIndex(0));
+    loop {
+        let part = consensus::salvage(wal, group, after, READ_BYTES)?;
+        for (_, payload) in &part.entries {
+            if let Ok(ShardCommand::Flushed { to }) = ShardCommand::decode(payload.data()) {
+                flushed = flushed.max(to);
+            }
+        }
+        match part.reached {
+            Some(reached) => after = reached,
+            None => return Ok(flushed),
+        }
+    }
+}
+
+/// Adds the spans of an entry to those of their tenants.
+fn add(entry: &Bytes, tenants: &mut BTreeMap<TenantId, TraceAssembler>) -> anyhow::Result<()> {
+    for part in Entry::decode(entry)?.open()?.sub_batches() {
+        let (header, contents) = part?;
+        let spans = tenants
+            .entry(header.tenant.clone())
+            .or_insert_with(|| TraceAssembler::new(usize::MAX));
+        for span in contents.spans() {
+            let span = span?;
+            spans.push(contents.resource(span.resource), contents.scope(span.scope), span.span)?;
+        }
+    }
+    Ok(())
+}
+
+/// Why a request was not taken: a receiver answers with a status message, a proxy with text.
+fn said(body: &[u8]) -> String {
+    match Status::decode(body) {
+        Ok(status) if !status.message.is_empty() => status.message,
+        _ => String::from_utf8_lossy(body).into_owned(),
+    }
+}
+
+struct Sender {
+    client: reqwest::Client,
+    url: String,
+    authorization: Option<HeaderValue>,
+    retry_for: Duration,
+    is_dry: bool,
+}
+
+impl Sender {
+    /// Sends spans of one tenant until they are stored; gives how many there were.
+    async fn send(&self, tenant: &TenantId, spans: TraceAssembler) -> anyhow::Result<u64> {
+        // One after the other, the message of a trace is that of a request to store it.
+        let request = spans.finish();
+        if self.is_dry || request.span_count == 0 {
+            return Ok(request.span_count as u64);
+        }
+        let (begun, body) = (Instant::now(), Bytes::from(request.bytes));
+        loop {
+            let mut posting = self
+                .client
+                .post(&self.url)
+                .header(CONTENT_TYPE, "application/x-protobuf")
+                .header(TENANT_HEADER, tenant.as_str());
+            if let Some(authorization) = &self.authorization {
+                posting = posting.header(AUTHORIZATION, authorization);
+            }
+            let problem = match posting.body(body.clone()).send().await {
+                Ok(answer) if answer.status().is_success() => return Ok(request.span_count as u64),
+                Ok(answer) => {
+                    let status = answer.status();
+                    let said = said(&answer.bytes().await.unwrap_or_default());
+                    let may_pass = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+                    if !may_pass {
+                        bail!("{} does not take spans of tenant {tenant}: {status} {said}", self.url);
+                    }
+                    format!("{status} {said}")
+                }
+                Err(error) => crate::telemetry::error_chain(&error),
+            };
+            if begun.elapsed() > self.retry_for {
+                bail!(
+                    "{}: {problem}; what was brought over so far is safe, run it again",
+                    self.url
+                );
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_text_whatever_its_form() {
+        let status = Status {
+            code: 16,
+            message: "no credential: send one".to_owned(),
+            details: Vec::new(),
+        };
+        assert_eq!(said(&status.encode_to_vec()), "no credential: send one");
+        for text in ["Not Found", "<html>no</html>", ""] {
+            assert_eq!(said(text.as_bytes()), text);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! TLS server verification for commands that were given a CA file. Accepts servers whose certificate one of its CAs has
+//! signed, and servers whose certificate is one of them.
+//!
+//! `openssl req -x509` makes the second kind: a certificate that is its own authority. curl, Go and Grafana take it
+//! from a server when it is trusted; rustls alone does not, since an authority's certificate is no server's.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+
+use crate::net::certificates::TlsError;
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(crate) struct ServerVerifier {
+    signed: Arc<WebPkiServerVerifier>,
+    named: Vec<CertificateDer<'static>>,
+}
+
+impl ServerVerifier {
+    /// Trusts `certificates` and the certificates that they signed.
+    pub(crate) fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, TlsError> {
+        let mut roots = RootCertStore::empty();
+        for certificate in &certificates {
+            roots.add(certificate.clone())?;
+        }
+        let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        Ok(Self {
+            signed: signed.build().map_err(TlsError::Verifier)?,
+            named: certificates,
+        })
+    }
+}
+
+/// Whether all that is wrong is that the server shows an authority's certificate. Whether its time has come and not passed is looked
+/// at before that.
+fn is_an_authority(error: &Error) -> bool {
+    let Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error else {
+        return false;
+    };
+    matches!(cause.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let outcome = self
+            .signed
+            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        match outcome {
+            Err(error) if is_an_authority(&error) && self.named.contains(end_entity) => {
+                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.signed.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.signed.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.signed.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Certificates in, verdicts out.
+
+    use std::time::Duration;
+
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+    use super::*;
+
+    /// A certificate as `openssl req -x509` makes it, for `localhost`, from 2020 to 2030.
+    fn own_authority() -> CertificateDer<'static> {
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+        params.not_after = rcgen::date_time_ymd(2030, 1, 1);
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
+    #[test]
+    fn a_certificate_that_is_its_own_authority_is_believed_when_it_is_named() {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let certificate = own_authority();
+        let verifier = ServerVerifier::new(vec![certificate.clone()], provider).unwrap();
+        let believes = |shown: &CertificateDer<'_>, name: &str, year: u64| {
+            let name = ServerName::try_from(name.to_owned()).unwrap();
+            let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600 + 86_400));
+            verifier.verify_server_cert(shown, &[], &name, &[], now).is_ok()
+        };
+        assert!(believes(&certificate, "localhost", 2025));
+        assert!(!believes(&certificate, "elsewhere", 2025), "it is for another name");
+        assert!(!believes(&certificate, "localhost", 2031), "its time has passed");
+        assert!(!believes(&own_authority(), "localhost", 2025), "nobody named it");
+    }
+}

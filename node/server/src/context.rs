@@ -1,0 +1,84 @@
+//! [`NodeContext`]: the settings and services that all components of a node share, and their hot [`reload`].
+
+pub mod reload;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use model::Clock;
+use settings::memory::Budgets;
+use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
+
+use crate::access::Access;
+use crate::access::tenant::Tenancy;
+use crate::process::cpu::CpuPool;
+use crate::process::{cores, memory};
+use crate::span_metrics::counters::{OwnMetrics, SpanCounters};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::notice::Notices;
+
+/// State shared by all components of a node.
+#[derive(Clone)]
+pub struct NodeContext {
+    pub settings: Arc<NodeSettings>,
+    /// How the memory that the process may have is divided.
+    pub budgets: Budgets,
+    /// The sections of the settings that are read again while the node runs.
+    pub limits: Arc<ArcSwap<LimitSettings>>,
+    pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
+    /// The span metrics counters, which follow the `span_metrics` settings.
+    pub span_counters: Arc<SpanCounters>,
+    pub tenancy: Arc<Tenancy>,
+    pub access: Arc<Access>,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Arc<Metrics>,
+    pub notices: Arc<Notices>,
+    pub cpu: CpuPool,
+    /// Threads for queries, which let those that receive go first; there are none of their own in tests.
+    pub computing: Option<tokio::runtime::Handle>,
+}
+
+impl std::fmt::Debug for NodeContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeContext")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}
+
+impl NodeContext {
+    /// From settings that were checked.
+    pub fn new(settings: NodeSettings, clock: Arc<dyn Clock>) -> Self {
+        let budgets = Budgets::of(&settings, memory::available());
+        let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));
+        let span_counters = Arc::new(SpanCounters::new(
+            Arc::clone(&span_metrics),
+            Arc::clone(&clock),
+            budgets.span_metrics.as_usize(),
+        ));
+        let (metrics, notices) = (Metrics::new(), Arc::<Notices>::default());
+        metrics.register(|registry| {
+            registry.register_collector(Box::new(OwnMetrics(Arc::clone(&span_counters))));
+        });
+        let access = Access::new(
+            &settings,
+            Arc::clone(&clock),
+            Arc::clone(&metrics),
+            Arc::clone(&notices),
+        );
+        Self {
+            limits: Arc::new(ArcSwap::from_pointee(settings.limits.clone())),
+            span_metrics,
+            span_counters,
+            tenancy: Arc::new(Tenancy::new(&settings)),
+            access: Arc::new(access),
+            clock,
+            metrics,
+            notices,
+            cpu: CpuPool::new(cores()),
+            computing: None,
+            budgets,
+            settings: Arc::new(settings),
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Hot reload of the settings file (configuration) while the node runs.
+//!
+//! Only `limits`, `access` and `span_metrics` take effect: everything else was built into components that run. A file
+//! that is wrong changes nothing and is reported; the node keeps its previous settings. The file is compared by
+//! content, not by time: a Secret or ConfigMap that is mounted changes by swapping a link.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use settings::{NodeSettings, SettingsError, SpanMetricsSettings};
+use tokio_util::sync::CancellationToken;
+
+use crate::access::exposure::Exposure;
+use crate::context::NodeContext;
+
+/// How often the file is read.
+const EVERY: Duration = Duration::from_secs(10);
+
+/// The result of checking the file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Reload {
+    /// Nothing that matters is different.
+    Unchanged,
+    /// New settings are in effect.
+    Applied,
+    /// The file is wrong; one line per problem.
+    Refused(String),
+}
+
+impl Reload {
+    /// A partial success does not hide a problem.
+    fn or_applied(self) -> Self {
+        match self {
+            Self::Refused(problem) => Self::Refused(problem),
+            Self::Unchanged | Self::Applied => Self::Applied,
+        }
+    }
+}
+
+/// Reads the file and puts the sections in effect that may change.
+pub fn reload(path: &Path, common: &NodeContext) -> Reload {
+    // What takes effect here names no secret files. A certificate that only the next start needs, since it is mounted with that,
+    // must not keep limits and tokens from changing.
+    let settings = match settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings)) {
+        Ok(settings) => settings,
+        Err(error) => {
+            let problems = error.to_string();
+            common.access.set_stale(Some(&problems));
+            return Reload::Refused(problems);
+        }
+    };
+    let was_open = common.access.is_open();
+    let policy = common.access.configure(&settings);
+    common.access.set_stale(policy.err());
+    if common.access.is_open() != was_open
+        && let Some(exposure) = Exposure::of(&common.settings, settings.access.as_ref())
+    {
+        exposure.log();
+    }
+    let mut outcome = match policy {
+        Ok(true) => Reload::Applied,
+        Ok(false) => Reload::Unchanged,
+        Err(problem) => Reload::Refused(problem.to_owned()),
+    };
+    if settings.limits != **common.limits.load() {
+        common.tenancy.configure(&settings.limits);
+        common.limits.store(Arc::new(settings.limits));
+        outcome = outcome.or_applied();
+    }
+    if settings.span_metrics != **common.span_metrics.load() {
+        warn_without_effect(&settings.span_metrics);
+        common.span_metrics.store(Arc::new(settings.span_metrics));
+        outcome = outcome.or_applied();
+    }
+    outcome
+}
+
+/// Refuses queries in `keep` and `erase` that are no TraceQL searches, which the settings cannot see by themselves.
+pub(crate) fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
+    let problems = settings.limits.query_problems(query::TraceSelector::parse);
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(SettingsError::Invalid(problems))
+    }
+}
+
+/// Names what was taken over from a file of Tempo and does nothing here.
+pub fn warn_without_effect(settings: &SpanMetricsSettings) {
+    let fields = settings.without_effect();
+    if !fields.is_empty() {
+        let fields = fields.join(", ");
+        tracing::warn!(
+            fields,
+            "settings without effect: memory.span_metrics bounds the work instead"
+        );
+    }
+}
+
+/// Looks at the file until stopped.
+pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) {
+    let mut said = String::new();
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(EVERY) => {}
+        }
+        match reload(&path, &common) {
+            Reload::Unchanged => said.clear(),
+            Reload::Applied => {
+                said.clear();
+                tracing::info!(path = %path.display(), "settings were read again: limits, access and span_metrics are in effect");
+            }
+            // Once per kind of wrong, not every ten seconds.
+            Reload::Refused(problems) if problems != said => {
+                tracing::error!(path = %path.display(), %problems, "settings are wrong; what was in effect before them stays");
+                said = problems;
+            }
+            Reload::Refused(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Files before and after.
+
+    use model::{ManualClock, TenantId};
+
+    use super::*;
+
+    #[test]
+    fn metrics_from_spans_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        std::fs::write(&path, "").unwrap();
+        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        std::fs::write(&path, "span_metrics: {defaults: {processors: [span-metrics]}}").unwrap();
+        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert!(common.span_metrics.load().of("acme").makes_any());
+        assert_eq!(reload(&path, &common), Reload::Unchanged);
+    }
+
+    #[test]
+    fn a_wrong_file_opens_nothing_and_revokes_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
+        let digest = "1".repeat(64);
+        let good = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
+        write(&good);
+        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let policy = common.access.hash();
+        let is_stale = || {
+            common
+                .metrics
+                .encode()
+                .lines()
+                .any(|line| line == "vivace_access_stale 1")
+        };
+        for wrong in ["", "access:", "access: {grants: [{name: a}]}", "access: ["] {
+            write(wrong);
+            assert!(matches!(reload(&path, &common), Reload::Refused(_)), "{wrong}");
+            assert!(is_stale() && common.access.hash() == policy, "{wrong}");
+        }
+        write(&good);
+        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        assert!(!is_stale());
+        write("access: {mode: open}");
+        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert!(common.access.is_open());
+    }
+
+    #[test]
+    fn files_that_the_next_start_needs_hold_nothing_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        std::fs::write(&path, "").unwrap();
+        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let text = "{listen: {tls: {certificate_file: /none, key_file: /none}}, limits: {defaults: {retention: 3d}}}";
+        std::fs::write(&path, text).unwrap();
+        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert!(settings::load(&path).is_err());
+    }
+
+    #[test]
+    fn limits_change_and_what_is_wrong_changes_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
+        let before = "tenancy: {multitenancy_enabled: true, tenants_auto: false}\n";
+        write(before);
+        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let acme = TenantId::new("acme").unwrap();
+        let retention = || common.limits.load().of("acme").retention;
+        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        assert!(common.tenancy.admit(&acme).is_err());
+
+        write(&format!("{before}limits: {{tenants: {{acme: {{retention: 3d}}}}}}"));
+        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert_eq!(retention(), settings::Period::days(3));
+        assert!(common.tenancy.admit(&acme).is_ok());
+
+        write("limits: {tenants: {acme: {retention: 3}}}");
+        assert!(
+            matches!(reload(&path, &common), Reload::Refused(text) if text.contains("limits.tenants.acme.retention"))
+        );
+        assert_eq!(retention(), settings::Period::days(3));
+        std::fs::remove_file(&path).unwrap();
+        assert!(matches!(reload(&path, &common), Reload::Refused(_)));
+        assert_eq!(retention(), settings::Period::days(3));
+    }
+}

@@ -1,0 +1,50 @@
+//! The client of a connection: its address and its mTLS certificate.
+//!
+//! This belongs to the connection, so a request's own credential takes precedence. A certificate counts by the DNS
+//! names and URIs that it is for, not by its common name. The trusted CAs are configured in [`crate::net::tls`].
+
+use std::net::SocketAddr;
+
+use aws_lc_rs::digest;
+use settings::CertificateProof;
+
+/// See the module's documentation.
+#[derive(Debug, Default)]
+pub struct Client {
+    pub peer: Option<SocketAddr>,
+    pub certificate: Option<ClientCertificate>,
+}
+
+/// The names in a verified client certificate.
+#[derive(Debug)]
+pub struct ClientCertificate {
+    /// SHA-256 of the whole.
+    pub(crate) digest: [u8; 32],
+    dns: Vec<String>,
+    uris: Vec<String>,
+}
+
+impl ClientCertificate {
+    /// `None`: it cannot be read.
+    pub(crate) fn read(der: &rustls::pki_types::CertificateDer<'_>) -> Option<Self> {
+        let certificate = webpki::EndEntityCert::try_from(der).ok()?;
+        let mut digest = [0; 32];
+        digest.copy_from_slice(digest::digest(&digest::SHA256, der).as_ref());
+        Some(Self {
+            digest,
+            dns: certificate.valid_dns_names().map(str::to_owned).collect(),
+            uris: certificate.valid_uri_names().map(str::to_owned).collect(),
+        })
+    }
+
+    /// Whether it is for the name that a grant asks for.
+    pub(crate) fn fits(&self, proof: &CertificateProof) -> bool {
+        let has_dns = |name: &String| self.dns.iter().any(|known| known.eq_ignore_ascii_case(name));
+        proof.dns.as_ref().is_some_and(has_dns) || proof.uri.as_ref().is_some_and(|uri| self.uris.contains(uri))
+    }
+
+    /// For logs.
+    pub(crate) fn name(&self) -> &str {
+        self.uris.first().or(self.dns.first()).map_or("", String::as_str)
+    }
+}

@@ -1,0 +1,173 @@
+//! gRPC responses written by hand: a status in the trailers, after messages that are already encoded.
+//!
+//! All gRPC ports use this for errors. Requests are unframed by [`framing`].
+
+pub(crate) mod framing;
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http_body::{Body, Frame, SizeHint};
+use prost::Message as _;
+
+use super::rpc_status::Status;
+use crate::api_error::{ApiError, Kind};
+use framing::ACCEPTED;
+
+const GRPC: &str = "application/grpc";
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const GRPC_DETAILS: HeaderName = HeaderName::from_static("grpc-status-details-bin");
+const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
+
+/// Whether the request is gRPC, in any encoding. Browsers' gRPC-Web is another protocol.
+pub(crate) fn is_call(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|value| {
+        let rest = value.as_bytes().strip_prefix(GRPC.as_bytes());
+        rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
+    })
+}
+
+pub(crate) fn is_protobuf(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|value| {
+        let value = value.as_bytes();
+        value == GRPC.as_bytes()
+            || value.starts_with(b"application/grpc+proto")
+            || value.starts_with(b"application/grpc;")
+    })
+}
+
+/// The successful answer of a unary call.
+pub(crate) fn reply(message: &[u8]) -> Response<Reply> {
+    stream(compat::jaeger::grpc::frame(message).into())
+}
+
+/// A successful answer of any number of messages, each with its prefix.
+pub(crate) fn stream(messages: Bytes) -> Response<Reply> {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
+    let mut answer = Response::new(Reply {
+        message: Some(messages),
+        trailers: Some(trailers),
+    });
+    answer
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
+    answer
+}
+
+/// "Trailers only": an error is all in the head.
+pub(crate) fn failure(refusal: &ApiError) -> Response<Reply> {
+    let mut answer = Response::new(Reply {
+        message: None,
+        trailers: None,
+    });
+    *answer.status_mut() = StatusCode::OK;
+    let headers = answer.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
+    headers.insert(GRPC_STATUS, HeaderValue::from(refusal.kind.grpc_code()));
+    if let Ok(message) = HeaderValue::from_str(&percent_encode(&refusal.message)) {
+        headers.insert(GRPC_MESSAGE, message);
+    }
+    if refusal.retry_after.is_some() {
+        let details = base64_unpadded(&Status::from(refusal).encode_to_vec());
+        if let Ok(details) = HeaderValue::from_str(&details) {
+            headers.insert(GRPC_DETAILS, details);
+        }
+    }
+    if refusal.kind == Kind::UnknownEncoding {
+        headers.insert(GRPC_ACCEPT_ENCODING, ACCEPTED);
+    }
+    answer
+}
+
+/// `grpc-message` is percent-encoded: printable ASCII except `%` as it is, all else as `%XX`.
+pub(crate) fn percent_encode(text: &str) -> String {
+    text.bytes().fold(String::with_capacity(text.len()), |mut out, byte| {
+        match byte {
+            b' '..=b'~' if byte != b'%' => out.push(char::from(byte)),
+            _ => out.push_str(&format!("%{byte:02X}")),
+        }
+        out
+    })
+}
+
+/// Binary metadata is base64; gRPC wants no padding and takes it.
+fn base64_unpadded(bytes: &[u8]) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
+    for chunk in bytes.chunks(3) {
+        let group = chunk.iter().fold(0_u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
+        for position in 0..=chunk.len() {
+            out.push(char::from(ALPHABET[(group >> (18 - 6 * position) & 63) as usize]));
+        }
+    }
+    out
+}
+
+/// The body of a unary answer: at most one message, then trailers. Without trailers it is any body of one piece.
+#[derive(Debug)]
+pub struct Reply {
+    message: Option<Bytes>,
+    trailers: Option<HeaderMap>,
+}
+
+impl From<Bytes> for Reply {
+    fn from(body: Bytes) -> Self {
+        Self {
+            message: Some(body),
+            trailers: None,
+        }
+    }
+}
+
+impl Body for Reply {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let frame = match self.message.take() {
+            Some(message) => Some(Frame::data(message)),
+            None => self.trailers.take().map(Frame::trailers),
+        };
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.message.is_none() && self.trailers.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.message.as_ref().map_or(0, |message| message.len() as u64))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! The parts of gRPC that are ours.
+
+    use super::*;
+
+    #[test]
+    fn base64_as_in_rfc_4648() {
+        for (bytes, text) in [
+            ("", ""),
+            ("f", "Zg"),
+            ("fo", "Zm8"),
+            ("foo", "Zm9v"),
+            ("foobar", "Zm9vYmFy"),
+        ] {
+            assert_eq!(base64_unpadded(bytes.as_bytes()), text);
+        }
+        assert_eq!(base64_unpadded(&[0xfb, 0xff]), "+/8");
+    }
+
+    #[test]
+    fn messages_are_percent_encoded() {
+        assert_eq!(percent_encode("a b%\n\u{e4}"), "a b%25%0A%C3%A4");
+    }
+}

@@ -1,0 +1,73 @@
+//! Responses of OTLP over HTTP, in the encoding of the request. Errors are a `google.rpc.Status`.
+
+use bytes::Bytes;
+use http::header::{ALLOW, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body_util::Full;
+use prost::Message as _;
+
+use super::rpc_status::{ExportResponse, Status};
+use crate::api_error::{ApiError, Kind};
+
+const PROTOBUF: &str = "application/x-protobuf";
+const JSON: &str = "application/json";
+
+/// The format of a request's decompressed body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BodyFormat {
+    Protobuf,
+    Json,
+}
+
+/// How the body is written, and with it the answer.
+pub(crate) fn form(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
+    let refuse = || {
+        ApiError::new(
+            Kind::UnknownEncoding,
+            "content type must be application/x-protobuf or application/json",
+        )
+    };
+    let value = headers
+        .get(CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok())
+        .ok_or_else(refuse)?;
+    let essence = value.split(';').next().unwrap_or_default().trim();
+    match essence.to_ascii_lowercase().as_str() {
+        PROTOBUF | "application/protobuf" => Ok(BodyFormat::Protobuf),
+        JSON => Ok(BodyFormat::Json),
+        _ => Err(refuse()),
+    }
+}
+
+pub(crate) fn success(response: &ExportResponse, form: BodyFormat) -> Response<Full<Bytes>> {
+    let body = match form {
+        BodyFormat::Protobuf => response.encode_to_vec(),
+        BodyFormat::Json => response.to_json().to_string().into_bytes(),
+    };
+    answer(StatusCode::OK, form, body)
+}
+
+pub(crate) fn failure<B: From<Bytes>>(refusal: &ApiError, form: BodyFormat) -> Response<B> {
+    let status = Status::from(refusal);
+    let body = match form {
+        BodyFormat::Protobuf => status.encode_to_vec(),
+        BodyFormat::Json => status.to_json().to_string().into_bytes(),
+    };
+    let mut answer = answer(refusal.kind.otlp_http_status(), form, body);
+    if let Some(reason) = refusal.reason_phrase() {
+        answer.extensions_mut().insert(reason);
+    }
+    refusal.write_headers(answer.headers_mut());
+    if refusal.kind == Kind::WrongMethod {
+        answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+    }
+    answer
+}
+
+fn answer<B: From<Bytes>>(status: StatusCode, form: BodyFormat, body: Vec<u8>) -> Response<B> {
+    let mut answer = Response::new(B::from(Bytes::from(body)));
+    *answer.status_mut() = status;
+    let content_type = HeaderValue::from_static(if form == BodyFormat::Json { JSON } else { PROTOBUF });
+    answer.headers_mut().insert(CONTENT_TYPE, content_type);
+    answer
+}

@@ -1,0 +1,356 @@
+//! Admin commands, and the safety checks that refuse them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use catalog::GroupKey;
+use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError};
+use consensus::{ConsensusError, Kind};
+use model::{Generation, NodeId, ShardId};
+use serde::Deserialize;
+use settings::LimitSettings;
+use shard::catalog_client::CatalogClient as _;
+
+use super::status::SILENT_MAX;
+use super::{Admin, CommandError};
+use crate::node::membership::clocks::are_close;
+use crate::node::membership::members::{RESTART_NANOS, restart_lease};
+use crate::node::membership::ring::RingError;
+use crate::node::read::live_tails::WAY_OUT;
+
+const TRANSFER_WITHIN: Duration = Duration::from_secs(5);
+const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
+
+/// Explains why a single node cannot force a quorum, and how to recover the cluster.
+const RECOVER: &str = "a node that goes on alone forgets what only the others have: bring back a majority of the ring's voters. If \
+    their disks are gone for good: stop all nodes, make a new data directory with `vivace catalog rebuild`, start a node on it \
+    and others with empty ones, then run `vivace salvage` on each old data directory that is left: it brings over what was \
+    not in the object store yet";
+
+/// A command as it comes over the wire.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum AdminCommand {
+    /// Remove a member permanently. Without `lost` it must be drained first.
+    Remove {
+        member: u64,
+        #[serde(default)]
+        lost: bool,
+    },
+    /// Lead the ring instead.
+    TransferLeadership { to: u64 },
+    /// Drain a member, for a restart or for removal.
+    Drain { member: u64, mode: DrainMode },
+    /// Stop handing over.
+    Undrain { member: u64 },
+    /// Continue as a single node from this node's log.
+    Recover { member: u64, cluster: String },
+    /// Switch on a level of formats.
+    Finalize { format: u32 },
+    /// Put limits and retention of tenants in effect here.
+    SetLimits { limits: Box<LimitSettings> },
+    /// Give up the unflushed spans of a sealed generation: all nodes that had copies of it are lost, or their copies
+    /// are damaged and the intact part was `salvaged`.
+    Abandon {
+        shard: u32,
+        generation: u64,
+        #[serde(default)]
+        salvaged: bool,
+    },
+    /// Take a snapshot of the ring and of the shards here, and purge the log they cover.
+    Snapshot,
+    /// Reset the cluster's time to the clocks of the ring's voters.
+    ResetClock,
+}
+
+/// How a node hands over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DrainMode {
+    Restart,
+    Remove,
+}
+
+impl Admin {
+    /// Carries a command out, or says why not.
+    pub(super) async fn tell(&self, command: AdminCommand) -> Result<(), CommandError> {
+        match command {
+            AdminCommand::Remove { member, lost } => self.remove(NodeId(member), lost).await,
+            AdminCommand::TransferLeadership { to } => self.transfer(NodeId(to)).await,
+            AdminCommand::Drain { member, mode } => self.drain(NodeId(member), mode).await,
+            AdminCommand::Undrain { member } => self.undrain(NodeId(member)).await,
+            AdminCommand::Recover { .. } => Err(CommandError::refused(RECOVER)),
+            AdminCommand::Finalize { format } => self.change(Body::RaiseFeatureLevel(format)).await,
+            AdminCommand::SetLimits { limits } => self.set_limits(*limits),
+            AdminCommand::Abandon {
+                shard,
+                generation,
+                salvaged,
+            } => {
+                let (shard, generation) = (ShardId(shard), Generation(generation));
+                self.abandon(GroupKey { shard, generation }, salvaged).await
+            }
+            AdminCommand::Snapshot => self.snapshot().await,
+            AdminCommand::ResetClock => self.reset_clock().await,
+        }
+    }
+
+    /// As when the settings file is read again: limits that a file may not have are not taken here either.
+    fn set_limits(&self, limits: LimitSettings) -> Result<(), CommandError> {
+        let mut settings = (*self.common.settings).clone();
+        settings.limits = limits;
+        settings
+            .validate()
+            .and_then(|()| crate::context::reload::check_rules(&settings))
+            .map_err(|problems| CommandError::refused(problems.to_string()))?;
+        self.common.tenancy.configure(&settings.limits);
+        self.common.limits.store(Arc::new(settings.limits));
+        Ok(())
+    }
+
+    fn record(&self, node: NodeId) -> Result<NodeRecord, CommandError> {
+        let view = self.ring.ring_view();
+        let record = view.state.nodes.get(&node).cloned();
+        record.ok_or_else(|| CommandError::refused(format!("no member has the id {}", node.0)))
+    }
+
+    async fn change(&self, body: Body) -> Result<(), CommandError> {
+        match self.ring.command(body).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(RingCommandError::NodeInUse { .. })) => Err(CommandError::refused(
+                "it still has copies of shards: drain it with mode \"remove\" and wait until it has none",
+            )),
+            Ok(Err(refusal)) => Err(CommandError::refused(refusal.to_string())),
+            Err(RingError::Refused(refusal)) => Err(CommandError::refused(refusal.to_string())),
+            Err(error) => Err(CommandError::Unknown(error.to_string())),
+        }
+    }
+
+    async fn remove(&self, node: NodeId, lost: bool) -> Result<(), CommandError> {
+        let view = self.ring.ring_view();
+        let Some(record) = view.state.nodes.get(&node).cloned() else {
+            return Ok(());
+        };
+        if view.state.nodes.len() == 1 {
+            return Err(CommandError::refused(
+                "it is the only member: stop it and delete its data directory instead",
+            ));
+        }
+        let copies = view
+            .state
+            .map
+            .live_generations()
+            .filter(|(_, members)| members.contains(&node));
+        let copies = copies.count();
+        if !lost {
+            if copies > 0 || record.state == NodeState::Active {
+                return Err(CommandError::refused(format!(
+                    "it has copies of {copies} shards: drain it with mode \"remove\" first; if its disk is gone for good, say so"
+                )));
+            }
+            return self.change(Body::RemoveNode(node)).await;
+        }
+        if !self.ring.group().is_leader() {
+            return Err(CommandError::Elsewhere(self.ring.group().leader()));
+        }
+        if node == self.me() {
+            return Err(CommandError::refused("it is this node, which is not lost"));
+        }
+        if self.hears_of(node) {
+            return Err(CommandError::refused(format!(
+                "it still answers, or did less than {} s ago, and may have spans that nobody else has: drain it with mode \"remove\" instead; if it is gone for good, ask again",
+                SILENT_MAX.as_secs()
+            )));
+        }
+        let alone = view
+            .state
+            .map
+            .live_generations()
+            .filter(|(_, members)| members.len() == 1 && members.contains(&node))
+            .count();
+        if alone > 0 {
+            tracing::warn!(
+                node = node.0,
+                shards = alone,
+                "shards had no other copy than the lost one"
+            );
+        }
+        if record.state != NodeState::Lost {
+            let lost = NodeRecord {
+                state: NodeState::Lost,
+                ..record
+            };
+            return self.change(Body::PutNode(lost)).await;
+        }
+        // The node's record is removed automatically once nothing refers to it.
+        Ok(())
+    }
+
+    async fn transfer(&self, to: NodeId) -> Result<(), CommandError> {
+        self.record(to)?;
+        let group = self.ring.group();
+        let status = group.status();
+        if !status.voters.contains(&to) {
+            return Err(CommandError::refused("it does not vote in the ring, so it cannot lead"));
+        }
+        group.transfer_leader(to, TRANSFER_WITHIN).await.map_err(no)
+    }
+
+    async fn drain(&self, node: NodeId, mode: DrainMode) -> Result<(), CommandError> {
+        let record = self.record(node)?;
+        match mode {
+            DrainMode::Remove => {
+                if record.state != NodeState::Active {
+                    return Ok(());
+                }
+                self.check_copies_without(node)?;
+                let state = NodeState::Draining;
+                self.change(Body::PutNode(NodeRecord { state, ..record })).await
+            }
+            DrainMode::Restart => {
+                let view = self.ring.ring_view();
+                let restarts = self.restarts();
+                let other = view
+                    .state
+                    .nodes
+                    .keys()
+                    .find(|other| **other != node && restarts.has(**other));
+                if let Some(other) = other {
+                    return Err(CommandError::refused(format!(
+                        "node {other} is being restarted; one at a time, or shards lose their majority"
+                    )));
+                }
+                let lease: LeaseName = restart_lease(node);
+                let duration_nanos = RESTART_NANOS;
+                let held = Body::AcquireLease {
+                    lease,
+                    holder: node,
+                    duration_nanos,
+                };
+                self.change(held).await?;
+                if node == self.me() {
+                    self.is_restarting.store(true, Ordering::Relaxed);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Checks that the remaining nodes can keep the replication factor.
+    fn check_copies_without(&self, node: NodeId) -> Result<(), CommandError> {
+        let view = self.ring.ring_view();
+        let stays = |other: &&NodeRecord| other.id != node && other.state == NodeState::Active;
+        let stay = view.state.nodes.values().filter(stays).count();
+        if stay == 0 {
+            return Err(CommandError::refused(
+                "no other active member could take what it has: add a node first",
+            ));
+        }
+        let shards = view.state.map.shards.values();
+        let there = shards.map(|record| record.members.len()).max().unwrap_or(0);
+        let copies = there.min(self.common.settings.cluster.replicas as usize);
+        if stay < copies {
+            return Err(CommandError::refused(format!(
+                "{stay} active members would be left for {copies} copies of every shard: add a node first, or set `cluster.replicas` \
+                 to less on every node, if fewer copies are enough"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn undrain(&self, node: NodeId) -> Result<(), CommandError> {
+        let record = self.record(node)?;
+        let view = self.ring.ring_view();
+        if let Some(lease) = view.state.leases.get(&restart_lease(node)) {
+            let release = Body::ReleaseLease {
+                lease: restart_lease(node),
+                holder: lease.holder,
+                fence: lease.fence,
+            };
+            self.change(release).await?;
+        }
+        if node == self.me() {
+            self.is_restarting.store(false, Ordering::Relaxed);
+        }
+        match record.state {
+            NodeState::Active => Ok(()),
+            NodeState::Lost => Err(CommandError::refused(
+                "it was given up as lost and its shards are elsewhere: start it with an empty data directory",
+            )),
+            NodeState::Draining => {
+                let state = NodeState::Active;
+                self.change(Body::PutNode(NodeRecord { state, ..record })).await
+            }
+        }
+    }
+
+    async fn abandon(&self, key: GroupKey, is_salvaged: bool) -> Result<(), CommandError> {
+        let view = self.ring.ring_view();
+        let Some(sealed) = view.state.map.sealed.get(&key) else {
+            return match view.state.map.shards.get(&key.shard) {
+                Some(record) if record.key() == key => Err(CommandError::refused(
+                    "it is in use; what is lost of a shard is first replaced",
+                )),
+                _ => Ok(()),
+            };
+        };
+        let is_left = |node: &NodeId| {
+            let known = view.state.nodes.get(node);
+            known.is_some_and(|node| node.state != NodeState::Lost)
+        };
+        if let Some(left) = sealed.members.iter().find(|node| is_left(node)) {
+            if !is_salvaged {
+                return Err(CommandError::refused(format!(
+                    "node {left} has a copy: start it and wait until its spans are in blocks; {WAY_OUT}"
+                )));
+            }
+            if self.tails.has_leader(key).await {
+                return Err(CommandError::refused(
+                    "more than half of its copies go on: wait until its spans are in blocks",
+                ));
+            }
+        }
+        self.change(Body::Abandon(key)).await
+    }
+
+    async fn reset_clock(&self) -> Result<(), CommandError> {
+        if !self.ring.group().is_leader() {
+            return Err(CommandError::Elsewhere(self.ring.group().leader()));
+        }
+        let Some(unix_nanos) = self.ring.agreed_unix_nanos() else {
+            let why =
+                "the clocks of most of the ring's voters are not known yet; they say twice a minute what they show";
+            return Err(CommandError::Unknown(why.to_owned()));
+        };
+        // Avoid needless resets: the ring's time is distrusted for an hour after each.
+        if are_close(unix_nanos, self.ring.now().unix_nanos) {
+            return Ok(());
+        }
+        self.change(Body::ResetClock { unix_nanos }).await
+    }
+
+    async fn snapshot(&self) -> Result<(), CommandError> {
+        let group = self.ring.group();
+        let applied = group.status().applied;
+        group.snapshot_and_purge(applied, SNAPSHOT_WITHIN).await.map_err(no)?;
+        for replica in self.shards.all() {
+            // Only entries covered by blocks may be purged from a shard's log.
+            let flushed = replica.shard.flushed();
+            replica
+                .group
+                .snapshot_and_purge(flushed, SNAPSHOT_WITHIN)
+                .await
+                .map_err(no)?;
+        }
+        Ok(())
+    }
+}
+
+fn no(error: ConsensusError) -> CommandError {
+    match error {
+        ConsensusError::NotLeader { leader, .. } => CommandError::Elsewhere(leader),
+        error if error.kind() == Kind::Rejected => CommandError::refused(error.to_string()),
+        error => CommandError::Unknown(error.to_string()),
+    }
+}

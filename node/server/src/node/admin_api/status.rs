@@ -1,0 +1,259 @@
+//! The admin status of the node, its bucket and its view of the ring: JSON with the names the operator expects.
+//!
+//! Only the ring's leader knows and reports which nodes are reachable or lagging; on other nodes those fields carry no
+//! information.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use consensus::ring::{NodeRecord, NodeState};
+use consensus::{GroupStatus, ring::RingView};
+use model::NodeId;
+use serde_json::{Value, json};
+use settings::{LimitSettings, NodeSettings};
+
+use super::Admin;
+use crate::node::FEATURE_LEVEL;
+use crate::node::membership::replica_lag;
+use crate::peer::PeerTransport;
+
+const CONFIRM_WITHIN: Duration = Duration::from_millis(800);
+/// A member that is silent for this long counts as unreachable.
+pub(super) const SILENT_MAX: Duration = Duration::from_secs(3);
+/// Most unhealthy shards to list.
+const WORST_MAX: usize = 10;
+
+/// How people and the operator name a disk.
+pub(super) fn incarnation(node: NodeId) -> String {
+    format!("{:016x}", node.0)
+}
+
+/// Copies of shards that a member has, and how many of them are not complete.
+#[derive(Debug, Clone, Copy)]
+struct Held {
+    copies: u32,
+    behind: u32,
+}
+
+/// The operator computes the same.
+fn text_hash(bytes: &[u8]) -> String {
+    format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes))
+}
+
+impl Admin {
+    /// The whole document.
+    pub(super) async fn status(&self) -> Value {
+        let view = self.ring.ring_view();
+        let group = self.ring.group().status();
+        let cluster = view.state.is_founded().then(|| format!("{:032x}", view.state.cluster));
+        let storage = match crate::object_store_client::watch::trouble(&self.common.notices) {
+            Some((problem, message)) => json!({"state": "Unusable", "problem": problem, "message": message}),
+            None if self.reads.is_away() => {
+                let message = "object store: it does not answer reads of blocks";
+                json!({"state": "Unusable", "problem": "Unreachable", "message": message})
+            }
+            None => json!({"state": "Usable"}),
+        };
+        let hashes = self.peers.as_ref().and_then(PeerTransport::tls).map(|tls| tls.hashes());
+        json!({
+            "version": crate::VERSION,
+            "incarnation": incarnation(self.me()),
+            "clusterId": cluster,
+            "raftId": view.state.nodes.contains_key(&self.me()).then_some(self.me().0),
+            "ready": view.state.is_founded(),
+            "drain": self.drain_state(&view),
+            "formats": FEATURE_LEVEL,
+            "storage": storage,
+            "view": self.ring_view(&view, &group).await,
+            "signals": self.signals(),
+            "spanMetrics": self.common.span_counters.is_used().then(|| self.remote_write.status()),
+            "limits": self.limits_hash(),
+            // After the hash, so that it is never about older limits than those.
+            "erasure": self.reader.erasure(),
+            "access": self.common.access.hash(),
+            "trust": hashes.as_ref().map(|hashes| &hashes.authorities),
+            "certificate": hashes.as_ref().map(|hashes| &hashes.certificate),
+        })
+    }
+
+    /// The hash of the limits' canonical YAML, by which the operator knows that its limits are in effect.
+    fn limits_hash(&self) -> String {
+        let settings = NodeSettings {
+            limits: LimitSettings::clone(&self.common.limits.load()),
+            ..NodeSettings::default()
+        };
+        text_hash(settings.to_yaml().as_bytes())
+    }
+
+    fn drain_state(&self, view: &RingView) -> &'static str {
+        let me = view.state.nodes.get(&self.me());
+        if me.is_some_and(|me| me.state == NodeState::Draining) {
+            return "Remove";
+        }
+        if !self.is_restarting.load(Ordering::Relaxed) && !self.restarts().has(self.me()) {
+            return "None";
+        }
+        let leads = self.shards.all().iter().any(|replica| replica.group.is_leader());
+        if leads || self.ring.group().is_leader() {
+            "Restart"
+        } else {
+            "RestartReady"
+        }
+    }
+
+    async fn ring_view(&self, view: &RingView, group: &GroupStatus) -> Value {
+        let is_leader = group.leadership.is_leader;
+        let confirmed = async { is_leader && self.ring.group().read_index().await.is_ok() };
+        let has_quorum = tokio::time::timeout(CONFIRM_WITHIN, confirmed).await.unwrap_or(false);
+        let reachable: BTreeSet<NodeId> = view
+            .state
+            .nodes
+            .keys()
+            .copied()
+            .filter(|node| self.hears_of(*node))
+            .collect();
+        let map = &view.state.map;
+        let mut copies: BTreeMap<NodeId, u32> = BTreeMap::new();
+        for member in map.live_generations().flat_map(|(_, members)| members) {
+            *copies.entry(*member).or_default() += 1;
+        }
+        let others = reachable.iter().copied().filter(|node| is_leader && *node != self.me());
+        let behind = replica_lag::known_anywhere(&self.shards, self.me(), self.peers.as_ref(), others).await;
+        let members: Vec<Value> = view
+            .state
+            .nodes
+            .values()
+            .map(|node| {
+                let held = Held {
+                    copies: copies.get(&node.id).copied().unwrap_or_default(),
+                    behind: behind.get(&node.id).copied().unwrap_or_default(),
+                };
+                self.member(node, group, reachable.contains(&node.id), held)
+            })
+            .collect();
+        json!({
+            "term": group.leadership.term,
+            "commitIndex": group.committed.0,
+            "lastIndex": group.last.0,
+            "leader": group.leadership.leader.map(|leader| leader.0),
+            "hasQuorum": has_quorum,
+            "format": view.state.feature_level,
+            "members": members,
+            "tenants": self.stored_tenants(is_leader),
+            "shards": shards(view, self.copies_wanted(), |node| reachable.contains(&node)),
+        })
+    }
+
+    /// Tenants that have spans. Those in blocks are named by the ring's leader alone, so that not every node sends the same long
+    /// list; the others are live here.
+    fn stored_tenants(&self, is_leader: bool) -> Value {
+        // Read live spans first: spans flushed in between are then in the catalog.
+        let live = self.shards.live_tenants();
+        let view = self.ring.ring_view();
+        let catalog = view.state.catalog.view();
+        let in_blocks = catalog.tenants().filter(|_| is_leader).map(|(tenant, _)| tenant);
+        let only_live = live.iter().filter(|tenant| catalog.blocks_of(tenant).next().is_none());
+        let named = in_blocks.chain(only_live);
+        Value::Object(named.map(|tenant| (tenant.to_string(), json!({}))).collect())
+    }
+
+    /// The replication factor; 1 on a standalone node.
+    fn copies_wanted(&self) -> usize {
+        match self.peers {
+            Some(_) => self.common.settings.cluster.replicas as usize,
+            None => 1,
+        }
+    }
+
+    fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, held: Held) -> Value {
+        let matched = group.matched.get(&node.id).copied().unwrap_or_default();
+        let is_voter = group.voters.contains(&node.id);
+        let is_known = is_voter || group.learners.contains(&node.id);
+        let lag = match node.id == self.me() {
+            true => group.last.0 - group.applied.0.min(group.last.0),
+            false => group.last.0 - matched.0.min(group.last.0),
+        };
+        let state = match node.state {
+            NodeState::Active if is_known => "Active",
+            NodeState::Active => "Joining",
+            NodeState::Draining => "Leaving",
+            NodeState::Lost => "Lost",
+        };
+        let Held { copies, behind } = held;
+        let is_me = node.id == self.me();
+        // Log bytes that no generation needs do not count as data at risk.
+        let wal_bytes = if is_me && copies > 0 { self.wal.usage().used } else { 0 };
+        let uploads: usize = match is_me {
+            true => self
+                .shards
+                .live()
+                .iter()
+                .map(|shard| shard.head().spooled_blocks())
+                .sum(),
+            false => 0,
+        };
+        json!({
+            "raftId": node.id.0,
+            "incarnation": incarnation(node.id),
+            "pod": &*node.pod,
+            "zone": (!node.zone.is_empty()).then_some(&*node.zone),
+            "role": if is_voter { "Voter" } else { "Learner" },
+            "state": state,
+            "reachable": is_reachable,
+            "lag": lag,
+            "shards": copies,
+            "shardsBehind": behind,
+            "walBytes": wal_bytes,
+            "uploads": uploads,
+        })
+    }
+
+    /// Whether the member answers, as the ring's leader knows it.
+    pub(super) fn hears_of(&self, node: NodeId) -> bool {
+        if node == self.me() {
+            return true;
+        }
+        let status = self.ring.group().status();
+        status.silent.get(&node).is_some_and(|silent| *silent < SILENT_MAX)
+    }
+}
+
+/// Shards by how they are. One that has all the copies it was given lacks one all the same where more are wanted: a ring that
+/// has just
+/// been founded has one node.
+fn shards(view: &RingView, copies: usize, is_well: impl Fn(NodeId) -> bool) -> Value {
+    let map = &view.state.map;
+    let (mut healthy, mut under, mut unavailable) = (0, 0, 0);
+    let mut worst = Vec::new();
+    for record in map.shards.values() {
+        let want = record.members.len().max(copies);
+        let live = record.members.iter().filter(|node| is_well(**node)).count();
+        if live == want {
+            healthy += 1;
+            continue;
+        }
+        let has_majority = live * 2 > record.members.len();
+        match has_majority {
+            true => under += 1,
+            false => unavailable += 1,
+        }
+        let owners = record.members.iter().map(|node| match view.state.nodes.get(node) {
+            Some(node) => node.pod.to_string(),
+            None => incarnation(*node),
+        });
+        let shard = json!({"id": record.id.0, "live": live, "want": want, "owners": owners.collect::<Vec<_>>()});
+        worst.push((has_majority, live, shard));
+    }
+    worst.sort_by_key(|(has_majority, live, _)| (*has_majority, *live));
+    let worst: Vec<Value> = worst.into_iter().take(WORST_MAX).map(|(_, _, shard)| shard).collect();
+    json!({
+        "epoch": map.epoch,
+        "total": map.shards.len(),
+        "healthy": healthy,
+        "underReplicated": under,
+        "unavailable": unavailable,
+        "moving": map.sealed.len(),
+        "worst": worst,
+    })
+}

@@ -1,0 +1,150 @@
+//! Health check of the object store, also without traffic: keys are revoked and buckets deleted while a node is idle.
+//!
+//! Owns the notices about it. [`watch`] reads a small object now and then; writers report failures with [`refused`].
+//! **Invariant:** a notice changes only when its remedy does, so that pollers see no spurious changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::path::Path as ObjectPath;
+use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _};
+use settings::storage::StorageType;
+use settings::{NodeSettings, Period};
+use tokio_util::sync::CancellationToken;
+
+use super::advice::{self, Step};
+use super::{open, prefix};
+use crate::telemetry::notice::Notices;
+
+/// Subject of the notices.
+const SUBJECT: &str = "storage";
+/// The part of it that is about reading; writers have other parts.
+const READS: u64 = 0;
+/// The probe interval. Administrators should learn of a failure within a minute.
+const EVERY: Duration = Duration::from_secs(10);
+/// Looks without an answer, one after the other, that make a store count as away; a refusal counts at once.
+const SILENT_MAX: u32 = 2;
+/// Timeout of one probe, including its retries.
+const WITHIN: Duration = Duration::from_secs(8);
+
+/// Probes until stopped. A filesystem store is not probed: its writers notice failures.
+pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: CancellationToken) {
+    if settings.storage.r#type == StorageType::Filesystem {
+        return;
+    }
+    let mut hasty = NodeSettings::clone(&settings);
+    hasty.storage.retries_max = hasty.storage.retries_max.min(1);
+    hasty.storage.retry_budget = hasty.storage.retry_budget.min(Period::secs(5));
+    let store = match open(&hasty) {
+        Ok(store) => store,
+        Err(error) => {
+            tracing::warn!("the object store is not watched: {error:#}");
+            return;
+        }
+    };
+    let key = prefix(&settings).join("owner.json");
+    let looks = async {
+        let mut silent = 0;
+        loop {
+            look(&*store, &key, &notices, &mut silent).await;
+            tokio::time::sleep(EVERY).await;
+        }
+    };
+    stop.run_until_cancelled(looks).await;
+}
+
+async fn look(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, silent: &mut u32) {
+    let read = async { store.get(key).await?.bytes().await };
+    let answer = tokio::time::timeout(WITHIN, read).await.unwrap_or_else(|_| {
+        Err(StoreError::Generic {
+            store: "object store",
+            source: format!("no answer within {WITHIN:?}").into(),
+        })
+    });
+    match answer {
+        // A missing object is a healthy answer; a missing bucket is not.
+        Err(error) if !matches!(error, StoreError::NotFound { .. }) || advice::is_refusal(&error) => {
+            *silent += 1;
+            if *silent >= SILENT_MAX || advice::is_refusal(&error) {
+                say(notices, READS, Step::Read, key, &error);
+            }
+        }
+        _ => {
+            *silent = 0;
+            notices.set_of(SUBJECT, READS, None);
+        }
+    }
+}
+
+fn say(notices: &Notices, part: u64, step: Step, key: &ObjectPath, error: &StoreError) {
+    let what_to_do = advice::at(step, error);
+    let is_said = notices.of(SUBJECT, part).is_some_and(|said| said.contains(what_to_do));
+    if !is_said {
+        let notice = advice::explain(step, key, error).to_string();
+        tracing::error!("{notice}");
+        notices.set_of(SUBJECT, part, Some(notice));
+    }
+}
+
+/// Says that the store has not taken a block of this part; `None`: all blocks are where they belong.
+pub(crate) fn refused(notices: &Notices, part: u64, error: Option<&anyhow::Error>) {
+    let part = part.saturating_add(1);
+    let by_store = error.and_then(|error| error.chain().find_map(|cause| cause.downcast_ref::<StoreError>()));
+    match by_store {
+        Some(error) => say(notices, part, Step::Write, &ObjectPath::from("blocks"), error),
+        None => notices.set_of(SUBJECT, part, None),
+    }
+}
+
+/// The store's current problem: the operator's name for it, and the message.
+pub(crate) fn trouble(notices: &Notices) -> Option<(&'static str, String)> {
+    let said = notices.first_of(SUBJECT)?;
+    Some((advice::problem(&said), said))
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the notice for each response of the store.
+
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    fn refusal(what: &str) -> StoreError {
+        StoreError::Generic {
+            store: "S3",
+            source: what.to_owned().into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_store_without_the_object_is_well() {
+        let (notices, key) = (Notices::default(), ObjectPath::from("a/owner.json"));
+        let mut silent = 1;
+        say(&notices, READS, Step::Read, &key, &refusal("down"));
+        assert_eq!(trouble(&notices).map(|(problem, _)| problem), Some("Unreachable"));
+        look(&InMemory::new(), &key, &notices, &mut silent).await;
+        assert_eq!((silent, trouble(&notices)), (0, None));
+    }
+
+    #[test]
+    fn a_writers_trouble_is_said_until_it_is_over() {
+        let notices = Notices::default();
+        let error =
+            anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: no")).context("flush");
+        refused(&notices, 3, Some(&error));
+        let (problem, words) = trouble(&notices).unwrap();
+        assert_eq!(problem, "AccessDenied");
+        assert!(
+            words.starts_with("object store: cannot write") && words.contains("grant"),
+            "{words}"
+        );
+        // Another time in the same answer is no news.
+        let later = anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: again"));
+        refused(&notices, 3, Some(&later));
+        assert_eq!(trouble(&notices).unwrap().1, words);
+        // A disk that is full is nothing of the store's.
+        refused(&notices, 3, Some(&anyhow::anyhow!("no room")));
+        assert_eq!(trouble(&notices), None);
+    }
+}

@@ -1,0 +1,106 @@
+//! OTLP over gRPC: `TraceService/Export`, by hand on HTTP/2.
+//!
+//! By hand because the message must stay bytes: a generated service decodes every span into structs, which costs more
+//! than all the rest of ingest. A unary call is little: a five-byte prefix, a message, and a status in the trailers.
+//! Snappy comes for free this way; tonic does not have it.
+//!
+//! The port also understands requests that are no calls, over HTTP/1.1 too, as far as it takes to tell them where they should
+//! have gone, in the form of OTLP over HTTP, which most of them speak.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::{Request, Response, Version};
+use model::TenantId;
+use prost::Message as _;
+
+use super::{Receiver, signals};
+use crate::api::ports::Purpose;
+use crate::api_error::{ApiError, Kind};
+use crate::net::Received;
+use crate::net::body::collect;
+use crate::net::grpc::{Reply, failure, framing, is_call, is_protobuf, reply};
+use crate::net::otlp_response::{self, BodyFormat};
+use crate::net::rpc_status::ExportResponse;
+use crate::telemetry::metrics::RequestLabels;
+
+const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+
+/// Serves one request of the OTLP/gRPC port.
+pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Reply> {
+    let begun = Instant::now();
+    let is_known = request.uri().path() == PATH;
+    let form =
+        (!is_call(request.headers())).then(|| otlp_response::form(request.headers()).unwrap_or(BodyFormat::Json));
+    let mut tenant = receiver.named(request.headers());
+    let result = export(&receiver, request, &mut tenant).await;
+    let code = result.as_ref().map_or_else(|refusal| refusal.kind.grpc_code(), |_| 0);
+    let answer = match result {
+        Ok(response) => reply(&response.encode_to_vec()),
+        Err(refusal) => {
+            receiver.note_refused(tenant.as_ref(), &refusal);
+            match form {
+                // 200 with an error in gRPC's words would look like success to a client that does not speak gRPC.
+                Some(form) => otlp_response::failure(&refusal, form),
+                None => failure(&refusal),
+            }
+        }
+    };
+    let labels = RequestLabels {
+        route: if is_known { PATH } else { "other" },
+        method: "gRPC",
+        status_code: u16::try_from(code).unwrap_or_default(),
+    };
+    receiver
+        .metrics
+        .request_duration
+        .get_or_create(&labels)
+        .observe(begun.elapsed().as_secs_f64());
+    answer
+}
+
+/// Leaves in `whose` the tenant that the request is judged to be of.
+async fn export(
+    receiver: &Receiver,
+    request: Request<Received>,
+    whose: &mut Option<TenantId>,
+) -> Result<ExportResponse, ApiError> {
+    let headers = request.headers();
+    let path = request.uri().path();
+    if !is_call(headers) {
+        let wanted = Purpose::of_request(path).unwrap_or(Purpose::OtlpHttp);
+        return Err(receiver.ports.refuse(Purpose::OtlpGrpc, wanted));
+    }
+    if request.version() != Version::HTTP_2 {
+        return Err(ApiError::new(
+            Kind::Misdirected,
+            "gRPC needs HTTP/2, and this call came over HTTP/1.1: a proxy before this port must pass HTTP/2 on",
+        ));
+    }
+    if Purpose::of_call(path) == Some(Purpose::Queries) {
+        return Err(receiver.ports.refuse(Purpose::OtlpGrpc, Purpose::Queries));
+    }
+    if path != PATH {
+        let other = || ApiError::new(Kind::UnknownEncoding, "only the OTLP trace service is here");
+        return Err(signals::refusal(path).unwrap_or_else(other));
+    }
+    if !is_protobuf(headers) {
+        return Err(ApiError::new(
+            Kind::UnknownEncoding,
+            "content type must be application/grpc or application/grpc+proto",
+        ));
+    }
+    let tenant = receiver.tenant("otlp-grpc", headers, &request.body().client()).await?;
+    *whose = Some(tenant.clone());
+    let declared = framing::declared(headers)?;
+    let mut permit = receiver.in_flight.permit();
+    let mut body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
+    let encoding = framing::open(&mut body, declared)?;
+    if body.is_empty() {
+        return Ok(ExportResponse::default());
+    }
+    let outcome = receiver
+        .take("otlp_grpc", tenant, encoding, BodyFormat::Protobuf, body, &mut permit)
+        .await?;
+    Ok(outcome.into())
+}

@@ -1,0 +1,119 @@
+//! OTLP over HTTP: `POST /v1/traces`, protobuf or JSON, also from web pages ([`super::cors`]).
+//!
+//! Answers and errors come in the encoding of the request, errors as `google.rpc.Status`, as the OTLP specification
+//! says. A request whose content type we do not know gets its error as JSON, which a person can read.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, ORIGIN};
+use http::{HeaderMap, Method, Request, Response};
+use http_body_util::Full;
+use model::TenantId;
+use wire::inflate::Encoding;
+
+use super::{Receiver, signals};
+use crate::api::ports::Purpose;
+use crate::api_error::{ApiError, Kind};
+use crate::net::Received;
+use crate::net::body::collect;
+use crate::net::grpc;
+use crate::net::otlp_response::{BodyFormat, failure, form, success};
+use crate::net::rpc_status::ExportResponse;
+use crate::telemetry::metrics::RequestLabels;
+
+const PATH: &str = "/v1/traces";
+
+/// Serves one request of the OTLP/HTTP port.
+pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Full<Bytes>> {
+    if request.uri().path() == migrate::receipt::PATH {
+        return Box::pin(super::import::serve(&receiver, request)).await;
+    }
+    let begun = Instant::now();
+    let is_known = request.uri().path() == PATH;
+    let is_call = grpc::is_call(request.headers());
+    let form = form(request.headers());
+    let origin = request.headers().get(ORIGIN).cloned();
+    let mut tenant = receiver.named(request.headers());
+    let preflight = receiver.cors.preflight(request.method(), request.headers());
+    let method = if preflight.is_some() { "OPTIONS" } else { "POST" };
+    let result = match preflight {
+        Some(answer) => answer,
+        None => {
+            let exported = export(&receiver, request, &form, &mut tenant).await;
+            exported.map(|response| success(&response, form.clone().unwrap_or(BodyFormat::Json)))
+        }
+    };
+    let mut answer = result.unwrap_or_else(|refusal| {
+        receiver.note_refused(tenant.as_ref(), &refusal);
+        if is_call {
+            // All of it is in the head.
+            return grpc::failure(&refusal).map(|_| Full::default());
+        }
+        failure(&refusal, form.unwrap_or(BodyFormat::Json))
+    });
+    receiver.cors.open(origin, answer.headers_mut());
+    let labels = RequestLabels {
+        route: if is_known { PATH } else { "other" },
+        method,
+        status_code: answer.status().as_u16(),
+    };
+    receiver
+        .metrics
+        .request_duration
+        .get_or_create(&labels)
+        .observe(begun.elapsed().as_secs_f64());
+    answer
+}
+
+/// Leaves in `whose` the tenant that the request is judged to be of.
+async fn export(
+    receiver: &Receiver,
+    request: Request<Received>,
+    form: &Result<BodyFormat, ApiError>,
+    whose: &mut Option<TenantId>,
+) -> Result<ExportResponse, ApiError> {
+    let path = request.uri().path();
+    let elsewhere = if grpc::is_call(request.headers()) {
+        Some(Purpose::of_call(path).unwrap_or(Purpose::OtlpGrpc))
+    } else {
+        Purpose::of_request(path).filter(|purpose| *purpose != Purpose::OtlpHttp)
+    };
+    if let Some(wanted) = elsewhere {
+        return Err(receiver.ports.refuse(Purpose::OtlpHttp, wanted));
+    }
+    if path != PATH {
+        let other = || ApiError::new(Kind::NotFound, "only /v1/traces is here");
+        return Err(signals::refusal(path).unwrap_or_else(other));
+    }
+    if request.method() != Method::POST {
+        return Err(ApiError::new(Kind::WrongMethod, "use POST"));
+    }
+    let form = form.clone()?;
+    let tenant = receiver
+        .tenant("otlp-http", request.headers(), &request.body().client())
+        .await?;
+    *whose = Some(tenant.clone());
+    let encoding = encoding(request.headers())?;
+    let mut permit = receiver.in_flight.permit();
+    let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
+    if body.is_empty() && encoding == Encoding::Identity {
+        return Ok(ExportResponse::default());
+    }
+    let outcome = receiver
+        .take("otlp_http", tenant, encoding, form, body, &mut permit)
+        .await?;
+    Ok(outcome.into())
+}
+
+pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
+    let mut values = headers.get_all(CONTENT_ENCODING).iter();
+    let value = values.next();
+    if values.next().is_some() {
+        return Err(ApiError::new(Kind::UnknownEncoding, "several Content-Encoding headers"));
+    }
+    let text = value.map(|value| value.to_str()).transpose();
+    let text = text.map_err(|_| ApiError::new(Kind::UnknownEncoding, "Content-Encoding is not plain text"))?;
+    Ok(Encoding::from_header(text)?)
+}

@@ -1,0 +1,195 @@
+//! Per-tenant statistics of accepted and refused spans since startup, with times and messages, for diagnosing missing
+//! spans. `/metrics` has the same counts.
+//!
+//! Owns [`IngestStats`]. Always holds: at most [`TENANTS_MAX`] tenants are remembered, and of each one entry per reason.
+
+use std::collections::{BTreeMap, HashMap};
+
+use model::TenantId;
+use parking_lot::Mutex;
+
+use crate::api_error::ApiError;
+use crate::backend::ingest::IngestOutcome;
+
+/// Beyond this, the longest-idle tenant is evicted: senders can invent names.
+const TENANTS_MAX: usize = 1024;
+
+/// See the module's documentation.
+#[derive(Debug, Default)]
+pub struct IngestStats {
+    tenants: Mutex<HashMap<TenantId, ServiceIngest>>,
+}
+
+/// Ingest statistics of one tenant, or of several combined.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct ServiceIngest {
+    /// Requests that were acknowledged.
+    pub requests: u64,
+    /// Spans that were accepted, by transport.
+    pub spans: BTreeMap<&'static str, u64>,
+    /// Decompressed.
+    pub bytes: u64,
+    /// When the last span was accepted, in Unix milliseconds; 0: never.
+    pub last_unix_ms: u64,
+    pub refused: BTreeMap<Reason, Refused>,
+}
+
+/// Why something was refused: a metric label, and whether single spans or whole requests were.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reason {
+    Spans(&'static str),
+    Requests(&'static str),
+}
+
+/// The refusals for one reason.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct Refused {
+    pub count: u64,
+    pub last_unix_ms: u64,
+    /// The latest error message.
+    pub message: String,
+}
+
+impl IngestStats {
+    /// Notes a request that was acknowledged.
+    pub(crate) fn take(
+        &self,
+        transport: &'static str,
+        tenant: &TenantId,
+        bytes: usize,
+        outcome: &IngestOutcome,
+        unix_ms: u64,
+    ) {
+        self.note(tenant, |arrived| {
+            arrived.requests += 1;
+            arrived.bytes += bytes as u64;
+            if outcome.accepted_spans > 0 {
+                *arrived.spans.entry(transport).or_default() += outcome.accepted_spans;
+                arrived.last_unix_ms = arrived.last_unix_ms.max(unix_ms);
+            }
+            for (reason, count) in &outcome.reasons {
+                arrived.refuse(Reason::Spans(reason), *count, unix_ms, &outcome.message);
+            }
+        });
+    }
+
+    /// Notes a request that was refused as a whole.
+    pub(crate) fn refuse(&self, tenant: &TenantId, refusal: &ApiError, unix_ms: u64) {
+        let reason = Reason::Requests(refusal.kind.label());
+        self.note(tenant, |arrived| arrived.refuse(reason, 1, unix_ms, &refusal.message));
+    }
+
+    /// The combined statistics of these tenants.
+    pub(crate) fn of(&self, tenants: &[TenantId]) -> ServiceIngest {
+        let known = self.tenants.lock();
+        let mut sum = ServiceIngest::default();
+        for arrived in tenants.iter().filter_map(|tenant| known.get(tenant)) {
+            sum.requests += arrived.requests;
+            sum.bytes += arrived.bytes;
+            sum.last_unix_ms = sum.last_unix_ms.max(arrived.last_unix_ms);
+            for (transport, spans) in &arrived.spans {
+                *sum.spans.entry(transport).or_default() += spans;
+            }
+            for (reason, refused) in &arrived.refused {
+                sum.refuse(*reason, refused.count, refused.last_unix_ms, &refused.message);
+            }
+        }
+        sum
+    }
+
+    fn note(&self, tenant: &TenantId, change: impl FnOnce(&mut ServiceIngest)) {
+        let mut tenants = self.tenants.lock();
+        if let Some(arrived) = tenants.get_mut(tenant) {
+            return change(arrived);
+        }
+        if tenants.len() >= TENANTS_MAX {
+            let silent = tenants.iter().min_by_key(|(_, arrived)| arrived.heard_unix_ms());
+            if let Some(silent) = silent.map(|(tenant, _)| tenant.clone()) {
+                tenants.remove(&silent);
+            }
+        }
+        change(tenants.entry(tenant.clone()).or_default());
+    }
+}
+
+impl ServiceIngest {
+    fn refuse(&mut self, reason: Reason, count: u64, unix_ms: u64, message: &str) {
+        let refused = self.refused.entry(reason).or_default();
+        refused.count += count;
+        if unix_ms >= refused.last_unix_ms {
+            refused.last_unix_ms = unix_ms;
+            message.clone_into(&mut refused.message);
+        }
+    }
+
+    fn heard_unix_ms(&self) -> u64 {
+        let refused = self.refused.values().map(|refused| refused.last_unix_ms);
+        refused.max().unwrap_or(0).max(self.last_unix_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api_error::Kind;
+
+    fn tenant(name: &str) -> TenantId {
+        TenantId::new(name).unwrap()
+    }
+
+    fn outcome(accepted_spans: u64, reasons: Vec<(&'static str, u64)>, message: &str) -> IngestOutcome {
+        IngestOutcome {
+            accepted_spans,
+            reasons,
+            message: message.to_owned(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn each_tenant_sees_its_own() {
+        let arrivals = IngestStats::default();
+        let (acme, beta) = (tenant("acme"), tenant("beta"));
+        arrivals.take("otlp_grpc", &acme, 100, &outcome(3, vec![], ""), 1);
+        arrivals.take(
+            "otlp_http",
+            &acme,
+            50,
+            &outcome(2, vec![("too_old", 4)], "older than 1 h"),
+            5,
+        );
+        arrivals.take(
+            "otlp_http",
+            &beta,
+            10,
+            &outcome(0, vec![("too_old", 1)], "older than 2 h"),
+            7,
+        );
+        arrivals.refuse(&beta, &ApiError::new(Kind::TooLarge, "too much"), 9);
+
+        let of_acme = arrivals.of(std::slice::from_ref(&acme));
+        assert_eq!((of_acme.requests, of_acme.bytes, of_acme.last_unix_ms), (2, 150, 5));
+        assert_eq!(of_acme.spans, BTreeMap::from([("otlp_grpc", 3), ("otlp_http", 2)]));
+        assert_eq!(of_acme.refused.keys().collect::<Vec<_>>(), [&Reason::Spans("too_old")]);
+
+        let both = arrivals.of(&[acme, beta]);
+        let old = &both.refused[&Reason::Spans("too_old")];
+        assert_eq!((old.count, old.last_unix_ms, &*old.message), (5, 7, "older than 2 h"));
+        assert_eq!(both.refused[&Reason::Requests("too_large")].message, "too much");
+        // Nothing of beta was accepted.
+        assert_eq!(both.last_unix_ms, 5);
+        assert_eq!(arrivals.of(&[tenant("other")]), ServiceIngest::default());
+    }
+
+    #[test]
+    fn who_was_silent_for_longest_is_forgotten() {
+        let arrivals = IngestStats::default();
+        for number in 0..=TENANTS_MAX {
+            let name = tenant(&format!("t{number}"));
+            arrivals.take("otlp_http", &name, 1, &outcome(1, vec![], ""), 1 + number as u64);
+        }
+        assert_eq!(arrivals.tenants.lock().len(), TENANTS_MAX);
+        assert_eq!(arrivals.of(&[tenant("t0")]).requests, 0);
+        assert_eq!(arrivals.of(&[tenant("t1")]).requests, 1);
+    }
+}
