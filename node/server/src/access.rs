@@ -118,7 +118,7 @@ impl Access {
             notices,
         };
         if let Some(settings) = &settings.access {
-            access.put_in_force(settings);
+            access.apply_policy(settings);
         }
         access.measure();
         access
@@ -158,7 +158,7 @@ impl Access {
                 );
             }
             (None, Some(_)) => self.policy.store(None),
-            (Some(new), _) => self.put_in_force(new),
+            (Some(new), _) => self.apply_policy(new),
         }
         self.measure();
         Ok(true)
@@ -175,7 +175,7 @@ impl Access {
         self.notices.set(NOTICE, notice);
     }
 
-    fn put_in_force(&self, settings: &AccessSettings) {
+    fn apply_policy(&self, settings: &AccessSettings) {
         let former = self.policy.load_full();
         let grants = former.iter().flat_map(|policy| &policy.grants);
         let mut left: BTreeMap<&str, &Arc<Usage>> = grants.map(|grant| (grant.name.as_str(), &grant.usage)).collect();
@@ -242,7 +242,7 @@ impl Access {
     /// The tenant that a request writes for, and whether it used an ambient credential (one that browsers send
     /// automatically).
     pub async fn writer(&self, tenancy: &Tenancy, asked: AccessRequest<'_>) -> Result<(TenantId, bool), ApiError> {
-        let judged = self.judge(asked, |grant| {
+        let judged = self.authorize(asked, |grant| {
             let tenant = grant.writer(tenancy.named(asked.headers)?)?;
             if grant.is_new(&tenant) {
                 tenancy.admit(&tenant)?;
@@ -251,7 +251,7 @@ impl Access {
         });
         let judged = judged.await?;
         match judged {
-            Some((is_by_browser, tenant)) => Ok((tenant, is_by_browser)),
+            Some((is_ambient, tenant)) => Ok((tenant, is_ambient)),
             None => {
                 let tenant = tenancy.of_write(asked.headers)?;
                 tenancy.admit(&tenant)?;
@@ -277,7 +277,7 @@ impl Access {
             client,
             headers,
         };
-        let judged = self.judge(asked, |grant| {
+        let judged = self.authorize(asked, |grant| {
             if !roles.contains(&Role::Read) {
                 return Ok(None);
             }
@@ -288,13 +288,13 @@ impl Access {
             Ok(None)
         });
         let judged = judged.await?;
-        let Some((is_by_browser, only_tenant)) = judged else {
+        let Some((is_ambient, only_tenant)) = judged else {
             return Ok(false);
         };
         if let Some(tenant) = only_tenant {
             headers.insert(TENANT_HEADER, tenant);
         }
-        Ok(is_by_browser)
+        Ok(is_ambient)
     }
 
     /// Whether the request is authenticated, regardless of its roles.
@@ -312,7 +312,7 @@ impl Access {
 
     /// Applies `rest` to the request's grant; also returns whether the credential is ambient. `None`: nothing depends
     /// on it, because the node is open, or only observes and the request names its tenant.
-    async fn judge<T>(
+    async fn authorize<T>(
         &self,
         asked: AccessRequest<'_>,
         rest: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
@@ -337,13 +337,13 @@ impl Access {
         match judged {
             Ok((grant, judged)) => {
                 note_use(grant, subject, asked, now);
-                let is_by_browser = match shown {
+                let is_ambient = match shown {
                     Ok(Some(shown)) => shown.is_basic,
                     _ => policy.certificate(asked.client).is_some(),
                 };
                 // A client that has got its token need not name the tenant any more, also before tokens are required.
                 let names_tenant = asked.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
-                Ok((is_required || !names_tenant).then_some((is_required && is_by_browser, judged)))
+                Ok((is_required || !names_tenant).then_some((is_required && is_ambient, judged)))
             }
             Err((grant, denial)) => {
                 let outcome = if is_required { REFUSED } else { WOULD_REFUSE };

@@ -71,10 +71,10 @@ use queries::{FoundTrace, TraceApi, field_v2};
 use route::Route;
 
 /// Answers that hold more than this are spelled on a pool of their own.
-const SPELL_INLINE_BYTES_MAX: usize = 256 << 10;
+const ENCODE_INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// What an answer says is for whoever showed that credential, which proxies do not tell apart.
-const NOT_KEPT: HeaderValue = HeaderValue::from_static("private, no-store");
+const NO_STORE: HeaderValue = HeaderValue::from_static("private, no-store");
 
 /// Body of every answer on this port.
 pub type ApiBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
@@ -107,7 +107,7 @@ pub struct Api {
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) cpu: CpuPool,
     /// For large answers: what they take must not keep spans from being received.
-    pub(crate) spelling: CpuPool,
+    pub(crate) encoding_pool: CpuPool,
     pub(crate) gate: query_queue::QueryQueue,
     /// None in tests of other things.
     span_counters: Option<Arc<SpanCounters>>,
@@ -150,7 +150,7 @@ impl Api {
             metrics,
             notices,
             readiness,
-            spelling: cpu.apart(half),
+            encoding_pool: cpu.apart(half),
             cpu,
             gate,
             span_counters: None,
@@ -271,14 +271,14 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
 #[derive(Debug)]
 struct Answer {
     status: StatusCode,
-    spelled: EncodedAnswer,
+    encoded: EncodedAnswer,
 }
 
 impl From<EncodedAnswer> for Answer {
-    fn from(spelled: EncodedAnswer) -> Self {
+    fn from(encoded: EncodedAnswer) -> Self {
         Self {
             status: StatusCode::OK,
-            spelled,
+            encoded,
         }
     }
 }
@@ -354,12 +354,12 @@ impl Api {
                 } else {
                     StatusCode::OK
                 };
-                let spelled = if answer.trace.is_empty() {
+                let encoded = if answer.trace.is_empty() {
                     answer::no_trace(&answer.stats.missing)
                 } else {
                     answer::trace_v1(&answer, form)?
                 };
-                Answer { status, spelled }
+                Answer { status, encoded }
             }
             Route::TraceV2(id) => {
                 let found = self.trace_by_id(TraceApi::Second, &id, headers, query).await?;
@@ -383,14 +383,14 @@ impl Api {
             Route::TagValues(name) => {
                 let answer = self.tag_values_v1(&name, headers, query).await?;
                 let weight = answer.values.bytes();
-                self.spell(weight, move || answer::values_v1(&answer, form))
+                self.run_encoder(weight, move || answer::values_v1(&answer, form))
                     .await?
                     .into()
             }
             Route::TagValuesV2(name) => {
                 let answer = self.tag_values_v2(&name, headers, query).await?;
                 let weight = answer.values.bytes();
-                self.spell(weight, move || answer::values_v2(&answer, form))
+                self.run_encoder(weight, move || answer::values_v2(&answer, form))
                     .await?
                     .into()
             }
@@ -430,7 +430,7 @@ impl Api {
         let weight = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
         let held = answer.held.clone();
-        self.spell_held(weight, held, move || answer::search(&answer, ids, form, bytes_max))
+        self.encode_counted(weight, held, move || answer::search(&answer, ids, form, bytes_max))
             .await
     }
 
@@ -453,48 +453,48 @@ impl Api {
         let weight = answer.series.iter().map(Series::held_bytes).sum();
         let bytes_max = self.settings.query.response_bytes_max;
         let held = answer.held.clone();
-        self.spell_held(weight, held, move || match shape {
+        self.encode_counted(weight, held, move || match shape {
             Shape::Range => answer::series::range(&answer, series_max, form, bytes_max),
             Shape::Instant => answer::series::instant(&answer, series_max, form, bytes_max),
         })
         .await
     }
 
-    /// Runs `spell` where it holds up nobody: a large answer takes hundreds of milliseconds, in which an IO thread
+    /// Runs `encoder` where it holds up nobody: a large answer takes hundreds of milliseconds, in which an IO thread
     /// would serve none of the others.
-    async fn spell(
+    async fn run_encoder(
         &self,
         weight: usize,
-        spell: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
+        encoder: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
     ) -> Result<EncodedAnswer, ApiError> {
-        if weight <= SPELL_INLINE_BYTES_MAX {
-            spell()
+        if weight <= ENCODE_INLINE_BYTES_MAX {
+            encoder()
         } else {
-            self.spelling.run(spell).await?
+            self.encoding_pool.run(encoder).await?
         }
     }
 
     /// The same for an answer whose memory counts: `weight` bytes are found again in a message and in its text, and what is
     /// written counts until it is sent.
-    async fn spell_held(
+    async fn encode_counted(
         &self,
         weight: usize,
         held: HeldMemory,
-        spell: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
+        encoder: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
     ) -> Result<EncodedAnswer, ApiError> {
         let written = 2 * weight;
         held.grow(written)?;
-        let mut spelled = self.spell(weight, spell).await?;
-        held.shrink(written.saturating_sub(spelled.body.len()));
-        spelled.held = held;
-        Ok(spelled)
+        let mut encoded = self.run_encoder(weight, encoder).await?;
+        held.shrink(written.saturating_sub(encoded.body.len()));
+        encoded.held = held;
+        Ok(encoded)
     }
 
     /// Bounds the answer, compresses it if the client wants and it is worth it.
     fn encode(&self, answer: Answer, wants_gzip: bool) -> Response<ApiBody> {
         let Answer {
             status,
-            spelled:
+            encoded:
                 EncodedAnswer {
                     body,
                     mut headers,
@@ -506,10 +506,10 @@ impl Api {
             return failure(&answer::too_large(bytes_max));
         }
         headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
-        headers.entry(CACHE_CONTROL).or_insert(NOT_KEPT);
+        headers.entry(CACHE_CONTROL).or_insert(NO_STORE);
         let body = if wants_gzip && body.len() >= compression::BYTES_MIN {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            compression::gzip(body, &self.spelling)
+            compression::gzip(body, &self.encoding_pool)
         } else {
             full(body)
         };
@@ -564,7 +564,7 @@ fn failure(refusal: &ApiError) -> Response<ApiBody> {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert("x-content-type-options", HeaderValue::from_static("nosniff"));
-    headers.insert(CACHE_CONTROL, NOT_KEPT);
+    headers.insert(CACHE_CONTROL, NO_STORE);
     refusal.write_headers(headers);
     if refusal.kind == Kind::WrongMethod {
         headers.insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST"));

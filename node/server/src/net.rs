@@ -55,7 +55,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use bind::{bind, bind_udp};
 use heads::{HeaderTimeoutSocket, Requests, ResponseBody, too_large};
 pub use lingering::Received;
-use lingering::{UnreadBody, is_read_to_its_end};
+use lingering::{UnreadBody, drain_body};
 use tls::{Accepted, ClientTls};
 
 use crate::net::client_identity::Client;
@@ -67,7 +67,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// For how long a certificate counts that was checked when its client connected.
 const CERTIFICATE_AGE: Duration = Duration::from_secs(3_600);
 /// How long a client that has shown a certificate may take to leave when it is asked to: longer than a request takes.
-const LEAVE_WITHIN: Duration = Duration::from_secs(600);
+const CLOSE_WITHIN: Duration = Duration::from_secs(600);
 /// Peers of HTTP/2 that do not answer a ping sent after this much silence are gone.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
@@ -246,7 +246,7 @@ async fn connection<I, S, F, B>(
             };
             let rest = unread.lock().take();
             if let Some(rest) = rest {
-                if is_read_to_its_end(rest, is_http2).await {
+                if drain_body(rest, is_http2).await {
                     requests.leave_unread(false);
                 } else if !is_http2 {
                     answer
@@ -283,7 +283,7 @@ async fn connection<I, S, F, B>(
     served.as_mut().graceful_shutdown();
     match counts_for {
         // A client of HTTP/2 may begin requests until it answers the ping that comes with the farewell.
-        Some(_) => drop(tokio::time::timeout(LEAVE_WITHIN, served).await),
+        Some(_) => drop(tokio::time::timeout(CLOSE_WITHIN, served).await),
         None => drop(served.await),
     }
 }

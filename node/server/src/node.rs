@@ -143,7 +143,7 @@ impl Node {
         let data_dir = common.settings.node.data_dir.as_path();
         storage::disk::prepare(data_dir, &platform)?;
         let id = membership::identity::load_or_make(data_dir)?;
-        let wal = storage::disk::take_over(&common, id, &platform).await?;
+        let wal = storage::disk::lock_and_open_wal(&common, id, &platform).await?;
         let background = Background::default();
         let membership = Membership::open(&common, &platform, &wal, id, &objects, &background).await?;
         let storage = Storage::open(&common, &membership, wal, objects, &background).await?;

@@ -81,11 +81,11 @@ pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyh
         let reader = Arc::new(StoreReader::new(objects));
         return Ok(Arc::new(CachedFileReader::new(reader, folder(settings))));
     }
-    let mut hasty = settings.clone();
-    let storage = &mut hasty.storage;
+    let mut short_retries = settings.clone();
+    let storage = &mut short_retries.storage;
     storage.retries_max = storage.retries_max.min(READ_RETRIES_MAX);
     storage.retry_budget = storage.retry_budget.min(READ_RETRY_BUDGET);
-    Ok(Arc::new(StoreReader::new(open(&hasty)?)))
+    Ok(Arc::new(StoreReader::new(open(&short_retries)?)))
 }
 
 /// Credentials for another service of AWS: from two files, the key's id and the secret, or from the usual chain.

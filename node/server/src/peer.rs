@@ -108,12 +108,12 @@ pub struct PeerTransport {
 struct Inner {
     identity: PeerIdentity,
     security: Security,
-    wires: Arc<dyn StreamNetwork>,
+    network: Arc<dyn StreamNetwork>,
     connect_timeout: Duration,
     /// 0 until this node has joined or founded one.
     cluster: RwLock<u128>,
     switched_on: AtomicU32,
-    book: AddressBook,
+    address_book: AddressBook,
     links: Mutex<HashMap<NodeId, Link>>,
 }
 
@@ -155,7 +155,7 @@ impl PeerTransport {
 
     /// No connection yet.
     pub fn over(
-        wires: Arc<dyn StreamNetwork>,
+        network: Arc<dyn StreamNetwork>,
         identity: PeerIdentity,
         cluster: u128,
         security: Security,
@@ -165,19 +165,19 @@ impl PeerTransport {
             inner: Arc::new(Inner {
                 identity,
                 security,
-                wires,
+                network,
                 connect_timeout,
                 cluster: RwLock::new(cluster),
                 switched_on: AtomicU32::new(0),
-                book: AddressBook::default(),
+                address_book: AddressBook::default(),
                 links: Mutex::default(),
             }),
         }
     }
 
     /// Where nodes live.
-    pub fn book(&self) -> &AddressBook {
-        &self.inner.book
+    pub fn address_book(&self) -> &AddressBook {
+        &self.inner.address_book
     }
 
     pub fn identity(&self) -> &PeerIdentity {
@@ -198,7 +198,7 @@ impl PeerTransport {
     }
 
     /// This node has founded or joined a cluster. It never changes to another one.
-    pub fn belongs_to(&self, cluster: u128) {
+    pub fn set_cluster(&self, cluster: u128) {
         let mut known = self.inner.cluster.write();
         assert!(
             *known == 0 || *known == cluster,
@@ -212,7 +212,7 @@ impl PeerTransport {
         self.inner.switched_on.store(feature_level, Ordering::Relaxed);
     }
 
-    fn answerer(&self) -> HelloResponder {
+    fn responder(&self) -> HelloResponder {
         HelloResponder {
             cluster: self.cluster(),
             node: self.inner.identity.node,
@@ -234,7 +234,7 @@ impl PeerTransport {
     /// Closes the connections to nodes that are gone.
     pub fn retain(&self, keep: impl Fn(NodeId) -> bool) {
         self.inner.links.lock().retain(|node, _| keep(*node));
-        self.inner.book.retain(keep);
+        self.inner.address_book.retain(keep);
     }
 
     fn channel(&self, node: NodeId, kind: ConnectionKind) -> Channel {
@@ -242,7 +242,7 @@ impl PeerTransport {
         let connector = tower::service_fn(move |_: Uri| {
             let this = this.clone();
             async move {
-                let address = this.inner.book.address_of(node);
+                let address = this.inner.address_book.address_of(node);
                 let address = address.ok_or(ConnectError::NoAddress(node))?;
                 let (stream, _) = this.dial(&address, node, kind).await?;
                 Ok::<_, ConnectError>(TokioIo::new(stream))
@@ -269,7 +269,7 @@ impl PeerTransport {
             address: Arc::clone(&inner.identity.address),
         };
         let connecting = async {
-            let socket = inner.wires.connect(named()).await;
+            let socket = inner.network.connect(named()).await;
             let socket = socket.map_err(|source| ConnectError::Io {
                 address: named(),
                 source,
@@ -293,10 +293,10 @@ impl PeerTransport {
     }
 
     /// Identifies the node at `address`; for joining, when no node is known by id yet.
-    pub async fn who_is_at(&self, address: &Arc<str>) -> Result<HelloResponder, ConnectError> {
+    pub async fn identify(&self, address: &Arc<str>) -> Result<HelloResponder, ConnectError> {
         let (_, them) = self.dial(address, NodeId(0), ConnectionKind::Data).await?;
         if them.node != self.inner.identity.node {
-            self.inner.book.hear(them.node, address);
+            self.inner.address_book.hear(them.node, address);
         }
         Ok(them)
     }
@@ -313,7 +313,7 @@ impl PeerTransport {
                 .await?;
             Ok(answer.into_inner())
         };
-        in_time(asking, within).await
+        with_timeout(asking, within).await
     }
 }
 
@@ -341,7 +341,7 @@ async fn client(channel: Channel, bytes_max: usize) -> Result<Grpc<Channel>, Sta
     Ok(client)
 }
 
-async fn in_time<T>(work: impl Future<Output = Result<T, Status>>, within: Duration) -> Result<T, PeerError> {
+async fn with_timeout<T>(work: impl Future<Output = Result<T, Status>>, within: Duration) -> Result<T, PeerError> {
     match tokio::time::timeout(within, work).await {
         Ok(done) => done.map_err(peer_error),
         Err(_) => Err(PeerError::Unreachable("no answer in time".into())),
@@ -391,7 +391,7 @@ impl PeerNetwork for PeerTransport {
                 .await?;
             Ok(answer.into_inner().message)
         };
-        in_time(calling, within).boxed()
+        with_timeout(calling, within).boxed()
     }
 
     fn stream(

@@ -215,8 +215,8 @@ impl Receiver {
         let outcome = self.ingest.ingest(tenant.clone(), message).await;
         let outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
         self.metrics.count_acknowledged(transport, &tenant, bytes, &outcome);
-        let arrivals = &self.metrics.arrivals;
-        arrivals.take(transport, &tenant, bytes, &outcome, self.unix_ms());
+        let ingest_stats = &self.metrics.ingest_stats;
+        ingest_stats.take(transport, &tenant, bytes, &outcome, self.unix_ms());
         Ok(outcome)
     }
 
@@ -224,7 +224,7 @@ impl Receiver {
     pub(crate) fn note_refused(&self, tenant: Option<&TenantId>, refusal: &ApiError) {
         self.metrics.count_refused(refusal.kind);
         if let Some(tenant) = tenant {
-            self.metrics.arrivals.refuse(tenant, refusal, self.unix_ms());
+            self.metrics.ingest_stats.refuse(tenant, refusal, self.unix_ms());
         }
     }
 

@@ -21,7 +21,7 @@ use object_store::{
 };
 use parking_lot::Mutex;
 
-use crate::entropy::Dice;
+use crate::entropy::Rng;
 use crate::world::World;
 
 /// The thread that all runtimes run on. Others only compute: they must not wait for a runtime, which is paused while
@@ -29,7 +29,7 @@ use crate::world::World;
 static STAGE: OnceLock<ThreadId> = OnceLock::new();
 
 /// This is the thread on which simulated time passes. Called once, first.
-pub(crate) fn is_the_stage() {
+pub(crate) fn mark_runtime_thread() {
     STAGE.get_or_init(|| std::thread::current().id());
 }
 
@@ -63,7 +63,7 @@ struct Inner {
     world: Arc<World>,
     objects: InMemory,
     weather: Mutex<FaultRates>,
-    dice: Mutex<Dice>,
+    rng: Mutex<Rng>,
 }
 
 /// See the module's documentation. Clones share the bucket.
@@ -76,11 +76,11 @@ impl Bucket {
             world,
             objects: InMemory::new(),
             weather: Mutex::default(),
-            dice: Mutex::new(Dice::of(seed, "bucket")),
+            rng: Mutex::new(Rng::of(seed, "bucket")),
         }))
     }
 
-    pub(crate) fn set_weather(&self, weather: FaultRates) {
+    pub(crate) fn set_fault_rates(&self, weather: FaultRates) {
         *self.0.weather.lock() = weather;
     }
 
@@ -93,8 +93,8 @@ impl Bucket {
     async fn go(&self, what: &str, path: &Path) -> Result<()> {
         let delay = {
             let weather = *self.0.weather.lock();
-            let mut dice = self.0.dice.lock();
-            dice.between(weather.delay_millis.0, weather.delay_millis.1)
+            let mut rng = self.0.rng.lock();
+            rng.between(weather.delay_millis.0, weather.delay_millis.1)
         };
         self.pause(delay).await;
         self.arrive(what, path)
@@ -103,7 +103,7 @@ impl Bucket {
     fn arrive(&self, what: &str, path: &Path) -> Result<()> {
         let is_refused = {
             let weather = *self.0.weather.lock();
-            weather.is_away || self.0.dice.lock().per_mille(weather.refused_per_mille)
+            weather.is_away || self.0.rng.lock().per_mille(weather.refused_per_mille)
         };
         self.0.world.note(
             "bucket",
@@ -120,12 +120,12 @@ impl Bucket {
     async fn come_back(&self) -> Result<()> {
         let (delay, is_lost) = {
             let weather = *self.0.weather.lock();
-            let mut dice = self.0.dice.lock();
-            let mut delay = dice.between(weather.delay_millis.0, weather.delay_millis.1);
+            let mut rng = self.0.rng.lock();
+            let mut delay = rng.between(weather.delay_millis.0, weather.delay_millis.1);
             if weather.late_millis.1 > 0 {
-                delay += dice.between(weather.late_millis.0, weather.late_millis.1);
+                delay += rng.between(weather.late_millis.0, weather.late_millis.1);
             }
-            (delay, dice.per_mille(weather.lost_replies_per_mille))
+            (delay, rng.per_mille(weather.lost_replies_per_mille))
         };
         self.pause(delay).await;
         if is_lost {

@@ -22,23 +22,23 @@ use server::backend::querier::{
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::entropy::Dice;
+use crate::entropy::Rng;
 use crate::machine::{Machine, Request};
 use crate::net::Place;
 use crate::spans::{self, Spans, Trace};
 use crate::world::World;
 
 /// Exporters give up after ten seconds by default.
-const PATIENCE_MILLIS: u64 = 10_000;
+const TIMEOUT_MILLIS: u64 = 10_000;
 /// Batches without an answer at once.
 const OPEN_MAX: usize = 24;
-const QUESTIONS_MAX: usize = 6;
+const QUERIES_MAX: usize = 6;
 /// All that is ever sent lies within.
 const WINDOW_UNIX_NANOS: (u64, u64) = (1_767_225_000_000_000_000, 1_767_236_000_000_000_000);
 
 /// A batch's outcome as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum BatchState {
     /// Sent at least once.
     Unknown,
     /// Acknowledged.
@@ -86,8 +86,8 @@ pub(crate) struct Tally {
 pub(crate) struct Clients {
     world: Arc<World>,
     pub(crate) spans: Spans,
-    dice: Dice,
-    fates: BTreeMap<u64, Fate>,
+    rng: Rng,
+    fates: BTreeMap<u64, BatchState>,
     next_batch: u64,
     /// When to send which batch again.
     again: BTreeSet<(u64, u64)>,
@@ -123,7 +123,7 @@ impl Clients {
         Ok(Self {
             world,
             spans: Spans::new(seed),
-            dice: Dice::of(seed, "clients"),
+            rng: Rng::of(seed, "clients"),
             fates: BTreeMap::new(),
             next_batch: 0,
             again: BTreeSet::new(),
@@ -145,12 +145,12 @@ impl Clients {
 
     /// Whether every batch is acknowledged.
     pub(crate) fn all_stored(&self) -> bool {
-        self.fates.values().all(|fate| *fate == Fate::Stored) && self.sending.is_empty() && self.again.is_empty()
+        self.fates.values().all(|fate| *fate == BatchState::Stored) && self.sending.is_empty() && self.again.is_empty()
     }
 
     /// Spans that are stored, all tenants.
     pub(crate) fn stored_spans(&self) -> u64 {
-        let stored = self.fates.iter().filter(|(_, fate)| **fate == Fate::Stored);
+        let stored = self.fates.iter().filter(|(_, fate)| **fate == BatchState::Stored);
         stored.map(|(batch, _)| self.spans.count_of(*batch)).sum()
     }
 
@@ -163,10 +163,10 @@ impl Clients {
     pub(crate) fn tick(&mut self, machines: &[Machine]) {
         self.hear();
         let now = self.world.now_millis();
-        if self.rate_per_mille > 0 && self.sending.len() < OPEN_MAX && self.dice.per_mille(self.rate_per_mille) {
+        if self.rate_per_mille > 0 && self.sending.len() < OPEN_MAX && self.rng.per_mille(self.rate_per_mille) {
             let batch = self.next_batch;
             self.next_batch += 1;
-            self.fates.insert(batch, Fate::Unknown);
+            self.fates.insert(batch, BatchState::Unknown);
             self.tally.sent += 1;
             self.send(batch, machines);
         }
@@ -181,7 +181,7 @@ impl Clients {
 
     /// Asks for something at random, of a machine at random.
     pub(crate) fn ask_around(&mut self, machines: &[Machine]) {
-        if self.next_batch == 0 || self.asking.len() + self.counting.len() >= QUESTIONS_MAX {
+        if self.next_batch == 0 || self.asking.len() + self.counting.len() >= QUERIES_MAX {
             return;
         }
         let up: Vec<Place> = machines
@@ -189,13 +189,13 @@ impl Clients {
             .filter(|machine| machine.is_up())
             .map(|machine| machine.place)
             .collect();
-        let Some(place) = self.dice.pick(&up) else { return };
-        if self.dice.per_mille(150) {
-            let tenant = self.spans.tenant_of(self.dice.below(self.next_batch));
+        let Some(place) = self.rng.pick(&up) else { return };
+        if self.rng.per_mille(150) {
+            let tenant = self.spans.tenant_of(self.rng.below(self.next_batch));
             self.count(tenant, &machines[place], false);
         } else {
-            let batch = self.dice.below(self.next_batch);
-            let trace = Spans::traces_of(batch)[usize::from(self.dice.per_mille(400))];
+            let batch = self.rng.below(self.next_batch);
+            let trace = Spans::traces_of(batch)[usize::from(self.rng.per_mille(400))];
             self.ask(trace, &machines[place], false);
         }
     }
@@ -228,11 +228,11 @@ impl Clients {
             body: self.spans.request(batch).into(),
             done,
         };
-        let taken = self.dice.pick(&up).is_some_and(|place| machines[place].ask(request));
+        let taken = self.rng.pick(&up).is_some_and(|place| machines[place].ask(request));
         if taken {
             self.sending.push(Sending {
                 batch,
-                until: now + PATIENCE_MILLIS,
+                until: now + TIMEOUT_MILLIS,
                 outcome,
             });
         } else {
@@ -241,14 +241,14 @@ impl Clients {
     }
 
     fn send_later(&mut self, batch: u64) {
-        let at = self.world.now_millis() + self.dice.between(200, 3_000);
+        let at = self.world.now_millis() + self.rng.between(200, 3_000);
         self.again.insert((at, batch));
     }
 
     /// Asks `machine` for a trace.
     pub(crate) fn ask(&mut self, trace: Trace, machine: &Machine, must_be_whole: bool) {
         let (done, answer) = oneshot::channel();
-        let stored = |batch: &u64| self.fates.get(batch) == Some(&Fate::Stored);
+        let stored = |batch: &u64| self.fates.get(batch) == Some(&BatchState::Stored);
         let mut floor: BTreeSet<u64> = Spans::batches_of(trace).filter(stored).collect();
         floor.extend(self.seen.get(&trace).into_iter().flatten());
         floor.retain(|_| !self.may_be_gone.contains(&trace));
@@ -267,7 +267,7 @@ impl Clients {
                 trace,
                 floor,
                 must_be_whole,
-                until: self.world.now_millis() + PATIENCE_MILLIS,
+                until: self.world.now_millis() + TIMEOUT_MILLIS,
                 answer,
             });
         }
@@ -276,7 +276,7 @@ impl Clients {
     /// Asks `machine` how many spans a tenant has, by a scan and from summaries in turn.
     pub(crate) fn count(&mut self, tenant: TenantId, machine: &Machine, must_be_whole: bool) {
         let (done, answer) = oneshot::channel();
-        let stored = self.fates.iter().filter(|(_, fate)| **fate == Fate::Stored);
+        let stored = self.fates.iter().filter(|(_, fate)| **fate == BatchState::Stored);
         // A block of nothing but erased traces goes with its summary.
         let is_counted = |batch: &u64| !self.erased.contains(&Trace::Own(*batch));
         let floor = self.spans_of(stored.map(|(batch, _)| *batch).filter(is_counted), &tenant);
@@ -297,7 +297,7 @@ impl Clients {
                 tenant,
                 floor,
                 must_be_whole,
-                until: self.world.now_millis() + 3 * PATIENCE_MILLIS,
+                until: self.world.now_millis() + 3 * TIMEOUT_MILLIS,
                 answer,
             });
         }
@@ -353,7 +353,7 @@ impl Clients {
     }
 
     fn retry(&mut self, batch: u64) {
-        if self.fates.get(&batch) != Some(&Fate::Stored) {
+        if self.fates.get(&batch) != Some(&BatchState::Stored) {
             self.send_later(batch);
         }
     }
@@ -368,12 +368,12 @@ impl Clients {
                 }
                 self.world.note("client", &format!("batch {batch} is stored"));
                 self.last_stored = self.world.now_millis();
-                let was = self.fates.insert(batch, Fate::Stored);
-                if was != Some(Fate::Stored) {
+                let was = self.fates.insert(batch, BatchState::Stored);
+                if was != Some(BatchState::Stored) {
                     self.tally.acknowledged += 1;
                     // Some clients lose the answer, and some send everything twice.
-                    if self.dice.per_mille(120) {
-                        let at = self.world.now_millis() + self.dice.between(1, 15_000);
+                    if self.rng.per_mille(120) {
+                        let at = self.world.now_millis() + self.rng.between(1, 15_000);
                         self.again.insert((at, batch));
                     }
                 }
@@ -472,7 +472,7 @@ impl Clients {
                     "I1 {trace:?}: machine {place} has {here} of {size} spans of batch {batch}, and says nothing is missing"
                 ));
             }
-            if here == size && self.fates.get(&batch) == Some(&Fate::Unknown) {
+            if here == size && self.fates.get(&batch) == Some(&BatchState::Unknown) {
                 self.seen.entry(trace).or_default().insert(batch);
             }
         }

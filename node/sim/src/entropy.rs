@@ -56,9 +56,9 @@ mod replaced {
 
 /// The simulation's own random numbers, which choose events, times and targets.
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// Dice of one purpose; another `purpose` gives others, so that a change of one scenario leaves the rest as it was.
     pub(crate) fn of(seed: u64, purpose: &str) -> Self {
         Self(mix(seed ^ twox_hash::XxHash3_64::oneshot(purpose.as_bytes())))

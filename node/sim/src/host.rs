@@ -23,7 +23,7 @@ use crate::clock;
 const STUCK: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
-struct Turn {
+struct TokenState {
     is_parked: bool,
     is_working: bool,
     is_over: bool,
@@ -33,7 +33,7 @@ struct Turn {
 /// See the module's documentation.
 #[derive(Debug, Default)]
 struct RunToken {
-    turn: Mutex<Turn>,
+    turn: Mutex<TokenState>,
     changed: Condvar,
 }
 
@@ -112,7 +112,7 @@ impl Host {
     }
 
     /// Lets its clock jump, as if it had been stopped for so long.
-    pub(crate) fn oversleep(&self, time: Duration) {
+    pub(crate) fn skip_time(&self, time: Duration) {
         self.runtime.block_on(async { tokio::time::advance(time).await });
     }
 

@@ -29,13 +29,13 @@ use wal::sim_vfs::Crash;
 use wal::{ErrorKind, SimVfs, Wal, WalError};
 
 use crate::bucket::Bucket;
-use crate::entropy::Dice;
+use crate::entropy::Rng;
 use crate::host::Host;
 use crate::net::{Net, Place};
 use crate::world::{FOLDER, MachineClock, World};
 
 /// Requests on their way into a node; more than clients ever have.
-const DOOR: usize = 1024;
+const REQUESTS_MAX: usize = 1024;
 
 /// Size of a log segment's header.
 const HEADER_BYTES: usize = 4096;
@@ -64,7 +64,7 @@ pub(crate) enum Request {
 
 /// The environment shared by all machines of a run.
 #[derive(Clone)]
-pub(crate) struct Surroundings {
+pub(crate) struct Environment {
     pub(crate) world: Arc<World>,
     pub(crate) net: Net,
     pub(crate) bucket: Bucket,
@@ -74,14 +74,14 @@ pub(crate) struct Surroundings {
 
 /// How the log of a node is written: when the simulation says so.
 #[derive(Default)]
-struct Keeper {
+struct SimWalDriver {
     wal: Mutex<Option<Wal>>,
     has_failed: AtomicBool,
     /// The failure was caused by corruption on the disk, which persists.
     is_damaged: AtomicBool,
 }
 
-impl WalDriver for Keeper {
+impl WalDriver for SimWalDriver {
     fn keep(&self, wal: Wal) {
         *self.wal.lock() = Some(wal);
     }
@@ -104,9 +104,9 @@ struct Shown {
 }
 
 /// A process.
-struct Life {
+struct Process {
     host: Host,
-    wal_driver: Arc<Keeper>,
+    wal_driver: Arc<SimWalDriver>,
     shown: Arc<Shown>,
     door: mpsc::Sender<Request>,
 }
@@ -116,12 +116,12 @@ pub(crate) struct Machine {
     pub(crate) place: Place,
     pub(crate) clock: Arc<MachineClock>,
     /// Its settings hold from the next start on.
-    pub(crate) around: Surroundings,
+    pub(crate) around: Environment,
     address: SocketAddr,
     disk: SimVfs,
     folder: TempDir,
-    dice: Dice,
-    life: Option<Life>,
+    rng: Rng,
+    life: Option<Process>,
     /// While it stands still, as by SIGSTOP.
     stopped_since: Option<u64>,
     next_write: u64,
@@ -143,18 +143,18 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// A machine with an empty disk, switched off.
-    pub(crate) fn new(place: Place, around: Surroundings) -> anyhow::Result<Self> {
-        let mut dice = Dice::of(around.seed, &format!("machine {place}"));
+    pub(crate) fn new(place: Place, around: Environment) -> anyhow::Result<Self> {
+        let mut rng = Rng::of(around.seed, &format!("machine {place}"));
         Ok(Self {
             place,
             clock: Arc::new(MachineClock::new(Arc::clone(&around.world))),
             address: address_of(place),
-            disk: SimVfs::new(dice.next()),
+            disk: SimVfs::new(rng.next()),
             // Names are drawn by the clock, which is the same in another process that runs this seed.
             folder: tempfile::Builder::new()
                 .prefix(&format!("{FOLDER}{}", std::process::id()))
                 .tempdir()?,
-            dice,
+            rng,
             life: None,
             stopped_since: None,
             next_write: 0,
@@ -221,11 +221,11 @@ impl Machine {
         let host = Host::new()?;
         let nic = self.around.net.nic(self.place, self.address);
         self.around.net.forget_former(self.place);
-        let (wal_driver, shown) = (Arc::<Keeper>::default(), Arc::<Shown>::default());
-        let (door, requests) = mpsc::channel(DOOR);
+        let (wal_driver, shown) = (Arc::<SimWalDriver>::default(), Arc::<Shown>::default());
+        let (door, requests) = mpsc::channel(REQUESTS_MAX);
         let platform = Platform {
             vfs: Arc::new(self.disk.clone()),
-            wires: Arc::new(nic),
+            network: Arc::new(nic),
             wal_driver: Some(Arc::clone(&wal_driver) as _),
             applying_waits: Some(self.applying_waits.subscribe()),
         };
@@ -250,7 +250,7 @@ impl Machine {
             self.place,
         );
         host.spawn(life);
-        self.life = Some(Life {
+        self.life = Some(Process {
             host,
             wal_driver,
             shown,
@@ -272,7 +272,7 @@ impl Machine {
 
     /// Loses power in the middle of one of the next writes.
     pub(crate) fn crash_while_writing(&mut self, how: Crash) {
-        let nth = self.dice.between(1, 6);
+        let nth = self.rng.between(1, 6);
         self.disk.crash_in(nth, how);
     }
 
@@ -281,7 +281,7 @@ impl Machine {
         self.crash(Crash::DropUnsynced);
         self.note("has an empty disk");
         self.is_damaged = false;
-        self.disk = SimVfs::new(self.dice.next());
+        self.disk = SimVfs::new(self.rng.next());
         // Keep the path and remove its contents.
         for entry in std::fs::read_dir(self.folder.path())? {
             let path = entry?.path();
@@ -295,7 +295,7 @@ impl Machine {
     }
 
     /// Crashes, and a bit of its log is another one from then on.
-    pub(crate) fn rot(&mut self) {
+    pub(crate) fn flip_log_bit(&mut self) {
         self.crash(Crash::DropUnsynced);
         self.disk.restart();
         let logs = self
@@ -310,9 +310,9 @@ impl Machine {
         // Behind the header, without which recovery would not read the file.
         let logs: Vec<(PathBuf, usize)> = logs.map(|path| (path.clone(), used(&path))).collect();
         let logs: Vec<_> = logs.into_iter().filter(|(_, used)| *used > HEADER_BYTES).collect();
-        let at = self.dice.below(logs.len().max(1) as u64);
+        let at = self.rng.below(logs.len().max(1) as u64);
         if let Some((path, used)) = logs.get(usize::try_from(at).unwrap_or(0)) {
-            let bit = self.dice.between(8 * HEADER_BYTES as u64, 8 * *used as u64);
+            let bit = self.rng.between(8 * HEADER_BYTES as u64, 8 * *used as u64);
             self.note(&format!("bit {bit} of {} has changed", path.display()));
             self.disk.flip_bit(path, bit);
         }
@@ -320,7 +320,7 @@ impl Machine {
 
     /// Fails one of the next syncs.
     pub(crate) fn fail_sync(&mut self) {
-        let nth = self.dice.between(1, 3);
+        let nth = self.rng.between(1, 3);
         self.disk.fail_sync(nth);
     }
 
@@ -333,11 +333,11 @@ impl Machine {
     }
 
     /// Goes on, with all the time that has passed.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn resume(&mut self) {
         if let (Some(since), Some(life)) = (self.stopped_since.take(), &self.life) {
             self.note("goes on");
             let missed = self.around.world.now_millis() - since;
-            life.host.oversleep(Duration::from_millis(missed));
+            life.host.skip_time(Duration::from_millis(missed));
         }
     }
 
@@ -360,7 +360,7 @@ impl Machine {
                 && wal.drive()
             {
                 self.around.world.count(b'w', self.place as u64, 0);
-                self.next_write = now + self.dice.between(self.sync_millis.0, self.sync_millis.1);
+                self.next_write = now + self.rng.between(self.sync_millis.0, self.sync_millis.1);
             }
         }
         if self.disk.is_dead() {

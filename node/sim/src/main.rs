@@ -97,7 +97,7 @@ fn main() -> anyhow::Result<()> {
         bug_hunt::bug(name)?;
     }
     entropy::seed(args.seed);
-    bucket::is_the_stage();
+    bucket::mark_runtime_thread();
     let world = world::World::new(args.verbose);
     watch::watch(&world)?;
     let begun = std::time::Instant::now();

@@ -21,7 +21,7 @@ use server::peer::stream_network::{IncomingStream, StreamListener, StreamNetwork
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-use crate::entropy::Dice;
+use crate::entropy::Rng;
 use crate::world::World;
 
 /// Bytes on their way in one direction of a stream before its writer waits.
@@ -88,7 +88,7 @@ struct Backlog {
 }
 
 struct State {
-    dice: Dice,
+    rng: Rng,
     pipes: BTreeMap<u64, Pipe>,
     next_pipe: u64,
     dialing: VecDeque<Dialing>,
@@ -108,7 +108,7 @@ pub(crate) struct Net {
 impl Net {
     pub(crate) fn new(world: Arc<World>, seed: u64) -> Self {
         let state = State {
-            dice: Dice::of(seed, "net"),
+            rng: Rng::of(seed, "net"),
             pipes: BTreeMap::new(),
             next_pipe: 1,
             dialing: VecDeque::new(),
@@ -269,9 +269,9 @@ impl State {
 
     fn arrival(&mut self, from: Place, to: Place, now: u64) -> u64 {
         let link = self.links.get(&(from, to)).copied().unwrap_or_default();
-        let mut delay = self.dice.between(link.delay_millis.0, link.delay_millis.1);
-        if self.dice.per_mille(link.lost_per_mille) {
-            delay += self.dice.between(RETRANSMIT_MILLIS.0, RETRANSMIT_MILLIS.1);
+        let mut delay = self.rng.between(link.delay_millis.0, link.delay_millis.1);
+        if self.rng.per_mille(link.lost_per_mille) {
+            delay += self.rng.between(RETRANSMIT_MILLIS.0, RETRANSMIT_MILLIS.1);
         }
         now + delay
     }

@@ -17,7 +17,7 @@ use wal::sim_vfs::Crash;
 
 use crate::bucket::Bucket;
 use crate::client::{Clients, Tally};
-use crate::machine::{Machine, Request, Surroundings, address_of};
+use crate::machine::{Environment, Machine, Request, address_of};
 use crate::net::Net;
 use crate::scenario::{Event, Scenario};
 use crate::world::World;
@@ -79,7 +79,7 @@ struct Run {
     /// Nodes whose disks are gone.
     lost: Vec<NodeId>,
     /// The node whose log was corrupted.
-    rotten: Option<NodeId>,
+    corrupted: Option<NodeId>,
 }
 
 /// Runs one seed to its end.
@@ -87,7 +87,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
     let scenario = Scenario::draw(seed);
     let net = Net::new(Arc::clone(&world), seed);
     let bucket = Bucket::new(Arc::clone(&world), seed);
-    let around = Surroundings {
+    let around = Environment {
         world: Arc::clone(&world),
         net: net.clone(),
         bucket: bucket.clone(),
@@ -103,7 +103,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
         bucket,
         scenario,
         lost: Vec::new(),
-        rotten: None,
+        corrupted: None,
     };
     world.note("story", &format!("{:?}", run.scenario));
     run.play()?;
@@ -187,7 +187,7 @@ impl Run {
             }
             self.tick();
         }
-        self.put_right()?;
+        self.heal_all()?;
         self.verify()
     }
 
@@ -223,7 +223,7 @@ impl Run {
     /// An operator replaces a disk that lets no node start: the ring's part of its log is damaged.
     fn replace_damaged(&mut self) -> anyhow::Result<()> {
         for machine in self.machines.iter_mut().filter(|machine| machine.is_damaged) {
-            self.lost.extend(self.rotten);
+            self.lost.extend(self.corrupted);
             machine.wipe()?;
             machine.start()?;
         }
@@ -296,12 +296,12 @@ impl Run {
             }
             Event::Rot(place) => {
                 if let Some(observer) = self.machines[place].observer() {
-                    self.rotten = Some(observer.node());
-                    self.machines[place].rot();
+                    self.corrupted = Some(observer.node());
+                    self.machines[place].flip_log_bit();
                 }
             }
             Event::StandStill(place) => self.machines[place].stop_clock(),
-            Event::GoOn(place) => self.machines[place].go_on(),
+            Event::GoOn(place) => self.machines[place].resume(),
             Event::FailSync(place) => self.machines[place].fail_sync(),
             Event::SlowDisk(place, millis) => self.machines[place].sync_millis = millis,
             Event::ApplyLater(place, yes) => {
@@ -327,20 +327,20 @@ impl Run {
                 self.net.heal();
                 self.give_up_lost();
             }
-            Event::FaultRates(weather) => self.bucket.set_weather(weather),
+            Event::FaultRates(weather) => self.bucket.set_fault_rates(weather),
             Event::WrongClock(place, millis) => self.machines[place].clock.set_wrong_by(millis),
         }
         Ok(())
     }
 
     /// Nothing is wrong any more.
-    fn put_right(&mut self) -> anyhow::Result<()> {
+    fn heal_all(&mut self) -> anyhow::Result<()> {
         self.world.note("story", "all is put right");
         self.clients.rate_per_mille = 0;
         self.net.heal();
-        self.bucket.set_weather(crate::bucket::FaultRates::default());
+        self.bucket.set_fault_rates(crate::bucket::FaultRates::default());
         for machine in &mut self.machines {
-            machine.go_on();
+            machine.resume();
             machine.start()?;
             machine.sync_millis = (1, 4);
             machine.applying_waits.send_replace(false);
@@ -394,7 +394,7 @@ impl Run {
         !self.scenario.grows_under_load
             && !self.scenario.splits
             && self.lost.is_empty()
-            && self.rotten.is_none()
+            && self.corrupted.is_none()
             && !has_jumped
     }
 
@@ -472,7 +472,7 @@ impl Run {
     /// Members of a shard have the same entries at the same places, as far as both applied them and still have them (I11).
     fn check_logs(&self) {
         // Reading a damaged log here would reveal damage that the node must detect itself.
-        if self.rotten.is_some() {
+        if self.corrupted.is_some() {
             return;
         }
         let observers: Vec<_> = self.machines.iter().filter_map(Machine::observer).collect();

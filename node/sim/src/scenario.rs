@@ -1,7 +1,7 @@
 //! A run's fault schedule, drawn from the seed before it begins.
 
 use crate::bucket::FaultRates;
-use crate::entropy::Dice;
+use crate::entropy::Rng;
 use crate::net::Place;
 
 /// Something that goes wrong, or is put right.
@@ -88,44 +88,44 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     pub(crate) fn draw(seed: u64) -> Self {
-        let mut dice = Dice::of(seed, "story");
-        let machines = match dice.below(10) {
+        let mut rng = Rng::of(seed, "story");
+        let machines = match rng.below(10) {
             0 => 1,
             // All of them vote in the ring: with five, a leader without a majority can keep a bridge from electing another.
             1 => 5,
             _ => 3,
         };
-        let length_millis = dice.between(15_000, 35_000);
+        let length_millis = rng.between(15_000, 35_000);
         // Drawn from a separate stream, so that the rest of each scenario is unaffected.
-        let mut later = Dice::of(seed, "copies and splits");
+        let mut later = Rng::of(seed, "copies and splits");
         let mut scenario = Self {
             machines,
-            shards: if dice.per_mille(600) { 1 } else { 2 },
-            flush_millis: dice.between(1_000, 6_000),
-            rate_per_mille: dice.between(5, 20),
+            shards: if rng.per_mille(600) { 1 } else { 2 },
+            flush_millis: rng.between(1_000, 6_000),
+            rate_per_mille: rng.between(5, 20),
             length_millis,
-            merges: dice.per_mille(400),
+            merges: rng.per_mille(400),
             replicas: if later.per_mille(500) { 5 } else { 3 },
             splits: later.per_mille(250),
-            grows_under_load: dice.per_mille(600),
+            grows_under_load: rng.per_mille(600),
             has_night: later.per_mille(250),
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
-            is_orderly: Dice::of(seed, "orderly").per_mille(100),
+            is_orderly: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
         // Orphans are collected where merges are made, on the same beats.
         scenario.has_night &= scenario.merges && !scenario.has_rules;
-        let mut at = dice.between(500, 3_000);
+        let mut at = rng.between(500, 3_000);
         while at < length_millis {
-            scenario.draw_event(at, &mut dice);
-            at += dice.between(300, 5_000);
+            scenario.draw_event(at, &mut rng);
+            at += rng.between(300, 5_000);
         }
-        scenario.draw_late_flush(&mut Dice::of(seed, "late flush"));
-        scenario.draw_still_flush(&mut Dice::of(seed, "still flush"));
-        scenario.draw_slow_store(&mut Dice::of(seed, "slow store"));
-        scenario.draw_late_batches(&mut Dice::of(seed, "late batches"));
-        scenario.draw_busy_machines(&mut Dice::of(seed, "busy machines"));
+        scenario.draw_late_flush(&mut Rng::of(seed, "late flush"));
+        scenario.draw_still_flush(&mut Rng::of(seed, "still flush"));
+        scenario.draw_slow_store(&mut Rng::of(seed, "slow store"));
+        scenario.draw_late_batches(&mut Rng::of(seed, "late batches"));
+        scenario.draw_busy_machines(&mut Rng::of(seed, "busy machines"));
         if scenario.is_orderly {
             scenario.events.retain(|(_, event)| event.is_orderly());
         }
@@ -135,42 +135,42 @@ impl Scenario {
 
     /// A leader's upload takes so long that another one has flushed the same when it is done: its catalog command is
     /// then out of date. Of the events that are drawn one by one, too few meet like this.
-    fn draw_late_flush(&mut self, dice: &mut Dice) {
-        if self.machines < 3 || !dice.per_mille(400) {
+    fn draw_late_flush(&mut self, rng: &mut Rng) {
+        if self.machines < 3 || !rng.per_mille(400) {
             return;
         }
-        let place = usize::try_from(dice.below(self.machines as u64)).unwrap_or(0);
+        let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
         // Longer than it takes to replace a leader.
         let slow = FaultRates {
             delay_millis: (5_000, 9_000),
             ..FaultRates::default()
         };
-        let at = dice.between(1_000, 5_000);
-        let parted = at + self.flush_millis + dice.between(500, 2_500);
+        let at = rng.between(1_000, 5_000);
+        let parted = at + self.flush_millis + rng.between(500, 2_500);
         self.events.extend([
             (at, Event::FaultRates(slow)),
             (parted, Event::Part(vec![place])),
             (parted + 1, Event::FaultRates(FaultRates::default())),
-            (parted + dice.between(4_500, 7_000), Event::HealNet),
+            (parted + rng.between(4_500, 7_000), Event::HealNet),
         ]);
     }
 
     /// A leader stands still when its upload is there and no record names it yet, and the store is looked through meanwhile.
-    fn draw_still_flush(&mut self, dice: &mut Dice) {
-        if !self.merges || self.machines < 3 || !dice.per_mille(600) {
+    fn draw_still_flush(&mut self, rng: &mut Rng) {
+        if !self.merges || self.machines < 3 || !rng.per_mille(600) {
             return;
         }
         let slow = FaultRates {
             delay_millis: (1_000, 2_500),
             ..FaultRates::default()
         };
-        let at = dice.between(1_000, 5_000);
+        let at = rng.between(1_000, 5_000);
         self.events.push((at, Event::FaultRates(slow)));
         let mut stops = at + self.flush_millis;
         for _ in 0..3 {
-            let place = usize::try_from(dice.below(self.machines as u64)).unwrap_or(0);
-            stops += dice.between(500, 2_500);
-            let goes_on = stops + dice.between(6_000, 8_000);
+            let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
+            stops += rng.between(500, 2_500);
+            let goes_on = stops + rng.between(6_000, 8_000);
             self.events
                 .extend([(stops, Event::StandStill(place)), (goes_on, Event::GoOn(place))]);
             stops = goes_on;
@@ -180,9 +180,9 @@ impl Scenario {
     }
 
     /// Uploads take effect long before their sender learns of it, and the store is listed meanwhile.
-    fn draw_slow_store(&mut self, dice: &mut Dice) {
-        if self.merges && dice.per_mille(300) {
-            let (delay_millis, late_millis) = match dice.per_mille(500) {
+    fn draw_slow_store(&mut self, rng: &mut Rng) {
+        if self.merges && rng.per_mille(300) {
+            let (delay_millis, late_millis) = match rng.per_mille(500) {
                 true => ((500, 1_500), (0, 0)),
                 false => ((2, 15), (1_000, 3_000)),
             };
@@ -198,15 +198,15 @@ impl Scenario {
     /// All nodes are restarted one by one, as when there are to be more shards; while those are split one after the
     /// other, nodes stand still in turn. They send the batches received meanwhile to a sealed generation, which the
     /// slow store keeps.
-    fn draw_late_batches(&mut self, dice: &mut Dice) {
-        if self.machines < 3 || !self.splits || !dice.per_mille(700) {
+    fn draw_late_batches(&mut self, rng: &mut Rng) {
+        if self.machines < 3 || !self.splits || !rng.per_mille(700) {
             return;
         }
-        let mut at = dice.between(500, 3_000);
+        let mut at = rng.between(500, 3_000);
         for place in 0..self.machines {
             self.events
                 .extend([(at, Event::Stop(place)), (at + 2_000, Event::Start(place))]);
-            at += dice.between(3_000, 4_000);
+            at += rng.between(3_000, 4_000);
         }
         let slow = FaultRates {
             delay_millis: (2_000, 5_000),
@@ -214,11 +214,11 @@ impl Scenario {
         };
         self.events.push((at, Event::FaultRates(slow)));
         for _ in 0..2 * self.machines {
-            let place = usize::try_from(dice.below(self.machines as u64)).unwrap_or(0);
-            let short = dice.between(500, 2_500);
+            let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
+            let short = rng.between(500, 2_500);
             self.events
                 .extend([(at, Event::StandStill(place)), (at + short, Event::GoOn(place))]);
-            at += short + dice.between(100, 1_500);
+            at += short + rng.between(100, 1_500);
         }
         self.events.push((at, Event::FaultRates(FaultRates::default())));
         self.length_millis = self.length_millis.max(at + 1_000);
@@ -226,39 +226,39 @@ impl Scenario {
 
     /// Machines take turns being too busy to apply committed entries: something is still to be applied when a
     /// generation is over and its log goes.
-    fn draw_busy_machines(&mut self, dice: &mut Dice) {
-        if self.machines < 3 || !dice.per_mille(400) {
+    fn draw_busy_machines(&mut self, rng: &mut Rng) {
+        if self.machines < 3 || !rng.per_mille(400) {
             return;
         }
         // Where shards are split, longer than a generation takes to end once it is sealed.
         let longest = if self.splits { 12_000 } else { 2_500 };
-        let mut at = dice.between(500, 3_000);
+        let mut at = rng.between(500, 3_000);
         while at < self.length_millis {
-            let place = usize::try_from(dice.below(self.machines as u64)).unwrap_or(0);
-            let busy = dice.between(200, longest);
+            let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
+            let busy = rng.between(200, longest);
             self.events.extend([
                 (at, Event::ApplyLater(place, true)),
                 (at + busy, Event::ApplyLater(place, false)),
             ]);
-            at += busy + dice.between(200, 3_000);
+            at += busy + rng.between(200, 3_000);
         }
     }
 
-    fn draw_event(&mut self, at: u64, dice: &mut Dice) {
-        let place = usize::try_from(dice.below(self.machines as u64)).unwrap_or(0);
+    fn draw_event(&mut self, at: u64, rng: &mut Rng) {
+        let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
         let other = (place + 1) % self.machines;
-        let short = dice.between(100, 4_000);
-        let long = dice.between(2_000, 9_000);
+        let short = rng.between(100, 4_000);
+        let long = rng.between(2_000, 9_000);
         let is_loss = |event: &Event| matches!(event, Event::Wipe(_) | Event::Rot(_));
         let has_lost = self.events.iter().any(|(_, event)| is_loss(event));
         let mut add = |at, event| self.events.push((at, event));
-        match dice.below(15) {
+        match rng.below(15) {
             0 => {
                 add(at, Event::Kill(place));
                 add(at + short, Event::Start(place));
             }
             1 | 2 => {
-                add(at, Event::LosePower(place, dice.per_mille(500)));
+                add(at, Event::LosePower(place, rng.per_mille(500)));
                 add(at + long, Event::Start(place));
             }
             3 => {
@@ -268,7 +268,7 @@ impl Scenario {
             4 => {
                 add(at, Event::Blackout);
                 for place in 0..self.machines {
-                    add(at + dice.between(500, 4_000), Event::Start(place));
+                    add(at + rng.between(500, 4_000), Event::Start(place));
                 }
             }
             5 => {
@@ -292,11 +292,11 @@ impl Scenario {
                 add(at + long, Event::HealNet);
             }
             11 => {
-                add(at, Event::Lossy(dice.between(10, 200)));
+                add(at, Event::Lossy(rng.between(10, 200)));
                 add(at + long, Event::HealNet);
             }
             12 => {
-                let weather = match dice.below(4) {
+                let weather = match rng.below(4) {
                     0 => FaultRates {
                         is_away: true,
                         ..FaultRates::default()
@@ -318,7 +318,7 @@ impl Scenario {
                 add(at + long, Event::FaultRates(FaultRates::default()));
             }
             13 if self.machines >= 3 && !has_lost => {
-                let lost = match dice.per_mille(500) {
+                let lost = match rng.per_mille(500) {
                     true => Event::Wipe(place),
                     false => Event::Rot(place),
                 };
@@ -326,13 +326,13 @@ impl Scenario {
                 add(at + long, Event::Start(place));
             }
             _ => {
-                if dice.per_mille(500) {
+                if rng.per_mille(500) {
                     add(at, Event::Stop(place));
                     add(at + 4_000 + short, Event::Start(place));
                 } else {
                     let hour = 3_600_000;
                     let wrong = [-hour, hour, 240_000, -10_000];
-                    let wrong = dice.pick(&wrong).unwrap_or(hour);
+                    let wrong = rng.pick(&wrong).unwrap_or(hour);
                     add(at, Event::WrongClock(place, wrong));
                     add(at + long, Event::WrongClock(place, 0));
                 }

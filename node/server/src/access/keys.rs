@@ -6,8 +6,8 @@
 //! Invariants:
 //! - only the hosts that the settings name are contacted: redirects are not followed, and a discovery document may only
 //!   name an address of its own host;
-//! - whatever tokens say, an issuer is asked at most every [`ASK_AGAIN`];
-//! - a failed fetch leaves the former keys, for [`HOLD`]. They lie in the data directory, so a restart changes nothing;
+//! - whatever tokens say, an issuer is asked at most every [`REFETCH_MIN`];
+//! - a failed fetch leaves the former keys, for [`KEYS_VALID_FOR`]. They lie in the data directory, so a restart changes nothing;
 //!   a file there that cannot be read counts as none.
 
 use std::path::{Path, PathBuf};
@@ -31,14 +31,14 @@ use super::jwks::{BYTES_MAX, KeySet};
 use super::jwt::GRACE;
 
 /// How often an issuer's keys are fetched, and a file is looked at.
-const FETCH: Duration = Duration::from_secs(600);
-const LOOK: Duration = Duration::from_secs(10);
+const FETCH_EVERY: Duration = Duration::from_secs(600);
+const POLL: Duration = Duration::from_secs(10);
 /// The least time between two requests to an issuer.
-const ASK_AGAIN: Duration = Duration::from_secs(30);
+const REFETCH_MIN: Duration = Duration::from_secs(30);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long keys count after they were fetched.
-const HOLD: SignedDuration = SignedDuration::from_hours(24);
+const KEYS_VALID_FOR: SignedDuration = SignedDuration::from_hours(24);
 /// A file may be so much older than the keys of its issuer: its writer may be down. As long as a token may live, so
 /// none is refused for a key that the file has not got yet.
 const FILE_AGE: SignedDuration = SignedDuration::from_hours(24);
@@ -56,7 +56,7 @@ pub(super) struct IssuerKeys {
     known: ArcSwapOption<FetchedKeys>,
     /// Where the last keys are kept; `None` where they come from a file.
     kept: Option<PathBuf>,
-    turn: Mutex<Turn>,
+    refresh: Mutex<RefreshState>,
     /// Told when a fetch has ended.
     fetched: watch::Sender<()>,
     waiting: Semaphore,
@@ -83,7 +83,7 @@ pub(super) struct FetchedKeys {
 
 /// The state of key refreshes; times are monotonic.
 #[derive(Debug, Default)]
-struct Turn {
+struct RefreshState {
     begun: Option<Duration>,
     is_running: bool,
     is_wanted: bool,
@@ -112,25 +112,25 @@ impl IssuerKeys {
             settings: settings.clone(),
             known: ArcSwapOption::empty(),
             kept: kept.then(|| access.data_dir.join(FOLDER).join(format!("{id:016x}.json"))),
-            turn: Mutex::default(),
+            refresh: Mutex::default(),
             fetched: watch::Sender::new(()),
             waiting: Semaphore::new(WAITING_MAX),
             wake: Arc::clone(&access.wake),
             clock: Arc::clone(&access.clock),
         };
         match &issuer.kept {
-            None => issuer.look(now),
-            Some(file) => issuer.known.store(former(file).map(Arc::new)),
+            None => issuer.read_jwks_file(now),
+            Some(file) => issuer.known.store(load_stored(file).map(Arc::new)),
         }
         issuer
     }
 
-    /// Calls `look` with the keys, if they are still valid.
-    pub(super) fn with_keys<T>(&self, now: Timestamp, look: impl FnOnce(&FetchedKeys) -> T) -> Option<T> {
+    /// Calls `inspect` with the keys, if they are still valid.
+    pub(super) fn with_keys<T>(&self, now: Timestamp, inspect: impl FnOnce(&FetchedKeys) -> T) -> Option<T> {
         let known = self.known.load();
         let known = known.as_ref()?;
-        let is_current = self.kept.is_none() || now.duration_since(known.as_of).abs() < HOLD;
-        is_current.then(|| look(known))
+        let is_current = self.kept.is_none() || now.duration_since(known.as_of).abs() < KEYS_VALID_FOR;
+        is_current.then(|| inspect(known))
     }
 
     /// Whether a key that is not among these never will be, for a token that counts from `begins` on and was shown at `now`.
@@ -138,7 +138,7 @@ impl IssuerKeys {
         let as_of = match self.kept {
             Some(_) => known.as_of,
             // The key may be in the file that could not be read.
-            None if self.turn.lock().problem.is_some() => return false,
+            None if self.refresh.lock().problem.is_some() => return false,
             None => now.saturating_sub(FILE_AGE).unwrap_or(Timestamp::MIN),
         };
         as_of >= now || begins.is_some_and(|begins| as_of.duration_since(begins) > GRACE)
@@ -149,9 +149,9 @@ impl IssuerKeys {
         let Ok(_place) = self.waiting.try_acquire() else { return };
         let mut fetched = self.fetched.subscribe();
         {
-            let mut turn = self.turn.lock();
-            turn.is_wanted = true;
-            let is_soon = turn.is_running || turn.begun.is_none_or(|begun| self.since(begun) >= ASK_AGAIN);
+            let mut refresh = self.refresh.lock();
+            refresh.is_wanted = true;
+            let is_soon = refresh.is_running || refresh.begun.is_none_or(|begun| self.since(begun) >= REFETCH_MIN);
             if self.kept.is_none() || !is_soon {
                 return;
             }
@@ -166,16 +166,16 @@ impl IssuerKeys {
 
     /// Whether it is time to fetch, which the caller then does.
     fn begin(&self) -> bool {
-        let mut turn = self.turn.lock();
-        let pause = match (&self.kept, turn.is_wanted || turn.problem.is_some()) {
-            (None, _) => LOOK,
-            (Some(_), true) => ASK_AGAIN,
-            (Some(_), false) => FETCH,
+        let mut refresh = self.refresh.lock();
+        let pause = match (&self.kept, refresh.is_wanted || refresh.problem.is_some()) {
+            (None, _) => POLL,
+            (Some(_), true) => REFETCH_MIN,
+            (Some(_), false) => FETCH_EVERY,
         };
-        let is_due = !turn.is_running && turn.begun.is_none_or(|begun| self.since(begun) >= pause);
+        let is_due = !refresh.is_running && refresh.begun.is_none_or(|begun| self.since(begun) >= pause);
         if is_due {
-            turn.begun = Some(self.clock.monotonic());
-            (turn.is_running, turn.is_wanted) = (true, false);
+            refresh.begun = Some(self.clock.monotonic());
+            (refresh.is_running, refresh.is_wanted) = (true, false);
         }
         is_due
     }
@@ -183,9 +183,9 @@ impl IssuerKeys {
     /// Fetches once.
     async fn fetch(&self, now: Timestamp) {
         if self.kept.is_none() {
-            self.look(now);
+            self.read_jwks_file(now);
         } else {
-            let json = ask(&self.settings).await;
+            let json = download(&self.settings).await;
             let outcome = json.and_then(|json| self.take(json, now));
             if let (Ok(()), Some(file)) = (&outcome, &self.kept)
                 && let Err(error) = self.write(file).await
@@ -197,7 +197,7 @@ impl IssuerKeys {
     }
 
     /// Reads the file.
-    fn look(&self, now: Timestamp) {
+    fn read_jwks_file(&self, now: Timestamp) {
         if let Some(file) = &self.settings.jwks_file {
             self.end(read(file).and_then(|json| self.take(json, now)));
         }
@@ -218,16 +218,16 @@ impl IssuerKeys {
     }
 
     fn end(&self, outcome: Result<(), String>) {
-        let mut turn = self.turn.lock();
-        turn.is_running = false;
+        let mut refresh = self.refresh.lock();
+        refresh.is_running = false;
         let problem = outcome.err();
         if let Some(problem) = problem
             .as_ref()
-            .filter(|problem| turn.problem.as_ref() != Some(problem))
+            .filter(|problem| refresh.problem.as_ref() != Some(problem))
         {
             tracing::error!(target: "access", issuer = self.name, problem, "no keys of an issuer; the former ones stay for a day");
         }
-        turn.problem = problem;
+        refresh.problem = problem;
     }
 
     async fn write(&self, file: &Path) -> anyhow::Result<()> {
@@ -247,8 +247,8 @@ impl IssuerKeys {
 
     /// The last fetch error, as a notice for operators.
     pub(super) fn problem(&self) -> Option<String> {
-        let turn = self.turn.lock();
-        let problem = turn.problem.as_ref()?;
+        let refresh = self.refresh.lock();
+        let problem = refresh.problem.as_ref()?;
         Some(format!("no keys of issuer {}: {problem}", self.name))
     }
 
@@ -276,7 +276,7 @@ pub async fn keep(access: Arc<Access>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = access.wake.notified() => access.note_issuers(),
             Some(_) = fetches.join_next() => {}
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL) => {}
         }
     }
 }
@@ -291,7 +291,7 @@ impl Access {
 }
 
 /// The keys that a former process has kept.
-fn former(file: &Path) -> Option<FetchedKeys> {
+fn load_stored(file: &Path) -> Option<FetchedKeys> {
     let text = std::fs::read(file).ok()?;
     let kept: StoredKeys<'_> = serde_json::from_slice(&text).ok()?;
     let json = kept.jwks.get().as_bytes().to_vec();
@@ -313,7 +313,7 @@ fn read(file: &Path) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-async fn ask(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
+async fn download(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
     let http = client(settings.ca_file.as_deref())?;
     let url = |text: &str| Url::parse(text).map_err(|_| "its address is no URL".to_owned());
     match &settings.jwks_url {
@@ -359,7 +359,7 @@ fn quoted(text: &str) -> String {
 }
 
 async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
-    let mut answer = http.get(url).send().await.map_err(words)?;
+    let mut answer = http.get(url).send().await.map_err(describe)?;
     if answer.status() != reqwest::StatusCode::OK {
         let hint = if answer.status().is_redirection() {
             ": redirects are not followed"
@@ -369,7 +369,7 @@ async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
         return Err(format!("its answer was {}{hint}", answer.status().as_u16()));
     }
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(words)? {
+    while let Some(chunk) = answer.chunk().await.map_err(describe)? {
         body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
             return Err("its answer has more than 256 KiB".to_owned());
@@ -386,14 +386,14 @@ fn client(ca_file: Option<&Path>) -> Result<Client, String> {
         .connect_timeout(CONNECT_WITHIN)
         .timeout(ANSWER_WITHIN);
     if let Some(file) = ca_file {
-        let authorities = reqwest::Certificate::from_pem_bundle(&read(file)?).map_err(words)?;
+        let authorities = reqwest::Certificate::from_pem_bundle(&read(file)?).map_err(describe)?;
         builder = builder.tls_certs_only(authorities);
     }
-    builder.build().map_err(words)
+    builder.build().map_err(describe)
 }
 
 /// The error with its causes, without the address: a query string may hold a key.
-fn words(error: reqwest::Error) -> String {
+fn describe(error: reqwest::Error) -> String {
     if error.is_timeout() {
         return "no answer in time".to_owned();
     }

@@ -70,7 +70,7 @@ impl Tenancy {
         if !self.multitenancy {
             return Ok(None);
         }
-        Ok(said(headers)?.filter(|said| !said.is_empty()))
+        Ok(header_value(headers)?.filter(|said| !said.is_empty()))
     }
 
     /// The tenants a read is for, sorted and without doubles; never empty.
@@ -127,7 +127,7 @@ fn configured(limits: &LimitSettings) -> HashSet<TenantId> {
 
 /// The header's value. Given several times, also in one line with commas between, it must say the same each time: some
 /// versions of Grafana's data source repeat it.
-fn said(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+fn header_value(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     let mut said = None;
     for line in headers.get_all(TENANT_HEADER) {
         let line = line
@@ -145,7 +145,7 @@ fn said(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
 }
 
 fn header(headers: &HeaderMap) -> Result<&str, ApiError> {
-    said(headers)?.ok_or_else(|| refuse(InvalidTenant::Empty))
+    header_value(headers)?.ok_or_else(|| refuse(InvalidTenant::Empty))
 }
 
 /// One tenant by its name.

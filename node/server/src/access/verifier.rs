@@ -24,11 +24,11 @@ const REMEMBERED_MAX: usize = 4_096;
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) issuers: Vec<Arc<IssuerKeys>>,
-    good: Cache<[u8; 32], Arc<Good>>,
+    verified: Cache<[u8; 32], Arc<VerifiedJwt>>,
 }
 
 #[derive(Debug)]
-struct Good {
+struct VerifiedJwt {
     identity: Arc<Identity>,
     issuer: Arc<IssuerKeys>,
     /// With which it was checked.
@@ -39,15 +39,17 @@ impl Verifier {
     pub(super) fn new(issuers: Vec<Arc<IssuerKeys>>) -> Self {
         Self {
             issuers,
-            good: Cache::new(REMEMBERED_MAX),
+            verified: Cache::new(REMEMBERED_MAX),
         }
     }
 
     /// The cached identity for this token, if still valid.
     pub(super) fn remembered(&self, digest: &[u8; 32], now: Timestamp) -> Option<Arc<Identity>> {
-        let good = self.good.get(digest)?;
-        let has_same_keys = good.issuer.with_keys(now, |known| Arc::ptr_eq(&known.keys, &good.keys));
-        (has_same_keys == Some(true) && good.identity.holds(now)).then(|| Arc::clone(&good.identity))
+        let verified = self.verified.get(digest)?;
+        let has_same_keys = verified
+            .issuer
+            .with_keys(now, |known| Arc::ptr_eq(&known.keys, &verified.keys));
+        (has_same_keys == Some(true) && verified.identity.holds(now)).then(|| Arc::clone(&verified.identity))
     }
 
     /// Checks a token. `grants` finds those that it fits, by the issuer's name and the claims.
@@ -62,7 +64,7 @@ impl Verifier {
         let mut issuers = self.issuers.iter();
         let issuer = issuers.find(|issuer| token.issuer() == Some(&issuer.settings.issuer));
         let issuer = issuer.ok_or(Denial::Invalid("JWT: access.issuers does not name its issuer"))?;
-        let keys = genuine(&token, issuer, now).await?;
+        let keys = verify_signature(&token, issuer, now).await?;
         token.check(&issuer.settings, now).map_err(|fault| match fault {
             Fault::Audience => Denial::Invalid("JWT: it is for another audience"),
             Fault::Life => Denial::Invalid("JWT: it is made for more than a day"),
@@ -77,19 +79,23 @@ impl Verifier {
             .and_then(|subject| subject.as_str())
             .unwrap_or_default();
         let identity = Arc::new(Identity::new(subject, grants(&issuer.name, &claims), until, now)?);
-        let good = Good {
+        let verified = VerifiedJwt {
             identity: Arc::clone(&identity),
             issuer: Arc::clone(issuer),
             keys,
         };
-        self.good.insert(digest, Arc::new(good));
+        self.verified.insert(digest, Arc::new(verified));
         Ok(identity)
     }
 }
 
 /// The keys that say that the issuer has signed it. A key that is not known may be a new one, so they are fetched again, unless
 /// the token is older than those that are here.
-async fn genuine(token: &UnverifiedJwt<'_>, issuer: &IssuerKeys, now: Timestamp) -> Result<Arc<KeySet>, Denial> {
+async fn verify_signature(
+    token: &UnverifiedJwt<'_>,
+    issuer: &IssuerKeys,
+    now: Timestamp,
+) -> Result<Arc<KeySet>, Denial> {
     for is_last in [false, true] {
         let judged = issuer.with_keys(now, |known| {
             let signature = token.signature(&known.keys);

@@ -86,7 +86,7 @@ pub(crate) struct EncodedAnswer {
     pub(crate) held: HeldMemory,
 }
 
-fn spell(
+fn encode_body(
     table: &'static schema::Message,
     message: Vec<u8>,
     form: ResponseFormat,
@@ -125,12 +125,12 @@ fn within(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, 
 }
 
 fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[String]) -> EncodedAnswer {
-    let mut spelled = no_trace(missing);
-    spelled
+    let mut encoded = no_trace(missing);
+    encoded
         .headers
         .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    spelled.body = body;
-    spelled
+    encoded.body = body;
+    encoded
 }
 
 /// Nothing was found; what was not looked at is said all the same.
@@ -166,9 +166,9 @@ fn partial_header(missing: &[String]) -> HeaderValue {
 
 /// `tempopb.Trace` alone, with `batches` on top in JSON.
 pub(crate) fn trace_v1(answer: &TraceAnswer, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let mut spelled = spell(&table::TRACE_V1, answer.trace.to_vec(), form, &answer.stats.missing)?;
-    spelled.held = answer.held.clone();
-    Ok(spelled)
+    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.to_vec(), form, &answer.stats.missing)?;
+    encoded.held = answer.held.clone();
+    Ok(encoded)
 }
 
 /// `tempopb.TraceByIDResponse`. The trace is spliced in as bytes: it is never decoded.
@@ -198,9 +198,9 @@ pub(super) fn trace_v2(found: &FoundTrace, form: ResponseFormat) -> Result<Encod
         model::proto::write_varint_field(&mut message, 3, PartialStatus::Partial as u64);
         model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
     }
-    let mut spelled = spell(&table::TRACE_BY_ID_RESPONSE, message, form, &answer.stats.missing)?;
-    spelled.held = answer.held.clone();
-    Ok(spelled)
+    let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, form, &answer.stats.missing)?;
+    encoded.held = answer.held.clone();
+    Ok(encoded)
 }
 
 /// How trace ids are written.
@@ -223,9 +223,9 @@ pub(crate) fn search(
         columns::settle(&mut message.traces);
     }
     let message = within(message, bytes_max)?;
-    let mut spelled = spell(&table::SEARCH_RESPONSE, message, form, &answer.stats.missing)?;
-    spelled.headers.extend(cursor(answer));
-    Ok(spelled)
+    let mut encoded = encode_body(&table::SEARCH_RESPONSE, message, form, &answer.stats.missing)?;
+    encoded.headers.extend(cursor(answer));
+    Ok(encoded)
 }
 
 /// Where the next page begins, if there may be one.
@@ -376,7 +376,7 @@ pub(crate) fn tags_v1(
     with_intrinsics: bool,
     form: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
-    spell(
+    encode_body(
         &table::SEARCH_TAGS_RESPONSE,
         tags_v1_message(answer, with_intrinsics).encode_to_vec(),
         form,
@@ -406,7 +406,7 @@ pub(crate) fn tags_v2(
     with_intrinsics: bool,
     form: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
-    spell(
+    encode_body(
         &table::SEARCH_TAGS_V2_RESPONSE,
         tags_v2_message(answer, with_intrinsics).encode_to_vec(),
         form,
@@ -608,7 +608,7 @@ mod tests {
                 ),
             ];
             let expected = messages.map(|(table, message)| json(table, &message, ResponseFormat::Json).unwrap());
-            let written = [values_v1, values_v2].map(|spell| spell(&answer, ResponseFormat::Json).unwrap().body);
+            let written = [values_v1, values_v2].map(|encoder| encoder(&answer, ResponseFormat::Json).unwrap().body);
             let texts = [written, expected].map(|bodies| bodies.map(|body| String::from_utf8(body).unwrap()));
             assert_eq!(texts[0], texts[1]);
         }

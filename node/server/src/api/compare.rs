@@ -33,20 +33,20 @@ impl Api {
             self.settings.query.metrics_timeout,
             &caller.limits,
         );
-        let answer = match self.in_turn(&caller, time, self.querier.compare(query)).await {
+        let answer = match self.run_queued(&caller, time, self.querier.compare(query)).await {
             Err(error) if error.kind == Kind::Unavailable => {
                 comparison::answer::Answer::incomplete(vec![error.message.to_string()])
             }
             other => other?,
         };
         if !params.ok.contains(&answer.result.verdict) {
-            let mut spelled = status::text(&format!("{}: {}", answer.result.verdict.word(), answer.result.message));
-            spelled
+            let mut encoded = status::text(&format!("{}: {}", answer.result.verdict.word(), answer.result.message));
+            encoded
                 .headers
                 .insert("x-content-type-options", HeaderValue::from_static("nosniff"));
             return Ok(Answer {
                 status: StatusCode::CONFLICT,
-                spelled,
+                encoded,
             });
         }
         let body = serde_json::to_vec(&answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;

@@ -14,7 +14,7 @@ use crate::telemetry::ingest_stats::{Reason, ServiceIngest};
 impl Api {
     pub(super) fn ingest_status(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
-        let arrived = self.metrics.arrivals.of(&tenants);
+        let arrived = self.metrics.ingest_stats.of(&tenants);
         let listen = &self.settings.listen;
         let optional = self.settings.optional_ports().into_iter();
         let optional = optional.filter_map(|(port, address)| Some((port.transport()?, address)));
@@ -55,7 +55,7 @@ impl Api {
 fn refused(arrived: &ServiceIngest) -> Vec<Value> {
     let mut refused: Vec<_> = arrived.refused.iter().collect();
     refused.sort_by_key(|(_, refused)| std::cmp::Reverse(refused.last_unix_ms));
-    let spelled = refused.into_iter().map(|(reason, refused)| {
+    let encoded = refused.into_iter().map(|(reason, refused)| {
         let (unit, reason) = match reason {
             Reason::Spans(reason) => ("spans", reason),
             Reason::Requests(reason) => ("requests", reason),
@@ -68,5 +68,5 @@ fn refused(arrived: &ServiceIngest) -> Vec<Value> {
             "message": refused.message,
         })
     });
-    spelled.collect()
+    encoded.collect()
 }

@@ -76,7 +76,7 @@ impl Api {
     pub(super) fn check_mcp_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         // With MCP disabled, every origin gets the same answer.
         let query = &self.settings.query;
-        if !query.mcp_enabled || origin::is_let_in(uri, headers, &query.mcp_origins) {
+        if !query.mcp_enabled || origin::is_allowed_origin(uri, headers, &query.mcp_origins) {
             return Ok(());
         }
         Err(foreign_page())
@@ -99,7 +99,7 @@ impl Api {
             // A notification wants no answer.
             return Ok(Answer {
                 status: StatusCode::ACCEPTED,
-                spelled: EncodedAnswer::default(),
+                encoded: EncodedAnswer::default(),
             });
         };
         let params = &message["params"];
@@ -119,7 +119,7 @@ impl Api {
 
     /// A message and its answer, for the fuzzer.
     pub(crate) async fn mcp_bytes(&self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
-        Ok(self.mcp(&HeaderMap::new(), message).await?.spelled.body)
+        Ok(self.mcp(&HeaderMap::new(), message).await?.encoded.body)
     }
 
     async fn call_tool(&self, headers: &HeaderMap, params: &Value) -> Result<Value, Failure> {
@@ -151,7 +151,7 @@ fn reply(id: Value, result: Result<Value, Failure>) -> Answer {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Answer {
         status: StatusCode::OK,
-        spelled: EncodedAnswer {
+        encoded: EncodedAnswer {
             body: body.to_string().into_bytes(),
             headers,
             ..EncodedAnswer::default()

@@ -157,7 +157,7 @@ impl Api {
             pick: params.pick,
         };
         let time = self.time("query.trace_timeout", self.settings.query.trace_timeout, &caller.limits);
-        let mut answer = self.in_turn(caller, time, self.querier.trace_by_id(query)).await?;
+        let mut answer = self.run_queued(caller, time, self.querier.trace_by_id(query)).await?;
         answer.trace = service::named(answer.trace)
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
         Ok(answer)
@@ -202,7 +202,8 @@ impl Api {
             self.settings.query.search_timeout,
             &caller.limits,
         );
-        self.in_turn(caller, time, self.querier.search(query, watching)).await
+        self.run_queued(caller, time, self.querier.search(query, watching))
+            .await
     }
 
     pub(super) fn parse_metrics(
@@ -241,7 +242,7 @@ impl Api {
             &caller.limits,
         );
         let answer = self
-            .in_turn(caller, time, self.querier.metrics(query, watching))
+            .run_queued(caller, time, self.querier.metrics(query, watching))
             .await?;
         caller.audience.adapt(answer, series_max)
     }
@@ -284,7 +285,7 @@ impl Api {
             self.settings.query.search_timeout,
             &caller.limits,
         );
-        self.in_turn(caller, time, self.querier.tags(query, watching)).await
+        self.run_queued(caller, time, self.querier.tags(query, watching)).await
     }
 
     /// The first API names attributes without a scope, and a few intrinsics by names of their own.
@@ -349,7 +350,7 @@ impl Api {
             self.settings.query.search_timeout,
             &caller.limits,
         );
-        self.in_turn(caller, time, self.querier.tag_values(query, watching))
+        self.run_queued(caller, time, self.querier.tag_values(query, watching))
             .await
     }
 
@@ -364,7 +365,7 @@ impl Api {
     }
 
     /// Waits for a turn and then for the answer, both within the time.
-    pub(super) async fn in_turn<T>(
+    pub(super) async fn run_queued<T>(
         &self,
         caller: &Caller,
         TimeMax(name, time): TimeMax,

@@ -31,7 +31,7 @@ impl Api {
             &caller.limits,
         );
         let trial = self
-            .in_turn(&caller, time, self.querier.try_rules(tenant.clone(), rules))
+            .run_queued(&caller, time, self.querier.try_rules(tenant.clone(), rules))
             .await?;
         Ok(status::text(&trial.to_string()))
     }

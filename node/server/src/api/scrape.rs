@@ -28,7 +28,7 @@ impl Api {
         let weight = answer.series.iter().map(Series::held_bytes).sum();
         let held = answer.held.clone();
         let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));
-        self.spell_held(weight, held, write).await
+        self.encode_counted(weight, held, write).await
     }
 }
 

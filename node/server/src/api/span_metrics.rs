@@ -30,7 +30,7 @@ impl Api {
             let series = counters.collect_of(&of)?;
             Some(page::write(&series, &counters.exemplar_label(&of)))
         };
-        let text = self.spelling.run(write).await?;
+        let text = self.encoding_pool.run(write).await?;
         Ok(open_metrics(text.ok_or_else(nothing)?))
     }
 }

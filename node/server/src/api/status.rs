@@ -234,8 +234,8 @@ mod tests {
 
     use super::*;
 
-    fn body(spelled: EncodedAnswer) -> String {
-        String::from_utf8(spelled.body).unwrap()
+    fn body(encoded: EncodedAnswer) -> String {
+        String::from_utf8(encoded.body).unwrap()
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::status::json_page;
 use crate::api_error::{ApiError, Kind};
 
 /// A file never changes under its revision.
-const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
+const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
 /// The document names the revision, so it is asked for each time.
 const ASK_AGAIN: HeaderValue = HeaderValue::from_static("no-cache");
 const NEVER: HeaderValue = HeaderValue::from_static("no-store");
@@ -27,7 +27,7 @@ impl Api {
         self.check_ui()?;
         let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the page has no such file"))?;
         let is_lasting = revision == ui::revision() && !ui::is_from_disk();
-        Ok(encode(file, if is_lasting { FOR_EVER } else { NEVER }))
+        Ok(encode(file, if is_lasting { IMMUTABLE } else { NEVER }))
     }
 
     /// The settings that the page needs, with the limits of the caller's tenant.

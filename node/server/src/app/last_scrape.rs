@@ -26,7 +26,7 @@ use crate::span_metrics::counters::SpanCounters;
 /// The operator gives a node 300 s to stop, and requests in flight and the log need some of it.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// How often it is looked whether the pages were read.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(20);
 /// How long the last answer may take to arrive.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
@@ -73,7 +73,7 @@ impl LastScrape {
     pub(crate) async fn finish(self) {
         let are_read = async {
             while !self.tenants.is_subset(&self.counters.read_since(Duration::ZERO)) {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL).await;
             }
         };
         if tokio::time::timeout(self.wait_max, are_read).await.is_err() {

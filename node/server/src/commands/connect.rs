@@ -45,7 +45,7 @@ impl ConnectArgs {
         let Some(path) = &self.ca_file else {
             return Ok(builder.build()?);
         };
-        let mut config = believing(path)?;
+        let mut config = trusting(path)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(builder.tls_backend_preconfigured(config).build()?)
     }
@@ -54,7 +54,7 @@ impl ConnectArgs {
     pub fn encryption(&self, host: &str, protocol: &str) -> anyhow::Result<Encryption> {
         let path = self.ca_file.as_deref();
         let path = path.context("https needs --ca-file, the authority that has signed the node's certificate")?;
-        let mut config = believing(path)?;
+        let mut config = trusting(path)?;
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         Ok(Encryption {
             config: Arc::new(config),
@@ -64,7 +64,7 @@ impl ConnectArgs {
 }
 
 /// For servers whose certificate an authority in the file has signed, or is such an authority itself.
-fn believing(path: &Path) -> anyhow::Result<ClientConfig> {
+fn trusting(path: &Path) -> anyhow::Result<ClientConfig> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = ServerVerifier::new(certificates(path, &read_file(path)?)?, Arc::clone(&provider))?;
     Ok(ClientConfig::builder_with_provider(provider)

@@ -193,7 +193,7 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         return Ok(writeln!(out, "{dry}")?);
     }
     let (plan, tally) = (args.plan()?, Arc::new(Tally::default()));
-    let trouble = tokio::spawn(tell_trouble(plan.clone(), Arc::clone(&tally)));
+    let trouble = tokio::spawn(report_first_retry(plan.clone(), Arc::clone(&tally)));
     let report = match args.rollout.rollout {
         Some(scenario) => rollout::run(scenario, &args, plan, &tally).await,
         None => run_copies(&args, plan, &tally).await,
@@ -268,7 +268,7 @@ fn dry_run(templates: &Templates, spans: u64) -> String {
 }
 
 /// Says once, and at once, that requests do not arrive: a wrong address would otherwise be silent until they are given up.
-async fn tell_trouble(plan: Plan, tally: Arc<Tally>) {
+async fn report_first_retry(plan: Plan, tally: Arc<Tally>) {
     let why = tally.trouble().await;
     let (endpoint, retry_for) = (plan.endpoint, plan.retry_for);
     let clear = if std::io::stderr().is_terminal() {

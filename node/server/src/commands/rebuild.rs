@@ -69,7 +69,7 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
     };
     let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*names).await;
     let rebuilt = rebuilt.context("nothing was written; --without-root does without the copy of the catalog")?;
-    tell(&rebuilt.report, out)?;
+    print_report(&rebuilt.report, out)?;
     if args.dry_run {
         return Ok(());
     }
@@ -79,7 +79,7 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
     Ok(())
 }
 
-fn tell(report: &Report, out: &mut (dyn Write + Send)) -> std::io::Result<()> {
+fn print_report(report: &Report, out: &mut (dyn Write + Send)) -> std::io::Result<()> {
     match report.root {
         Some((revision, taken)) => writeln!(
             out,

@@ -92,7 +92,7 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
     let mut found = Found::default();
     for group in consensus::groups_in(&wal) {
         if matches!(group, GroupId::Shard(..)) {
-            bring(&wal, group, &sender, &mut found).await?;
+            send_shard_log(&wal, group, &sender, &mut found).await?;
         }
     }
     wal.close();
@@ -113,7 +113,7 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
 }
 
 /// Sends the entries of one shard's log above its recorded flush point.
-async fn bring(wal: &Wal, group: GroupId, sender: &Sender, found: &mut Found) -> anyhow::Result<()> {
+async fn send_shard_log(wal: &Wal, group: GroupId, sender: &Sender, found: &mut Found) -> anyhow::Result<()> {
     let mut after = flushed(wal, group)?;
     let mut tenants = BTreeMap::new();
     loop {

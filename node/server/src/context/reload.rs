@@ -100,22 +100,22 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
 
 /// Looks at the file until stopped.
 pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) {
-    let mut said = String::new();
+    let mut last_problems = String::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(EVERY) => {}
         }
         match reload(&path, &common) {
-            Reload::Unchanged => said.clear(),
+            Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
-                said.clear();
+                last_problems.clear();
                 tracing::info!(path = %path.display(), "settings were read again: limits, access and span_metrics are in effect");
             }
             // Once per kind of wrong, not every ten seconds.
-            Reload::Refused(problems) if problems != said => {
+            Reload::Refused(problems) if problems != last_problems => {
                 tracing::error!(path = %path.display(), %problems, "settings are wrong; what was in effect before them stays");
-                said = problems;
+                last_problems = problems;
             }
             Reload::Refused(_) => {}
         }
@@ -149,8 +149,8 @@ mod tests {
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
         let digest = "1".repeat(64);
-        let good = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
-        write(&good);
+        let verified = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
+        write(&verified);
         let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
         let policy = common.access.hash();
         let is_stale = || {
@@ -165,7 +165,7 @@ mod tests {
             assert!(matches!(reload(&path, &common), Reload::Refused(_)), "{wrong}");
             assert!(is_stale() && common.access.hash() == policy, "{wrong}");
         }
-        write(&good);
+        write(&verified);
         assert_eq!(reload(&path, &common), Reload::Unchanged);
         assert!(!is_stale());
         write("access: {mode: open}");

@@ -115,7 +115,7 @@ struct Bucket {
 }
 
 /// Buckets beyond this many are tidied; more tenants than this cannot be active at once.
-const BUCKETS_TIDY: usize = 10_000;
+const BUCKETS_MAX: usize = 10_000;
 
 impl RateLimiter {
     /// Takes `bytes` for this tenant at monotonic time `now`; `rate` is this node's share of the tenant's rate limit.
@@ -132,7 +132,7 @@ impl RateLimiter {
         }
         let (bytes, rate, burst) = (bytes as f64, rate as f64, burst as f64);
         let mut buckets = self.buckets.lock();
-        if buckets.len() >= BUCKETS_TIDY && !buckets.contains_key(tenant) {
+        if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(tenant) {
             buckets.retain(|_, bucket| bucket.filled(rate, burst, now) < burst);
         }
         let bucket = buckets

@@ -88,8 +88,8 @@ where
         if rest.capacity() - rest.len() < data.len() || rest.is_empty() {
             // A declared length saves reallocations, but is trusted only up to a few times the bytes received: the
             // client may be lying about it.
-            let believed = declared.min((4 * length).max(1 << 20));
-            rest.reserve((first.len() + data.len()).max(believed.saturating_sub(rest.len())));
+            let reserved_max = declared.min((4 * length).max(1 << 20));
+            rest.reserve((first.len() + data.len()).max(reserved_max.saturating_sub(rest.len())));
             rest.extend_from_slice(&std::mem::take(&mut first));
         }
         rest.extend_from_slice(&data);

@@ -19,7 +19,7 @@ use crate::telemetry::metrics::{CertificateLabels, Metrics};
 use crate::telemetry::notice::Notices;
 
 /// How often the files are looked at.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_secs(10);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Why there are no certificates, or another's was not taken.
@@ -98,7 +98,7 @@ pub(crate) async fn watch(
         report(setting, reload(), &metrics, &notices);
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL) => {}
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Lingering close: drains the rest of a request that was answered before it was fully read.
 //!
-//! **A small rest** is read before the answer goes out ([`is_read_to_its_end`]). The connection can then be used again, by a proxy
+//! **A small rest** is read before the answer goes out ([`drain_body`]). The connection can then be used again, by a proxy
 //! also for another client's request; and clients of HTTP/2 that take a stream's early end for a failure see the answer.
 //!
 //! **A large one** ends a connection of HTTP/1.
@@ -104,7 +104,7 @@ impl Drop for Received {
 }
 
 /// Reads the rest of a request and throws it away, if that is little and comes soon.
-pub(super) async fn is_read_to_its_end(mut body: Incoming, is_http2: bool) -> bool {
+pub(super) async fn drain_body(mut body: Incoming, is_http2: bool) -> bool {
     let mut left = if is_http2 { REST_BYTES_MAX_HTTP2 } else { REST_BYTES_MAX };
     if body.size_hint().lower() > left {
         return false;

@@ -156,7 +156,7 @@ async fn a_certificate_does_not_count_for_ever_where_its_client_stays() {
         }
         sleep(pause).await;
     }
-    let (stayed, most) = (begun.elapsed(), HEADER_TIMEOUT + CERTIFICATE_AGE + LEAVE_WITHIN);
+    let (stayed, most) = (begun.elapsed(), HEADER_TIMEOUT + CERTIFICATE_AGE + CLOSE_WITHIN);
     assert!((most..=most + pause).contains(&stayed), "{stayed:?}");
 }
 

@@ -104,7 +104,7 @@ impl ClientTls {
     ///
     /// Errors: the client's; it is gone.
     pub(super) async fn accept(&self, stream: TcpStream, time_max: Duration) -> io::Result<Accepted<Socket>> {
-        let meeting = async {
+        let handshake = async {
             let mut first = [0];
             if stream.peek(&mut first).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -127,7 +127,7 @@ impl ClientTls {
                 authorities: Some(authorities),
             })
         };
-        tokio::time::timeout(time_max, meeting).await?
+        tokio::time::timeout(time_max, handshake).await?
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) struct Admin {
     pub(super) peers: Option<PeerTransport>,
     pub(super) scheduler: Arc<FairScheduler>,
     /// Earlier counter samples, from which rates are computed.
-    pub(super) looks: Mutex<load_signals::LoadSamples>,
+    pub(super) load_samples: Mutex<load_signals::LoadSamples>,
     pub(super) remote_write: Arc<RemoteWrite>,
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn open(
         is_restarting: AtomicBool::new(false),
         peers,
         scheduler: Arc::clone(&read.scheduler),
-        looks: Mutex::default(),
+        load_samples: Mutex::default(),
         remote_write: Arc::clone(remote_write),
     });
     background.spawn(|stop| listener::serve(admin, listener, tls, stop));
@@ -119,7 +119,7 @@ enum CommandError {
     /// The command is refused; the message gives an alternative.
     Refused(String),
     /// The command must be sent to another node.
-    Elsewhere(Option<NodeId>),
+    NotLeader(Option<NodeId>),
     /// The command may or may not have taken effect.
     Unknown(String),
 }

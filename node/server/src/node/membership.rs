@@ -78,8 +78,8 @@ impl Membership {
         }
         let ring = bootstrap::open_ring(common, &groups, peers.as_ref(), founding, background).await?;
         let wal_driver = platform.wal_driver.clone();
-        let end = move |error: &WalError| platform::end(wal_driver.as_deref(), error);
-        background.spawn(|stop| ring::end_if_damaged(Arc::clone(&ring), end, stop));
+        let end = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
+        background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), end, stop));
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
         let asked = settings.shards.count;
         if count > asked || count < asked && peers.is_none() {
@@ -108,9 +108,9 @@ impl Membership {
         });
         let parts = || (Arc::clone(&self.ring), Arc::clone(&storage.shards), storage.wal.clone());
         let (ring, shards, wal) = parts();
-        background.spawn(|stop| disk_watchdog::keep(ring, shards, wal, stop));
+        background.spawn(|stop| disk_watchdog::run(ring, shards, wal, stop));
         let (ring, shards, wal) = parts();
-        background.spawn(|stop| members::hand_over(ring, shards, wal, stop));
+        background.spawn(|stop| members::balance_leaderships(ring, shards, wal, stop));
     }
 }
 

@@ -16,7 +16,7 @@ pub struct Platform {
     /// Has the log and the snapshots.
     pub vfs: Arc<dyn Vfs>,
     /// To the other nodes.
-    pub wires: Arc<dyn StreamNetwork>,
+    pub network: Arc<dyn StreamNetwork>,
     /// Drives the log's writes. `None`: threads of its own, and a log that cannot be written ends the process.
     pub wal_driver: Option<Arc<dyn WalDriver>>,
     /// See [`consensus::GroupsOptions::applying_waits`].
@@ -36,7 +36,7 @@ impl Platform {
     pub fn machine() -> Self {
         Self {
             vfs: Arc::new(RealVfs),
-            wires: Arc::new(Tcp),
+            network: Arc::new(Tcp),
             wal_driver: None,
             applying_waits: None,
         }
@@ -52,7 +52,7 @@ impl std::fmt::Debug for Platform {
 }
 
 /// Aborts the process, or reports the failure to the simulation's driver.
-pub(super) fn end(wal_driver: Option<&dyn WalDriver>, error: &WalError) {
+pub(super) fn abort(wal_driver: Option<&dyn WalDriver>, error: &WalError) {
     match wal_driver {
         Some(wal_driver) => wal_driver.failed(error),
         None => std::process::abort(),

@@ -55,8 +55,8 @@ impl ReadPath {
             notices: Arc::clone(&common.notices),
         });
         if transport.is_some() {
-            background.spawn(|stop| Arc::clone(&tails).tidy(stop));
-            background.spawn(|stop| Arc::clone(&tails).resolve(stop));
+            background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
+            background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }
         let reader = Arc::new(Reader::new(
             common.clone(),

@@ -20,7 +20,7 @@ use super::Background;
 use super::read::ReadPath;
 use super::read::reader::Reader;
 use super::storage::Storage;
-use super::storage::housekeeping::{Rewrites, say};
+use super::storage::housekeeping::{Rewrites, set_notice};
 use super::storage::shards::Shards;
 
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
@@ -149,7 +149,7 @@ impl RuleTasks {
                 self.eraser.stand_down();
                 self.thinner.stand_down();
             }
-            say(&common.notices, THINNING_NOTICE, notice);
+            set_notice(&common.notices, THINNING_NOTICE, notice);
         }
     }
 

@@ -75,8 +75,8 @@ impl Storage {
         }));
         shards.reconcile().await;
         shards.wait_for_own(RECOVERY_MAX).await?;
-        background.spawn(|stop| Arc::clone(&shards).keep(stop));
-        background.spawn(|stop| Arc::clone(&shards).mend(stop));
+        background.spawn(|stop| Arc::clone(&shards).run(stop));
+        background.spawn(|stop| Arc::clone(&shards).run_repair(stop));
         Ok(Self {
             wal,
             damaged_log,
@@ -133,7 +133,7 @@ impl Storage {
             metrics,
             rewrites,
             safeguards: Arc::clone(&self.safeguards),
-            is_ours: Arc::new(move || leads.is_leader()),
+            is_leader: Arc::new(move || leads.is_leader()),
             caches: Caches {
                 columns: Arc::clone(&stored.columns),
                 on_disk: stored.on_disk.clone(),

@@ -101,18 +101,18 @@ mod tests {
             secret: secret.clone(),
             token: Some(token.clone()),
         };
-        let hasty = KeyFiles::open(files.clone(), Duration::ZERO).unwrap();
+        let short_retries = KeyFiles::open(files.clone(), Duration::ZERO).unwrap();
         let patient = KeyFiles::open(files, Duration::from_secs(3600)).unwrap();
         let shown = |keys: &KeyFiles| {
             let keys = keys.current();
             format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
         };
-        assert_eq!(shown(&hasty), r#"i1 s1 Some("t1")"#);
+        assert_eq!(shown(&short_retries), r#"i1 s1 Some("t1")"#);
         write(["i2", "s2", "t2"]);
-        assert_eq!(shown(&hasty), r#"i2 s2 Some("t2")"#);
+        assert_eq!(shown(&short_retries), r#"i2 s2 Some("t2")"#);
         assert_eq!(shown(&patient), r#"i1 s1 Some("t1")"#);
         std::fs::remove_file(&token).unwrap();
-        assert_eq!(shown(&hasty), r#"i2 s2 Some("t2")"#);
-        assert!(!format!("{hasty:?}").contains("s2"), "{hasty:?}");
+        assert_eq!(shown(&short_retries), r#"i2 s2 Some("t2")"#);
+        assert!(!format!("{short_retries:?}").contains("s2"), "{short_retries:?}");
     }
 }

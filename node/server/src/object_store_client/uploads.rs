@@ -145,13 +145,13 @@ impl Uploads for Folder {
         let root = self.0.clone();
         let below = below.clone();
         Box::pin(async move {
-            let look = move || {
+            let find = move || {
                 let mut found = Vec::new();
                 let start = below.parts().fold(root.clone(), |path, part| path.join(part.as_ref()));
-                look_in(&root, &start, &mut found).map(|()| found)
+                find_unfinished(&root, &start, &mut found).map(|()| found)
             };
-            let looked = tokio::task::spawn_blocking(look).await.map_err(failed)?;
-            looked.map_err(failed)
+            let found = tokio::task::spawn_blocking(find).await.map_err(failed)?;
+            found.map_err(failed)
         })
     }
 
@@ -166,7 +166,7 @@ impl Uploads for Folder {
     }
 }
 
-fn look_in(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>) -> std::io::Result<()> {
+fn find_unfinished(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>) -> std::io::Result<()> {
     let entries = match std::fs::read_dir(folder) {
         // Nothing was stored yet, or a folder was removed that became empty.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -176,7 +176,7 @@ fn look_in(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>) -> std
         let entry = entry?;
         let path = entry.path();
         if entry.file_type()?.is_dir() {
-            look_in(root, &path, found)?;
+            find_unfinished(root, &path, found)?;
             continue;
         }
         let Some(unfinished) = path.strip_prefix(root).ok().and_then(Path::to_str) else {

@@ -32,10 +32,10 @@ pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: Can
     if settings.storage.r#type == StorageType::Filesystem {
         return;
     }
-    let mut hasty = NodeSettings::clone(&settings);
-    hasty.storage.retries_max = hasty.storage.retries_max.min(1);
-    hasty.storage.retry_budget = hasty.storage.retry_budget.min(Period::secs(5));
-    let store = match open(&hasty) {
+    let mut short_retries = NodeSettings::clone(&settings);
+    short_retries.storage.retries_max = short_retries.storage.retries_max.min(1);
+    short_retries.storage.retry_budget = short_retries.storage.retry_budget.min(Period::secs(5));
+    let store = match open(&short_retries) {
         Ok(store) => store,
         Err(error) => {
             tracing::warn!("the object store is not watched: {error:#}");
@@ -43,17 +43,17 @@ pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: Can
         }
     };
     let key = prefix(&settings).join("owner.json");
-    let looks = async {
+    let probing = async {
         let mut silent = 0;
         loop {
-            look(&*store, &key, &notices, &mut silent).await;
+            probe_once(&*store, &key, &notices, &mut silent).await;
             tokio::time::sleep(EVERY).await;
         }
     };
-    stop.run_until_cancelled(looks).await;
+    stop.run_until_cancelled(probing).await;
 }
 
-async fn look(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, silent: &mut u32) {
+async fn probe_once(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, silent: &mut u32) {
     let read = async { store.get(key).await?.bytes().await };
     let answer = tokio::time::timeout(WITHIN, read).await.unwrap_or_else(|_| {
         Err(StoreError::Generic {
@@ -66,7 +66,7 @@ async fn look(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, sile
         Err(error) if !matches!(error, StoreError::NotFound { .. }) || advice::is_refusal(&error) => {
             *silent += 1;
             if *silent >= SILENT_MAX || advice::is_refusal(&error) {
-                say(notices, READS, Step::Read, key, &error);
+                set_notice(notices, READS, Step::Read, key, &error);
             }
         }
         _ => {
@@ -76,10 +76,10 @@ async fn look(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, sile
     }
 }
 
-fn say(notices: &Notices, part: u64, step: Step, key: &ObjectPath, error: &StoreError) {
-    let what_to_do = advice::at(step, error);
-    let is_said = notices.of(SUBJECT, part).is_some_and(|said| said.contains(what_to_do));
-    if !is_said {
+fn set_notice(notices: &Notices, part: u64, step: Step, key: &ObjectPath, error: &StoreError) {
+    let remedy = advice::at(step, error);
+    let is_reported = notices.of(SUBJECT, part).is_some_and(|notice| notice.contains(remedy));
+    if !is_reported {
         let notice = advice::explain(step, key, error).to_string();
         tracing::error!("{notice}");
         notices.set_of(SUBJECT, part, Some(notice));
@@ -91,15 +91,15 @@ pub(crate) fn refused(notices: &Notices, part: u64, error: Option<&anyhow::Error
     let part = part.saturating_add(1);
     let by_store = error.and_then(|error| error.chain().find_map(|cause| cause.downcast_ref::<StoreError>()));
     match by_store {
-        Some(error) => say(notices, part, Step::Write, &ObjectPath::from("blocks"), error),
+        Some(error) => set_notice(notices, part, Step::Write, &ObjectPath::from("blocks"), error),
         None => notices.set_of(SUBJECT, part, None),
     }
 }
 
 /// The store's current problem: the operator's name for it, and the message.
-pub(crate) fn trouble(notices: &Notices) -> Option<(&'static str, String)> {
-    let said = notices.first_of(SUBJECT)?;
-    Some((advice::problem(&said), said))
+pub(crate) fn current_problem(notices: &Notices) -> Option<(&'static str, String)> {
+    let notice = notices.first_of(SUBJECT)?;
+    Some((advice::problem(&notice), notice))
 }
 
 #[cfg(test)]
@@ -121,10 +121,13 @@ mod tests {
     async fn a_store_without_the_object_is_well() {
         let (notices, key) = (Notices::default(), ObjectPath::from("a/owner.json"));
         let mut silent = 1;
-        say(&notices, READS, Step::Read, &key, &refusal("down"));
-        assert_eq!(trouble(&notices).map(|(problem, _)| problem), Some("Unreachable"));
-        look(&InMemory::new(), &key, &notices, &mut silent).await;
-        assert_eq!((silent, trouble(&notices)), (0, None));
+        set_notice(&notices, READS, Step::Read, &key, &refusal("down"));
+        assert_eq!(
+            current_problem(&notices).map(|(problem, _)| problem),
+            Some("Unreachable")
+        );
+        probe_once(&InMemory::new(), &key, &notices, &mut silent).await;
+        assert_eq!((silent, current_problem(&notices)), (0, None));
     }
 
     #[test]
@@ -133,7 +136,7 @@ mod tests {
         let error =
             anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: no")).context("flush");
         refused(&notices, 3, Some(&error));
-        let (problem, words) = trouble(&notices).unwrap();
+        let (problem, words) = current_problem(&notices).unwrap();
         assert_eq!(problem, "AccessDenied");
         assert!(
             words.starts_with("object store: cannot write") && words.contains("grant"),
@@ -142,9 +145,9 @@ mod tests {
         // Another time in the same answer is no news.
         let later = anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: again"));
         refused(&notices, 3, Some(&later));
-        assert_eq!(trouble(&notices).unwrap().1, words);
+        assert_eq!(current_problem(&notices).unwrap().1, words);
         // A disk that is full is nothing of the store's.
         refused(&notices, 3, Some(&anyhow::anyhow!("no room")));
-        assert_eq!(trouble(&notices), None);
+        assert_eq!(current_problem(&notices), None);
     }
 }

@@ -48,7 +48,7 @@ const STREAMS_MAX: u32 = 4_096;
 /// silent finds as many as its peers made meanwhile, and must not lose the connection for it: a thousand groups, whose
 /// heartbeats come twice a second and are given up as often, in ten seconds, three times over. Their memory is bounded
 /// by the window and by [`HEADERS_BYTES_MAX`].
-const GIVEN_UP_MAX: usize = 65_536;
+const PENDING_RESETS_MAX: usize = 65_536;
 /// Header limit per call. Peers send only a path and gRPC's required headers.
 const HEADERS_BYTES_MAX: u32 = 4 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -80,13 +80,13 @@ impl std::fmt::Debug for PeerListener {
 
 /// Why a connection was refused.
 #[derive(Debug, thiserror::Error)]
-enum Turned {
+enum HandshakeError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
     Hello(#[from] HelloError),
     #[error("did not say who it is in time")]
-    Late,
+    TimedOut,
 }
 
 impl PeerListener {
@@ -129,16 +129,16 @@ impl PeerListener {
 
     async fn connection(self, socket: Box<dyn Duplex>, from: Option<SocketAddr>, stop: CancellationToken) {
         let limit = self.transport.inner.connect_timeout;
-        let meeting = tokio::time::timeout(limit, self.meet(socket)).await;
-        let (stream, caller) = match meeting.unwrap_or(Err(Turned::Late)) {
-            Ok(met) => met,
-            Err(Turned::Hello(HelloError::Io(_))) => return,
-            Err(turned) => {
-                tracing::warn!(?from, reason = %turned, "turned a connection away");
+        let handshake = tokio::time::timeout(limit, self.handshake(socket)).await;
+        let (stream, caller) = match handshake.unwrap_or(Err(HandshakeError::TimedOut)) {
+            Ok(accepted) => accepted,
+            Err(HandshakeError::Hello(HelloError::Io(_))) => return,
+            Err(error) => {
+                tracing::warn!(?from, reason = %error, "turned a connection away");
                 return;
             }
         };
-        self.transport.book().hear(caller.from, &caller.address);
+        self.transport.address_book().hear(caller.from, &caller.address);
         let caller = Arc::new(caller);
         let service = service_fn(move |request| {
             let (this, caller) = (self.clone(), Arc::clone(&caller));
@@ -147,7 +147,7 @@ impl PeerListener {
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
-            .max_pending_accept_reset_streams(GIVEN_UP_MAX)
+            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
             .max_header_list_size(HEADERS_BYTES_MAX)
             // No limit: h2 counts these resets over the connection's whole life, and frames that arrive after a call
             // has ended are not a peer's fault.
@@ -167,12 +167,12 @@ impl PeerListener {
         let _ = tokio::time::timeout(Duration::from_secs(1), served).await;
     }
 
-    async fn meet(&self, socket: Box<dyn Duplex>) -> Result<(Box<dyn Duplex>, Hello), Turned> {
+    async fn handshake(&self, socket: Box<dyn Duplex>) -> Result<(Box<dyn Duplex>, Hello), HandshakeError> {
         let mut stream: Box<dyn Duplex> = match &self.transport.inner.security {
             Security::Plaintext => socket,
             Security::Tls(tls) => tls.accept(socket).await?,
         };
-        let caller = hello::answer(&mut stream, self.transport.answerer()).await?;
+        let caller = hello::answer(&mut stream, self.transport.responder()).await?;
         Ok((stream, caller))
     }
 

@@ -82,27 +82,27 @@ mod tests {
 
     #[test]
     fn the_later_word_counts() {
-        let (book, node) = (AddressBook::default(), NodeId(1));
+        let (address_book, node) = (AddressBook::default(), NodeId(1));
         let [a, b, c]: [Arc<str>; 3] = ["a:1".into(), "b:1".into(), "c:1".into()];
-        book.record(node, &a);
-        book.hear(node, &b);
-        assert_eq!(book.address_of(node), Some(b.clone()));
+        address_book.record(node, &a);
+        address_book.hear(node, &b);
+        assert_eq!(address_book.address_of(node), Some(b.clone()));
         // The ring repeats its old address.
-        book.record(node, &a);
-        assert_eq!(book.address_of(node), Some(b));
-        book.record(node, &c);
-        assert_eq!(book.address_of(node), Some(c));
-        book.retain(|_| false);
-        assert_eq!(book.address_of(node), None);
+        address_book.record(node, &a);
+        assert_eq!(address_book.address_of(node), Some(b));
+        address_book.record(node, &c);
+        assert_eq!(address_book.address_of(node), Some(c));
+        address_book.retain(|_| false);
+        assert_eq!(address_book.address_of(node), None);
     }
 
     #[test]
     fn strangers_do_not_fill_the_book() {
-        let (book, address) = (AddressBook::default(), Arc::from("a:1"));
+        let (address_book, address) = (AddressBook::default(), Arc::from("a:1"));
         for node in 1..=ENTRIES_MAX as u64 + 1 {
-            book.hear(NodeId(node), &address);
+            address_book.hear(NodeId(node), &address);
         }
-        assert!(book.address_of(NodeId(ENTRIES_MAX as u64)).is_some());
-        assert!(book.address_of(NodeId(ENTRIES_MAX as u64 + 1)).is_none());
+        assert!(address_book.address_of(NodeId(ENTRIES_MAX as u64)).is_some());
+        assert!(address_book.address_of(NodeId(ENTRIES_MAX as u64 + 1)).is_none());
     }
 }

@@ -270,16 +270,16 @@ mod tests {
         feature_level: 3,
     };
 
-    async fn meet(hello: &Hello, us: HelloResponder) -> (Result<HelloResponder, String>, Result<Hello, String>) {
-        let (mut caller, mut answerer) = tokio::io::duplex(4096);
-        let (called, answered) = tokio::join!(call(&mut caller, hello), answer(&mut answerer, us));
+    async fn handshake(hello: &Hello, us: HelloResponder) -> (Result<HelloResponder, String>, Result<Hello, String>) {
+        let (mut caller, mut responder) = tokio::io::duplex(4096);
+        let (called, answered) = tokio::join!(call(&mut caller, hello), answer(&mut responder, us));
         (called.map_err(|e| e.to_string()), answered.map_err(|e| e.to_string()))
     }
 
     #[tokio::test]
     async fn nodes_of_one_cluster_meet_and_both_sides_know_whom() {
         for caller in [hello(7, 2, 3), hello(7, 0, 4), hello(0, 0, 3)] {
-            let (called, answered) = meet(&caller, US).await;
+            let (called, answered) = handshake(&caller, US).await;
             assert_eq!((called, answered), (Ok(US), Ok(caller)));
         }
     }
@@ -296,7 +296,7 @@ mod tests {
         ];
         for (caller, us, refusal) in cases {
             let expected = format!("refused: {refusal}");
-            let (called, answered) = meet(&caller, us).await;
+            let (called, answered) = handshake(&caller, us).await;
             assert_eq!((called, answered), (Err(expected.clone()), Err(expected)));
         }
     }
@@ -307,15 +307,15 @@ mod tests {
             address: "x".repeat(ADDRESS_BYTES_MAX).into(),
             ..hello(7, 2, 3)
         };
-        assert!(meet(&longest, US).await.1.is_ok());
+        assert!(handshake(&longest, US).await.1.is_ok());
         let mut too_long = longest.encode();
         let at = HEAD_BYTES - 2;
         too_long[at..at + 2].copy_from_slice(&(ADDRESS_BYTES_MAX as u16 + 1).to_le_bytes());
         let http = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n0123456789012345678901234567890123".to_vec();
         for noise in [too_long, http] {
-            let (mut caller, mut answerer) = tokio::io::duplex(4096);
+            let (mut caller, mut responder) = tokio::io::duplex(4096);
             caller.write_all(&noise).await.unwrap();
-            let answered = answer(&mut answerer, US).await;
+            let answered = answer(&mut responder, US).await;
             assert!(matches!(
                 answered,
                 Err(HelloError::Refused(HelloRefusal::NotUnderstood))

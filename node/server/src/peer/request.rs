@@ -49,7 +49,7 @@ pub enum PeerRequest {
     /// To any member: which copies of shards are not complete, as far as it knows.
     Behind,
     /// To any member: look at these row groups ([`search::remote_scan::RemoteScanRequest`]).
-    Look(Bytes),
+    RemoteScan(Bytes),
     /// To the leader of a generation: make this sub-batch durable, whole. Of nodes that do not know [`Self::StoreLimited`].
     Store { group: GroupKey, frame: Bytes },
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
@@ -74,7 +74,7 @@ pub enum PeerResponse {
         upto: LogIndex,
     },
     /// The result of a remote scan ([`search::remote_scan::RemoteScanResponse`]).
-    ScanStats(Bytes),
+    ScanResult(Bytes),
     /// How many copies of shards are not complete, by node.
     Behind(Vec<(NodeId, u32)>),
     /// The callee is not the leader; `leader` and `address` are hints.
@@ -156,7 +156,7 @@ impl PeerRequest {
                 put_group(&mut out, *group);
                 out.put_u64_le(after.0);
             }
-            Self::Look(remote_scan) => {
+            Self::RemoteScan(remote_scan) => {
                 out.reserve(remote_scan.len());
                 out.put_u8(9);
                 out.put_slice(remote_scan);
@@ -199,7 +199,7 @@ impl PeerRequest {
                 group: reader.group()?,
                 after: LogIndex(reader.bytes.u64()?),
             },
-            9 => Self::Look(reader.rest()),
+            9 => Self::RemoteScan(reader.rest()),
             5 => Self::Trace(reader.trace_query()?),
             6 => Self::Tail {
                 group: reader.group()?,
@@ -262,7 +262,7 @@ impl PeerResponse {
                     out.put_u32_le(*count);
                 }
             }
-            Self::ScanStats(response) => {
+            Self::ScanResult(response) => {
                 out.reserve(response.len());
                 out.put_u8(9);
                 out.put_slice(response);
@@ -341,7 +341,7 @@ impl PeerResponse {
                     upto,
                 }
             }
-            9 => Self::ScanStats(reader.rest()),
+            9 => Self::ScanResult(reader.rest()),
             8 => {
                 let count = reader.bytes.u32()?;
                 let behind = (0..count).map(|_| Some((NodeId(reader.bytes.u64()?), reader.bytes.u32()?)));
@@ -490,7 +490,7 @@ mod tests {
             PeerRequest::Propose(Bytes::from_static(b"command")),
             PeerRequest::RingIndex,
             PeerRequest::Behind,
-            PeerRequest::Look(Bytes::from_static(b"remote_scan")),
+            PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::Copy {
                 group: GroupKey {
                     shard: ShardId(1),

@@ -39,7 +39,7 @@ pub struct Tcp;
 
 impl StreamNetwork for Tcp {
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>> {
-        async move { Ok(prompt(TcpStream::connect(&*address).await?)) }.boxed()
+        async move { Ok(with_nodelay(TcpStream::connect(&*address).await?)) }.boxed()
     }
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>> {
@@ -55,13 +55,13 @@ impl StreamListener for TcpListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<IncomingStream>> {
         async move {
             let (socket, from) = TcpListener::accept(self).await?;
-            Ok((prompt(socket), Some(from)))
+            Ok((with_nodelay(socket), Some(from)))
         }
         .boxed()
     }
 }
 
-fn prompt(socket: TcpStream) -> Box<dyn Duplex> {
+fn with_nodelay(socket: TcpStream) -> Box<dyn Duplex> {
     // Votes and acks are small and latency-sensitive.
     let _ = socket.set_nodelay(true);
     Box::new(socket)

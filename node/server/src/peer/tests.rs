@@ -169,7 +169,7 @@ impl TestNode {
     }
 
     fn knows(&self, other: &Self) {
-        self.transport.book().record(other.id(), &other.address());
+        self.transport.address_book().record(other.id(), &other.address());
     }
 
     async fn stop(self) {
@@ -273,7 +273,7 @@ async fn questions_are_answered_and_the_asker_is_known() {
     assert_eq!(answer, [&1_u64.to_le_bytes()[..], b"how are you"].concat());
     // The caller's address is known without the ring.
     assert_eq!(
-        nodes[1].transport.book().address_of(NodeId(1)),
+        nodes[1].transport.address_book().address_of(NodeId(1)),
         Some(nodes[0].address())
     );
 }
@@ -309,7 +309,7 @@ async fn a_node_of_another_cluster_is_turned_away() {
 async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place() {
     let nodes = trio(|_| Security::Plaintext).await;
     // Node 9 lived where node 2 lives now.
-    nodes[0].transport.book().record(NodeId(9), &nodes[1].address());
+    nodes[0].transport.address_book().record(NodeId(9), &nodes[1].address());
     let asked = nodes[0].transport.ask(NodeId(9), Bytes::new(), SOON).await;
     let error = crate::telemetry::error_chain(&asked.unwrap_err());
     let refusal = HelloRefusal::OtherNode { node: NodeId(2) };
@@ -458,7 +458,7 @@ async fn a_node_that_stood_still_keeps_its_connections_though_callers_gave_up() 
         });
     });
     let (address, stop) = is_started.await.unwrap();
-    ours.transport.book().record(NodeId(2), &address);
+    ours.transport.address_book().record(NodeId(2), &address);
     let ask = |request, within| ours.transport.ask(NodeId(2), Bytes::from_static(request), within);
     let patient = async { ask(SLEEP.as_bytes(), SOON).await };
     let impatient = async {

@@ -13,13 +13,13 @@ use settings::ByteSize;
 use tokio_util::sync::CancellationToken;
 
 /// Polling interval; in this time two cores decode some tens of megabytes.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(50);
 /// Per cent of the memory from which on queries get less than their budget …
-const PRESSED: u64 = 75;
+const PRESSURE_PERCENT: u64 = 75;
 /// … and at which they get next to nothing.
-const FULL: u64 = 90;
+const FULL_PERCENT: u64 = 90;
 /// Queries may always hold this much, so that a small one is answered.
-const QUERIES_LEAST: u64 = 1 << 20;
+const QUERY_BYTES_MIN: u64 = 1 << 20;
 
 /// Bytes that this process may have: the least limit of its cgroup and of those above it, or all memory of the machine.
 pub fn available() -> ByteSize {
@@ -118,10 +118,10 @@ fn taken() -> Option<u64> {
 
 /// The memory allowed to all queries while the process takes `taken` of the `available` bytes.
 fn allowed(budget: u64, taken: u64, available: u64) -> u64 {
-    let (pressed, full) = (available / 100 * PRESSED, available / 100 * FULL);
+    let (pressed, full) = (available / 100 * PRESSURE_PERCENT, available / 100 * FULL_PERCENT);
     let left = full.saturating_sub(taken.max(pressed));
     let part = u128::from(budget) * u128::from(left) / u128::from((full - pressed).max(1));
-    u64::try_from(part).unwrap_or(budget).max(QUERIES_LEAST.min(budget))
+    u64::try_from(part).unwrap_or(budget).max(QUERY_BYTES_MIN.min(budget))
 }
 
 /// Gives queries less than their `budget` while the process is near the end of its memory. Runs until stopped.
@@ -146,7 +146,7 @@ pub(crate) async fn keep_queries_within(
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL) => {}
         }
     }
 }

@@ -59,11 +59,11 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     answer
 }
 
-/// Leaves in `whose` the tenant that the request is judged to be of.
+/// Leaves in `authorized_tenant` the tenant that the request is judged to be of.
 async fn export(
     receiver: &Receiver,
     request: Request<Received>,
-    whose: &mut Option<TenantId>,
+    authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {
     let headers = request.headers();
     let path = request.uri().path();
@@ -91,7 +91,7 @@ async fn export(
         ));
     }
     let tenant = receiver.tenant("otlp-grpc", headers, &request.body().client()).await?;
-    *whose = Some(tenant.clone());
+    *authorized_tenant = Some(tenant.clone());
     let declared = framing::declared(headers)?;
     let mut permit = receiver.in_flight.permit();
     let mut body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;

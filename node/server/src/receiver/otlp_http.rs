@@ -67,12 +67,12 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     answer
 }
 
-/// Leaves in `whose` the tenant that the request is judged to be of.
+/// Leaves in `authorized_tenant` the tenant that the request is judged to be of.
 async fn export(
     receiver: &Receiver,
     request: Request<Received>,
     form: &Result<BodyFormat, ApiError>,
-    whose: &mut Option<TenantId>,
+    authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {
     let path = request.uri().path();
     let elsewhere = if grpc::is_call(request.headers()) {
@@ -94,7 +94,7 @@ async fn export(
     let tenant = receiver
         .tenant("otlp-http", request.headers(), &request.body().client())
         .await?;
-    *whose = Some(tenant.clone());
+    *authorized_tenant = Some(tenant.clone());
     let encoding = encoding(request.headers())?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;

@@ -157,7 +157,7 @@ impl SpanCounters {
         let mut all: Vec<_> = self.all().into_iter().map(|(tenant, _)| tenant).collect();
         all.sort();
         let series = |tenant: TenantId| {
-            let series = self.look_at(&tenant, |counted| counted.counters.collect(self.now()))?;
+            let series = self.with_tenant(&tenant, |counted| counted.counters.collect(self.now()))?;
             Some((tenant, series))
         };
         all.into_iter().filter_map(series).collect()
@@ -169,7 +169,7 @@ impl SpanCounters {
             return None;
         }
         self.count_all();
-        let series = self.look_at(tenant, |counted| {
+        let series = self.with_tenant(tenant, |counted| {
             let now = self.now();
             counted.read = Some(now.monotonic);
             counted.counters.collect(now)
@@ -222,7 +222,7 @@ impl SpanCounters {
     }
 
     /// Calls `look` with a tenant's counters, updated to the newest settings; `None` if it has none.
-    fn look_at<T>(&self, tenant: &TenantId, look: impl FnOnce(&mut Counted) -> T) -> Option<T> {
+    fn with_tenant<T>(&self, tenant: &TenantId, look: impl FnOnce(&mut Counted) -> T) -> Option<T> {
         let counted = Arc::clone(self.tenants.read().get(tenant)?);
         let mut counted = counted.lock();
         if !self.refresh(&mut counted, tenant) {

@@ -224,7 +224,7 @@ impl RemoteWrite {
                 to.add(at_ms, settings.interval.duration(), &tenants);
             };
             let _ = self.common.cpu.run(work).await;
-            self.tell(&key, &target);
+            self.report(&key, &target);
         }
     }
 
@@ -263,7 +263,7 @@ impl RemoteWrite {
     }
 
     /// Reports a receiver's problem at `/status` and in the log.
-    fn tell(&self, key: &TargetKey, target: &Target) {
+    fn report(&self, key: &TargetKey, target: &Target) {
         let notice = target.queue.lock().notice(target.now());
         let notice = notice.map(|notice| format!("{}: {notice}", shown(key)));
         let part = part(key);

@@ -148,48 +148,48 @@ mod tests {
 
     #[test]
     fn each_tenant_sees_its_own() {
-        let arrivals = IngestStats::default();
+        let ingest_stats = IngestStats::default();
         let (acme, beta) = (tenant("acme"), tenant("beta"));
-        arrivals.take("otlp_grpc", &acme, 100, &outcome(3, vec![], ""), 1);
-        arrivals.take(
+        ingest_stats.take("otlp_grpc", &acme, 100, &outcome(3, vec![], ""), 1);
+        ingest_stats.take(
             "otlp_http",
             &acme,
             50,
             &outcome(2, vec![("too_old", 4)], "older than 1 h"),
             5,
         );
-        arrivals.take(
+        ingest_stats.take(
             "otlp_http",
             &beta,
             10,
             &outcome(0, vec![("too_old", 1)], "older than 2 h"),
             7,
         );
-        arrivals.refuse(&beta, &ApiError::new(Kind::TooLarge, "too much"), 9);
+        ingest_stats.refuse(&beta, &ApiError::new(Kind::TooLarge, "too much"), 9);
 
-        let of_acme = arrivals.of(std::slice::from_ref(&acme));
+        let of_acme = ingest_stats.of(std::slice::from_ref(&acme));
         assert_eq!((of_acme.requests, of_acme.bytes, of_acme.last_unix_ms), (2, 150, 5));
         assert_eq!(of_acme.spans, BTreeMap::from([("otlp_grpc", 3), ("otlp_http", 2)]));
         assert_eq!(of_acme.refused.keys().collect::<Vec<_>>(), [&Reason::Spans("too_old")]);
 
-        let both = arrivals.of(&[acme, beta]);
+        let both = ingest_stats.of(&[acme, beta]);
         let old = &both.refused[&Reason::Spans("too_old")];
         assert_eq!((old.count, old.last_unix_ms, &*old.message), (5, 7, "older than 2 h"));
         assert_eq!(both.refused[&Reason::Requests("too_large")].message, "too much");
         // Nothing of beta was accepted.
         assert_eq!(both.last_unix_ms, 5);
-        assert_eq!(arrivals.of(&[tenant("other")]), ServiceIngest::default());
+        assert_eq!(ingest_stats.of(&[tenant("other")]), ServiceIngest::default());
     }
 
     #[test]
     fn who_was_silent_for_longest_is_forgotten() {
-        let arrivals = IngestStats::default();
+        let ingest_stats = IngestStats::default();
         for number in 0..=TENANTS_MAX {
             let name = tenant(&format!("t{number}"));
-            arrivals.take("otlp_http", &name, 1, &outcome(1, vec![], ""), 1 + number as u64);
+            ingest_stats.take("otlp_http", &name, 1, &outcome(1, vec![], ""), 1 + number as u64);
         }
-        assert_eq!(arrivals.tenants.lock().len(), TENANTS_MAX);
-        assert_eq!(arrivals.of(&[tenant("t0")]).requests, 0);
-        assert_eq!(arrivals.of(&[tenant("t1")]).requests, 1);
+        assert_eq!(ingest_stats.tenants.lock().len(), TENANTS_MAX);
+        assert_eq!(ingest_stats.of(&[tenant("t0")]).requests, 0);
+        assert_eq!(ingest_stats.of(&[tenant("t1")]).requests, 1);
     }
 }

@@ -50,11 +50,11 @@ fn directives(level: &str) -> String {
     if level.contains(['=', ',']) {
         level.to_owned()
     } else {
-        format!("warn,openraft=error,{}", own_rooms(level))
+        format!("warn,openraft=error,{}", own_crates(level))
     }
 }
 
-fn own_rooms(level: &str) -> String {
+fn own_crates(level: &str) -> String {
     [
         "vivace",
         "access",

@@ -99,7 +99,7 @@ pub struct Metrics {
     /// from which the admin API derives rates.
     pub acknowledged: Acknowledged,
     /// Ingest statistics by tenant, with times and messages, for the status page.
-    pub arrivals: IngestStats,
+    pub ingest_stats: IngestStats,
     /// Requests that were refused because the node is full, not because a tenant is over its limit.
     pub shed_requests: AtomicU64,
     /// Requests that were not acknowledged.
@@ -135,7 +135,7 @@ impl Metrics {
             discarded_spans: Family::default(),
             cut: Family::default(),
             acknowledged: Acknowledged::default(),
-            arrivals: IngestStats::default(),
+            ingest_stats: IngestStats::default(),
             shed_requests: AtomicU64::new(0),
             refused_requests: Family::default(),
             access_requests: Family::default(),

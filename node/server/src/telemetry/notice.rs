@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct Notices {
     /// By subject and part of it.
-    said: Mutex<BTreeMap<(&'static str, u64), String>>,
+    by_subject: Mutex<BTreeMap<(&'static str, u64), String>>,
 }
 
 impl Notices {
@@ -22,29 +22,29 @@ impl Notices {
 
     /// Sets or clears the notice for one part of a subject, such as a shard.
     pub fn set_of(&self, subject: &'static str, part: u64, notice: Option<String>) {
-        let mut said = self.said.lock();
+        let mut by_subject = self.by_subject.lock();
         match notice {
-            Some(notice) => said.insert((subject, part), notice),
-            None => said.remove(&(subject, part)),
+            Some(notice) => by_subject.insert((subject, part), notice),
+            None => by_subject.remove(&(subject, part)),
         };
     }
 
     /// The notice for one part of a subject.
     pub fn of(&self, subject: &'static str, part: u64) -> Option<String> {
-        self.said.lock().get(&(subject, part)).cloned()
+        self.by_subject.lock().get(&(subject, part)).cloned()
     }
 
     /// The notice of the subject's first part that has one.
     pub fn first_of(&self, subject: &'static str) -> Option<String> {
-        let said = self.said.lock();
-        let mut parts = said.range((subject, 0)..=(subject, u64::MAX));
+        let by_subject = self.by_subject.lock();
+        let mut parts = by_subject.range((subject, 0)..=(subject, u64::MAX));
         parts.next().map(|(_, notice)| notice.clone())
     }
 
     /// A line each; empty when all is well. Identical notices of several parts appear once.
     pub fn lines(&self) -> String {
-        let said = self.said.lock();
-        let mut lines: Vec<_> = said
+        let by_subject = self.by_subject.lock();
+        let mut lines: Vec<_> = by_subject
             .iter()
             .map(|(&(subject, _), notice)| format!("{subject}: {notice}\n"))
             .collect();

@@ -58,7 +58,7 @@ impl Run {
 
     /// Everybody dies when an upload has arrived and the catalog has not heard of its block yet.
     fn leave_an_orphan(&mut self) -> anyhow::Result<()> {
-        self.bucket.set_weather(FaultRates {
+        self.bucket.set_fault_rates(FaultRates {
             delay_millis: (300, 600),
             ..FaultRates::default()
         });
@@ -69,7 +69,7 @@ impl Run {
         })?;
         self.restart_all()?;
         self.clients.rate_per_mille = 0;
-        self.bucket.set_weather(FaultRates::default());
+        self.bucket.set_fault_rates(FaultRates::default());
         self.until("every batch of the evening is taken", RECOVER_MILLIS, |run| {
             run.clients.all_stored() && run.clients.is_quiet() && run.is_settled()
         })

@@ -153,9 +153,9 @@ fn the_key_decides_and_not_the_token() {
     ] {
         assert_eq!(issuer.judge(&signer.sign(&header, &claims)), expected, "{header}");
     }
-    let good = issuer.sign(&json!({"alg": "ES256", "kid": "one"}), &claims);
-    let (message, signature) = good.rsplit_once('.').unwrap();
-    let printed = format!("{:?}", UnverifiedJwt::parse(&good).unwrap());
+    let verified = issuer.sign(&json!({"alg": "ES256", "kid": "one"}), &claims);
+    let (message, signature) = verified.rsplit_once('.').unwrap();
+    let printed = format!("{:?}", UnverifiedJwt::parse(&verified).unwrap());
     assert!(!printed.contains(message) && !printed.contains(signature), "{printed}");
     assert_eq!(issuer.judge(&format!("{message}.")), "Wrong");
     assert_eq!(issuer.judge(&format!("{message}.{signature}=")), "Wrong");

@@ -25,7 +25,7 @@ fn a_file_that_cannot_be_read_settles_nothing() {
     assert_eq!(is_settled(), Some(true));
     for (text, expected) in [(&b"nonsense"[..], false), (&keys[..], true)] {
         std::fs::write(&file, text).unwrap();
-        issuer.look(now);
+        issuer.read_jwks_file(now);
         assert_eq!(is_settled(), Some(expected));
     }
 }

@@ -11,7 +11,7 @@ use wire::tempopb::{
     Exemplar, InstantSeries, PartialStatus, QueryInstantResponse, QueryRangeResponse, Sample, TimeSeries, table,
 };
 
-use super::{EncodedAnswer, ResponseFormat, any_value, columns, search_metrics, spell, too_large, within};
+use super::{EncodedAnswer, ResponseFormat, any_value, columns, encode_body, search_metrics, too_large, within};
 use crate::api_error::ApiError;
 use crate::backend::querier::MetricsAnswer;
 
@@ -31,7 +31,7 @@ pub(crate) fn range(
         return Err(too_large(bytes_max));
     }
     let message = within(range_message(answer, series_max), bytes_max)?;
-    spell(&table::QUERY_RANGE_RESPONSE, message, form, &answer.stats.missing)
+    encode_body(&table::QUERY_RANGE_RESPONSE, message, form, &answer.stats.missing)
 }
 
 /// `tempopb.QueryInstantResponse`, always JSON.
@@ -47,7 +47,7 @@ pub(crate) fn instant(
         form
     };
     let message = within(instant_message(answer, series_max), bytes_max)?;
-    spell(&table::QUERY_INSTANT_RESPONSE, message, form, &answer.stats.missing)
+    encode_body(&table::QUERY_INSTANT_RESPONSE, message, form, &answer.stats.missing)
 }
 
 pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRangeResponse {

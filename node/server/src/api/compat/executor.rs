@@ -72,7 +72,7 @@ pub(super) async fn encode(
     api: &Api,
     work: impl FnOnce() -> compat::Result<Vec<u8>> + Send + 'static,
 ) -> Result<Vec<u8>, ApiError> {
-    api.spelling.run(work).await?.map_err(|error| match error {
+    api.encoding_pool.run(work).await?.map_err(|error| match error {
         compat::Error::TooLarge { .. } => answer::too_large(api.settings.query.response_bytes_max),
         error => error.into(),
     })
@@ -294,7 +294,7 @@ impl Executor<'_> {
                 continue;
             }
             let trace = answer.trace;
-            match api.spelling.run(move || each(&trace, room)).await? {
+            match api.encoding_pool.run(move || each(&trace, room)).await? {
                 Ok(encoded) if encoded.len() < room => {
                     room -= encoded.len() + 1;
                     // Once as it is, and once in the joined answer.

@@ -14,7 +14,7 @@ use ::http::{HeaderMap, Uri};
 /// Whether a request that a browser has added a password to by itself comes from this node's own page, or from one that is
 /// named. A name that was pointed here after its page was loaded has no password: browsers keep them by name.
 pub(in crate::api) fn is_own_or_named(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
-    is_let_in(uri, headers, allowed) || {
+    is_allowed_origin(uri, headers, allowed) || {
         let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
         let host = host(uri, headers);
         origin
@@ -25,7 +25,7 @@ pub(in crate::api) fn is_own_or_named(uri: &Uri, headers: &HeaderMap, allowed: &
 }
 
 /// Whether a request may come from where its browser says it does.
-pub(super) fn is_let_in(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
+pub(super) fn is_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = match (origins.next(), origins.next()) {
         (None, _) => return true,
@@ -94,11 +94,11 @@ mod tests {
         }
         headers.insert(HOST, host.parse().unwrap());
         let allowed: Vec<_> = allowed.iter().map(|&origin| origin.to_owned()).collect();
-        let of_http1 = is_let_in(&Uri::from_static("/api/mcp"), &headers, &allowed);
+        let of_http1 = is_allowed_origin(&Uri::from_static("/api/mcp"), &headers, &allowed);
         headers.remove(HOST);
         let uri = format!("http://{host}/api/mcp").parse().unwrap();
         assert_eq!(
-            is_let_in(&uri, &headers, &allowed),
+            is_allowed_origin(&uri, &headers, &allowed),
             of_http1,
             "HTTP/2: {origins:?} {host}"
         );

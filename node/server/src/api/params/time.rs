@@ -25,7 +25,7 @@ pub(crate) fn unix_nanos(number: u64) -> Option<u64> {
 }
 
 /// Seconds of the years 2000 to 2200.
-const OUR_DAYS: std::ops::Range<u64> = 946_684_800..7_258_118_400;
+const PLAUSIBLE_SECONDS: std::ops::Range<u64> = 946_684_800..7_258_118_400;
 
 /// A time of a gRPC message as [`instant`] reads it; empty for 0, which says nothing. The message has nanoseconds, so another
 /// unit is only taken for meant where it gives a time of our days.
@@ -33,7 +33,7 @@ pub(crate) fn text_of_nanos(unix_nanos: u64) -> String {
     let units = [1, 1_000, 1_000_000, NANOS];
     match unix_nanos {
         0 => String::new(),
-        number if units.iter().any(|unit| OUR_DAYS.contains(&(number / unit))) => number.to_string(),
+        number if units.iter().any(|unit| PLAUSIBLE_SECONDS.contains(&(number / unit))) => number.to_string(),
         early => format!("{}.{:09}", early / NANOS, early % NANOS),
     }
 }

@@ -88,7 +88,7 @@ pub(super) struct RangeSeries {
     intervals: Intervals,
     series_max: u32,
     /// Samples from here on were said.
-    said_from: u64,
+    sent_from: u64,
 }
 
 impl RangeSeries {
@@ -96,7 +96,7 @@ impl RangeSeries {
         Self {
             intervals,
             series_max,
-            said_from: u64::MAX,
+            sent_from: u64::MAX,
         }
     }
 }
@@ -120,17 +120,17 @@ impl Difference<MetricsAnswer> for RangeSeries {
     fn next(&mut self, mut so_far: MetricsAnswer) -> Vec<Self::Message> {
         let (step, unfinished_to) = (self.intervals.step_nanos(), so_far.unfinished_to.unwrap_or(0));
         let is_certain = |at: u64| at.saturating_sub(step) >= unfinished_to;
-        let said_from = self.said_from;
+        let sent_from = self.sent_from;
         for series in &mut so_far.series {
-            series.samples.retain(|(at, _)| is_certain(*at) && *at < said_from);
+            series.samples.retain(|(at, _)| is_certain(*at) && *at < sent_from);
             let said = |at: u64| self.intervals.index(at).map(|i| self.intervals.timestamp_unix_nanos(i));
             series
                 .exemplars
-                .retain(|exemplar| said(exemplar.unix_nanos).is_some_and(|at| is_certain(at) && at < said_from));
+                .retain(|exemplar| said(exemplar.unix_nanos).is_some_and(|at| is_certain(at) && at < sent_from));
         }
         so_far.series.retain(|series| !series.samples.is_empty());
         let said = so_far.series.iter().filter_map(|series| series.samples.first());
-        self.said_from = said.map(|(at, _)| *at).min().unwrap_or(said_from).min(said_from);
+        self.sent_from = said.map(|(at, _)| *at).min().unwrap_or(sent_from).min(sent_from);
         range_pieces(&so_far, self.series_max)
     }
 
@@ -176,28 +176,28 @@ impl Difference<MetricsAnswer> for Instant {
 /// Names of attributes, spelled as `S` does.
 pub(super) struct Names<S> {
     said: HashSet<(Scope, String)>,
-    spell: S,
+    encoder: S,
     with_intrinsics: bool,
 }
 
 /// An answer as a message; with the intrinsics or without.
-type SpellNames<M> = fn(&TagsAnswer, bool) -> M;
+type EncodeNames<M> = fn(&TagsAnswer, bool) -> M;
 
-impl Names<SpellNames<tempopb::SearchTagsResponse>> {
+impl Names<EncodeNames<tempopb::SearchTagsResponse>> {
     pub(super) fn first(with_intrinsics: bool) -> Self {
         Self {
             said: HashSet::new(),
-            spell: answer::tags_v1_message,
+            encoder: answer::tags_v1_message,
             with_intrinsics,
         }
     }
 }
 
-impl Names<SpellNames<tempopb::SearchTagsV2Response>> {
+impl Names<EncodeNames<tempopb::SearchTagsV2Response>> {
     pub(super) fn second(with_intrinsics: bool) -> Self {
         Self {
             said: HashSet::new(),
-            spell: answer::tags_v2_message,
+            encoder: answer::tags_v2_message,
             with_intrinsics,
         }
     }
@@ -212,17 +212,17 @@ impl<S> Names<S> {
     }
 }
 
-impl<M> Difference<TagsAnswer> for Names<SpellNames<M>> {
+impl<M> Difference<TagsAnswer> for Names<EncodeNames<M>> {
     type Message = M;
 
     fn next(&mut self, so_far: TagsAnswer) -> Vec<M> {
         let news = self.news(so_far);
-        vec![(self.spell)(&news, false)]
+        vec![(self.encoder)(&news, false)]
     }
 
     fn last(&mut self, answer: TagsAnswer) -> Vec<M> {
         let news = self.news(answer);
-        vec![(self.spell)(&news, self.with_intrinsics)]
+        vec![(self.encoder)(&news, self.with_intrinsics)]
     }
 
     fn trailers(&self, answer: &TagsAnswer) -> HeaderMap {
@@ -233,30 +233,30 @@ impl<M> Difference<TagsAnswer> for Names<SpellNames<M>> {
 /// Values of a field.
 pub(super) struct Values<S> {
     said: HashSet<(&'static str, Vec<u8>)>,
-    spell: S,
+    encoder: S,
 }
 
-type SpellValues<M> = fn(&ValuesAnswer) -> M;
+type EncodeValues<M> = fn(&ValuesAnswer) -> M;
 
-impl Values<SpellValues<tempopb::SearchTagValuesResponse>> {
+impl Values<EncodeValues<tempopb::SearchTagValuesResponse>> {
     pub(super) fn first() -> Self {
         Self {
             said: HashSet::new(),
-            spell: answer::values_v1_message,
+            encoder: answer::values_v1_message,
         }
     }
 }
 
-impl Values<SpellValues<tempopb::SearchTagValuesV2Response>> {
+impl Values<EncodeValues<tempopb::SearchTagValuesV2Response>> {
     pub(super) fn second() -> Self {
         Self {
             said: HashSet::new(),
-            spell: answer::values_v2_message,
+            encoder: answer::values_v2_message,
         }
     }
 }
 
-impl<M> Difference<ValuesAnswer> for Values<SpellValues<M>> {
+impl<M> Difference<ValuesAnswer> for Values<EncodeValues<M>> {
     type Message = M;
 
     fn next(&mut self, mut so_far: ValuesAnswer) -> Vec<M> {
@@ -264,7 +264,7 @@ impl<M> Difference<ValuesAnswer> for Values<SpellValues<M>> {
         so_far
             .values
             .retain(|kind, text| self.said.insert((kind, text.to_vec())));
-        vec![(self.spell)(&so_far)]
+        vec![(self.encoder)(&so_far)]
     }
 
     fn last(&mut self, answer: ValuesAnswer) -> Vec<M> {

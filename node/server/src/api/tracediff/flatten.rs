@@ -146,7 +146,7 @@ fn warnings(spans: &[(&str, &Span)], side: &str, twice: usize) -> Vec<Warning> {
             format!("the {side} trace has {invalid} spans that end before they start or lack a time"),
         );
     }
-    if spans.iter().any(|(_, span)| names_a_request(&span.name)) {
+    if spans.iter().any(|(_, span)| contains_id(&span.name)) {
         warn(
             "high_cardinality_span_name",
             "some span names hold ids, so that spans which do the same do not match".to_owned(),
@@ -156,7 +156,7 @@ fn warnings(spans: &[(&str, &Span)], side: &str, twice: usize) -> Vec<Warning> {
 }
 
 /// A word of the name is a long number or looks like a hash or UUID.
-fn names_a_request(name: &str) -> bool {
+fn contains_id(name: &str) -> bool {
     let mut words = name.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     words.any(|word| {
         let digits = word.bytes().filter(u8::is_ascii_digit).count();

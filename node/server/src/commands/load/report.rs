@@ -28,7 +28,7 @@ pub struct Tally {
     latencies: Box<[AtomicU64]>,
     last_failure: parking_lot::Mutex<Option<String>>,
     /// Why the first request was sent again that nobody had asked to.
-    first_trouble: watch::Sender<Option<String>>,
+    first_retry_reason: watch::Sender<Option<String>>,
 }
 
 /// The final word; durations in milliseconds in JSON.
@@ -73,7 +73,7 @@ impl Default for Tally {
             latency_max_micros: AtomicU64::default(),
             latencies: (0..BUCKETS).map(|_| AtomicU64::default()).collect(),
             last_failure: parking_lot::Mutex::default(),
-            first_trouble: watch::Sender::default(),
+            first_retry_reason: watch::Sender::default(),
         }
     }
 }
@@ -99,7 +99,7 @@ impl Tally {
         self.retries.fetch_add(1, Ordering::Relaxed);
         self.throttled.fetch_add(u64::from(is_throttled), Ordering::Relaxed);
         if !is_throttled {
-            self.first_trouble.send_if_modified(|trouble| {
+            self.first_retry_reason.send_if_modified(|trouble| {
                 let is_first = trouble.is_none();
                 trouble.get_or_insert_with(|| why.to_owned());
                 is_first
@@ -109,7 +109,7 @@ impl Tally {
 
     /// Waits until a request had to be sent again for another reason than the receiver's wish, and says the reason.
     pub async fn trouble(&self) -> String {
-        let mut trouble = self.first_trouble.subscribe();
+        let mut trouble = self.first_retry_reason.subscribe();
         let seen = trouble.wait_for(Option::is_some).await;
         seen.ok().and_then(|why| why.clone()).unwrap_or_default()
     }

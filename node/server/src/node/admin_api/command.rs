@@ -17,13 +17,13 @@ use super::{Admin, CommandError};
 use crate::node::membership::clocks::are_close;
 use crate::node::membership::members::{RESTART_NANOS, restart_lease};
 use crate::node::membership::ring::RingError;
-use crate::node::read::live_tails::WAY_OUT;
+use crate::node::read::live_tails::SALVAGE_ADVICE;
 
 const TRANSFER_WITHIN: Duration = Duration::from_secs(5);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
 
 /// Explains why a single node cannot force a quorum, and how to recover the cluster.
-const RECOVER: &str = "a node that goes on alone forgets what only the others have: bring back a majority of the ring's voters. If \
+const RECOVER_ADVICE: &str = "a node that goes on alone forgets what only the others have: bring back a majority of the ring's voters. If \
     their disks are gone for good: stop all nodes, make a new data directory with `vivace catalog rebuild`, start a node on it \
     and others with empty ones, then run `vivace salvage` on each old data directory that is left: it brings over what was \
     not in the object store yet";
@@ -74,13 +74,13 @@ pub enum DrainMode {
 
 impl Admin {
     /// Carries a command out, or says why not.
-    pub(super) async fn tell(&self, command: AdminCommand) -> Result<(), CommandError> {
+    pub(super) async fn execute(&self, command: AdminCommand) -> Result<(), CommandError> {
         match command {
             AdminCommand::Remove { member, lost } => self.remove(NodeId(member), lost).await,
             AdminCommand::TransferLeadership { to } => self.transfer(NodeId(to)).await,
             AdminCommand::Drain { member, mode } => self.drain(NodeId(member), mode).await,
             AdminCommand::Undrain { member } => self.undrain(NodeId(member)).await,
-            AdminCommand::Recover { .. } => Err(CommandError::refused(RECOVER)),
+            AdminCommand::Recover { .. } => Err(CommandError::refused(RECOVER_ADVICE)),
             AdminCommand::Finalize { format } => self.change(Body::RaiseFeatureLevel(format)).await,
             AdminCommand::SetLimits { limits } => self.set_limits(*limits),
             AdminCommand::Abandon {
@@ -152,12 +152,12 @@ impl Admin {
             return self.change(Body::RemoveNode(node)).await;
         }
         if !self.ring.group().is_leader() {
-            return Err(CommandError::Elsewhere(self.ring.group().leader()));
+            return Err(CommandError::NotLeader(self.ring.group().leader()));
         }
         if node == self.me() {
             return Err(CommandError::refused("it is this node, which is not lost"));
         }
-        if self.hears_of(node) {
+        if self.is_reachable_member(node) {
             return Err(CommandError::refused(format!(
                 "it still answers, or did less than {} s ago, and may have spans that nobody else has: drain it with mode \"remove\" instead; if it is gone for good, ask again",
                 SILENT_MAX.as_secs()
@@ -194,7 +194,7 @@ impl Admin {
         if !status.voters.contains(&to) {
             return Err(CommandError::refused("it does not vote in the ring, so it cannot lead"));
         }
-        group.transfer_leader(to, TRANSFER_WITHIN).await.map_err(no)
+        group.transfer_leader(to, TRANSFER_WITHIN).await.map_err(command_error)
     }
 
     async fn drain(&self, node: NodeId, mode: DrainMode) -> Result<(), CommandError> {
@@ -302,7 +302,7 @@ impl Admin {
         if let Some(left) = sealed.members.iter().find(|node| is_left(node)) {
             if !is_salvaged {
                 return Err(CommandError::refused(format!(
-                    "node {left} has a copy: start it and wait until its spans are in blocks; {WAY_OUT}"
+                    "node {left} has a copy: start it and wait until its spans are in blocks; {SALVAGE_ADVICE}"
                 )));
             }
             if self.tails.has_leader(key).await {
@@ -316,7 +316,7 @@ impl Admin {
 
     async fn reset_clock(&self) -> Result<(), CommandError> {
         if !self.ring.group().is_leader() {
-            return Err(CommandError::Elsewhere(self.ring.group().leader()));
+            return Err(CommandError::NotLeader(self.ring.group().leader()));
         }
         let Some(unix_nanos) = self.ring.agreed_unix_nanos() else {
             let why =
@@ -333,7 +333,10 @@ impl Admin {
     async fn snapshot(&self) -> Result<(), CommandError> {
         let group = self.ring.group();
         let applied = group.status().applied;
-        group.snapshot_and_purge(applied, SNAPSHOT_WITHIN).await.map_err(no)?;
+        group
+            .snapshot_and_purge(applied, SNAPSHOT_WITHIN)
+            .await
+            .map_err(command_error)?;
         for replica in self.shards.all() {
             // Only entries covered by blocks may be purged from a shard's log.
             let flushed = replica.shard.flushed();
@@ -341,15 +344,15 @@ impl Admin {
                 .group
                 .snapshot_and_purge(flushed, SNAPSHOT_WITHIN)
                 .await
-                .map_err(no)?;
+                .map_err(command_error)?;
         }
         Ok(())
     }
 }
 
-fn no(error: ConsensusError) -> CommandError {
+fn command_error(error: ConsensusError) -> CommandError {
     match error {
-        ConsensusError::NotLeader { leader, .. } => CommandError::Elsewhere(leader),
+        ConsensusError::NotLeader { leader, .. } => CommandError::NotLeader(leader),
         error if error.kind() == Kind::Rejected => CommandError::refused(error.to_string()),
         error => CommandError::Unknown(error.to_string()),
     }

@@ -121,48 +121,48 @@ impl Collector for Gauges {
         for (name, help, value) in gauges {
             gauge(&mut encoder, name, help, value)?;
         }
-        let house = &self.housekeeping;
+        let housekeeping = &self.housekeeping;
         let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
         let states = [
             (
                 "compaction_outstanding_blocks",
                 "Blocks that merges should take now",
-                load(&house.outstanding_blocks),
+                load(&housekeeping.outstanding_blocks),
             ),
             (
                 "retention_blocks_left",
                 "Blocks past their time left to the next run",
-                load(&house.expired_blocks_left),
+                load(&housekeeping.expired_blocks_left),
             ),
             (
                 "retention_held",
                 "1 while a brake keeps anything from being deleted by age",
-                load(&house.is_held),
+                load(&housekeeping.is_held),
             ),
             (
                 "clock_fault",
                 "1 while this node's wall clock has jumped or is not the cluster's time",
-                load(&house.has_clock_fault),
+                load(&housekeeping.has_clock_fault),
             ),
             (
                 "catalog_copied_timestamp_seconds",
                 "When the copy of the catalog in the object store was last known to be whole; 0 on nodes that keep none",
-                load(&house.catalog_copied_unix),
+                load(&housekeeping.catalog_copied_unix),
             ),
             (
                 "foreign_objects",
                 "Objects below our prefix that are not ours",
-                load(&house.foreign_objects),
+                load(&housekeeping.foreign_objects),
             ),
             (
                 "unknown_objects",
                 "Objects of ours that the catalog has never heard of; while there are any, nothing is deleted from the store",
-                load(&house.unknown_objects),
+                load(&housekeeping.unknown_objects),
             ),
             (
                 "lost_objects",
                 "Objects that the catalog names and that are not in the store",
-                load(&house.lost_objects),
+                load(&housekeeping.lost_objects),
             ),
         ];
         for (name, help, value) in states {
@@ -172,77 +172,77 @@ impl Collector for Gauges {
             (
                 "compaction_merges",
                 "Merges whose result the catalog took",
-                load(&house.merges_done),
+                load(&housekeeping.merges_done),
             ),
             (
                 "compaction_merges_lost",
                 "Merges that came too late",
-                load(&house.merges_lost),
+                load(&housekeeping.merges_lost),
             ),
             (
                 "compaction_blocks_rewritten",
                 "Blocks that were written again for thinning or erasure",
-                load(&house.blocks_rewritten),
+                load(&housekeeping.blocks_rewritten),
             ),
             (
                 "compaction_merges_failed",
                 "Merges that failed and are tried again",
-                load(&house.merges_failed),
+                load(&housekeeping.merges_failed),
             ),
             (
                 "compaction_blocks_in",
                 "Blocks that merges replaced",
-                load(&house.merged_blocks_in),
+                load(&housekeeping.merged_blocks_in),
             ),
             (
                 "compaction_blocks_out",
                 "Blocks that merges made",
-                load(&house.merged_blocks_out),
+                load(&housekeeping.merged_blocks_out),
             ),
             (
                 "compaction_bytes_in",
                 "Bytes that merges read",
-                load(&house.merged_bytes_in),
+                load(&housekeeping.merged_bytes_in),
             ),
             (
                 "compaction_bytes_out",
                 "Bytes that merges wrote",
-                load(&house.merged_bytes_out),
+                load(&housekeeping.merged_bytes_out),
             ),
             (
                 "retention_blocks",
                 "Blocks that left the catalog because of their age",
-                load(&house.blocks_expired),
+                load(&housekeeping.blocks_expired),
             ),
             (
                 "retention_runs_held",
                 "Runs that a brake kept from deleting",
-                load(&house.runs_held),
+                load(&housekeeping.runs_held),
             ),
             (
                 "objects_deleted",
                 "Objects without blocks deleted from the store",
-                load(&house.objects_deleted),
+                load(&housekeeping.objects_deleted),
             ),
             (
                 "orphans_deleted",
                 "Objects nobody named deleted from the store",
-                load(&house.orphans_deleted),
+                load(&housekeeping.orphans_deleted),
             ),
             (
                 "catalog_folds",
                 "Times the catalog was written into the object store",
-                load(&house.catalogs_folded),
+                load(&housekeeping.catalogs_folded),
             ),
             (
                 "housekeeping_runs_failed",
                 "Runs of retention, collection, indexing or folding that stopped at an error",
-                load(&house.runs_failed),
+                load(&housekeeping.runs_failed),
             ),
             (
                 "trace_indexes_written",
                 "Merged trace-id indexes made",
-                load(&house.trace_indexes_written),
+                load(&housekeeping.trace_indexes_written),
             ),
             (
                 "blocks_unlistable",

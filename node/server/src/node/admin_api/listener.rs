@@ -26,7 +26,7 @@ const CONNECTIONS_MAX: usize = 64;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Longest text in an error response or log line about a command; both may echo client input.
-const SAID_CHARS_MAX: usize = 400;
+const ECHO_CHARS_MAX: usize = 400;
 
 /// Serves until stopped. Requests under way then are dropped: every command may be repeated.
 pub(super) async fn serve(
@@ -88,53 +88,53 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
 async fn answer(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
-        ("/admin/v1/status", &Method::GET) => say(StatusCode::OK, &admin.status().await),
-        ("/admin/v1/join", &Method::GET) => match admin.joining() {
-            Ok(settings) => words(StatusCode::OK, settings),
-            Err(why) => words(StatusCode::CONFLICT, why),
+        ("/admin/v1/status", &Method::GET) => json_response(StatusCode::OK, &admin.status().await),
+        ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
+            Ok(settings) => text_response(StatusCode::OK, settings),
+            Err(why) => text_response(StatusCode::CONFLICT, why),
         },
         ("/admin/v1/command", &Method::POST) => {
             let body = match crate::net::small_body::read_posted(body).await {
                 Ok(body) => body,
-                Err(refusal) => return words(refusal.kind.http_status(), refusal.message.into_owned()),
+                Err(refusal) => return text_response(refusal.kind.http_status(), refusal.message.into_owned()),
             };
             match serde_json::from_slice::<AdminCommand>(&body) {
                 Ok(command) => outcome(admin, command).await,
-                Err(error) => words(StatusCode::BAD_REQUEST, clipped(&error.to_string())),
+                Err(error) => text_response(StatusCode::BAD_REQUEST, clipped(&error.to_string())),
             }
         }
         ("/admin/v1/status" | "/admin/v1/command", _) => {
-            words(StatusCode::METHOD_NOT_ALLOWED, "status is GET, command is POST")
+            text_response(StatusCode::METHOD_NOT_ALLOWED, "status is GET, command is POST")
         }
-        _ => words(StatusCode::NOT_FOUND, "no such path"),
+        _ => text_response(StatusCode::NOT_FOUND, "no such path"),
     }
 }
 
 async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> {
-    let said = clipped(&format!("{command:?}"));
-    let outcome = admin.tell(command).await;
+    let description = clipped(&format!("{command:?}"));
+    let outcome = admin.execute(command).await;
     match &outcome {
-        Ok(()) => tracing::info!(command = said, "an admin command was carried out"),
-        Err(no) => tracing::warn!(command = said, ?no, "an admin command was not carried out"),
+        Ok(()) => tracing::info!(command = description, "an admin command was carried out"),
+        Err(error) => tracing::warn!(command = description, ?error, "an admin command was not carried out"),
     }
     match outcome {
-        Ok(()) => say(StatusCode::OK, &json!({})),
-        Err(CommandError::Refused(message)) => words(StatusCode::CONFLICT, message),
-        Err(CommandError::Unknown(message)) => words(StatusCode::SERVICE_UNAVAILABLE, message),
-        Err(CommandError::Elsewhere(leader)) => {
+        Ok(()) => json_response(StatusCode::OK, &json!({})),
+        Err(CommandError::Refused(message)) => text_response(StatusCode::CONFLICT, message),
+        Err(CommandError::Unknown(message)) => text_response(StatusCode::SERVICE_UNAVAILABLE, message),
+        Err(CommandError::NotLeader(leader)) => {
             let leader = leader.map(|leader| format!(", which is node {}", leader.0));
             let message = format!("only the leader of the ring can do this{}", leader.unwrap_or_default());
-            words(StatusCode::MISDIRECTED_REQUEST, message)
+            text_response(StatusCode::MISDIRECTED_REQUEST, message)
         }
     }
 }
 
 fn clipped(text: &str) -> String {
-    text.chars().take(SAID_CHARS_MAX).collect()
+    text.chars().take(ECHO_CHARS_MAX).collect()
 }
 
 /// A plain-text response.
-fn words(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
+fn text_response(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(text.into()));
     *response.status_mut() = code;
     let plain = http::HeaderValue::from_static("text/plain; charset=utf-8");
@@ -142,7 +142,7 @@ fn words(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
     response
 }
 
-fn say(code: StatusCode, value: &Value) -> Response<Full<Bytes>> {
+fn json_response(code: StatusCode, value: &Value) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(value.to_string())));
     *response.status_mut() = code;
     let json = http::HeaderValue::from_static("application/json");

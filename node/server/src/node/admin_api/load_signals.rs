@@ -1,6 +1,6 @@
 //! The node's load signals for autoscaling.
 //!
-//! Counters become rates over the time since an earlier look, at least [`SPAN_MIN`] ago, so that two readers do not take
+//! Counters become rates over the time since an earlier look, at least [`INTERVAL_MIN`] ago, so that two readers do not take
 //! each other's time away. Invariant: [`rates`] is pure, and a counter that did not move is a rate of zero.
 
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::Admin;
 
 /// Rates over less are noise.
-const SPAN_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const MILLIS_PER_CPU: u64 = 1_000;
 
 /// Counter values at one moment of the monotonic clock.
@@ -59,8 +59,8 @@ fn rates(from: &Sample, to: &Sample) -> Rates {
 
 impl LoadSamples {
     /// The baseline sample for rates at `now`.
-    fn turn(&mut self, now: Sample) -> Sample {
-        if now.at.saturating_sub(self.next.at) >= SPAN_MIN {
+    fn advance(&mut self, now: Sample) -> Sample {
+        if now.at.saturating_sub(self.next.at) >= INTERVAL_MIN {
             (self.from, self.next) = (self.next, now);
         }
         self.from
@@ -78,7 +78,7 @@ impl Admin {
             shed_requests: counted.shed_requests.load(Ordering::Relaxed),
             cpu: crate::process::cpu_time().unwrap_or_default(),
         };
-        let from = self.looks.lock().turn(now);
+        let from = self.load_samples.lock().advance(now);
         let rates = rates(&from, &now);
         let usage = self.wal.usage();
         let quota = self.common.settings.wal.quota_bytes.bytes().max(1);
@@ -125,11 +125,11 @@ mod tests {
 
     #[test]
     fn readers_in_a_hurry_do_not_shorten_the_time_that_is_looked_at() {
-        let mut looks = LoadSamples::default();
-        let from = |looks: &mut LoadSamples, seconds| looks.turn(sample(seconds, 0, 0)).at.as_secs();
-        assert_eq!(from(&mut looks, 3), 0);
-        assert_eq!(from(&mut looks, 10), 0);
-        assert_eq!((from(&mut looks, 11), from(&mut looks, 14)), (0, 0));
-        assert_eq!((from(&mut looks, 15), from(&mut looks, 16)), (10, 10));
+        let mut load_samples = LoadSamples::default();
+        let from = |load_samples: &mut LoadSamples, seconds| load_samples.advance(sample(seconds, 0, 0)).at.as_secs();
+        assert_eq!(from(&mut load_samples, 3), 0);
+        assert_eq!(from(&mut load_samples, 10), 0);
+        assert_eq!((from(&mut load_samples, 11), from(&mut load_samples, 14)), (0, 0));
+        assert_eq!((from(&mut load_samples, 15), from(&mut load_samples, 16)), (10, 10));
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn incarnation(node: NodeId) -> String {
 
 /// Copies of shards that a member has, and how many of them are not complete.
 #[derive(Debug, Clone, Copy)]
-struct Held {
+struct ReplicaCounts {
     copies: u32,
     behind: u32,
 }
@@ -47,7 +47,7 @@ impl Admin {
         let view = self.ring.ring_view();
         let group = self.ring.group().status();
         let cluster = view.state.is_founded().then(|| format!("{:032x}", view.state.cluster));
-        let storage = match crate::object_store_client::watch::trouble(&self.common.notices) {
+        let storage = match crate::object_store_client::watch::current_problem(&self.common.notices) {
             Some((problem, message)) => json!({"state": "Unusable", "problem": problem, "message": message}),
             None if self.reads.is_away() => {
                 let message = "object store: it does not answer reads of blocks";
@@ -111,7 +111,7 @@ impl Admin {
             .nodes
             .keys()
             .copied()
-            .filter(|node| self.hears_of(*node))
+            .filter(|node| self.is_reachable_member(*node))
             .collect();
         let map = &view.state.map;
         let mut copies: BTreeMap<NodeId, u32> = BTreeMap::new();
@@ -119,13 +119,13 @@ impl Admin {
             *copies.entry(*member).or_default() += 1;
         }
         let others = reachable.iter().copied().filter(|node| is_leader && *node != self.me());
-        let behind = replica_lag::known_anywhere(&self.shards, self.me(), self.peers.as_ref(), others).await;
+        let behind = replica_lag::cluster_lag(&self.shards, self.me(), self.peers.as_ref(), others).await;
         let members: Vec<Value> = view
             .state
             .nodes
             .values()
             .map(|node| {
-                let held = Held {
+                let held = ReplicaCounts {
                     copies: copies.get(&node.id).copied().unwrap_or_default(),
                     behind: behind.get(&node.id).copied().unwrap_or_default(),
                 };
@@ -166,7 +166,7 @@ impl Admin {
         }
     }
 
-    fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, held: Held) -> Value {
+    fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, held: ReplicaCounts) -> Value {
         let matched = group.matched.get(&node.id).copied().unwrap_or_default();
         let is_voter = group.voters.contains(&node.id);
         let is_known = is_voter || group.learners.contains(&node.id);
@@ -180,7 +180,7 @@ impl Admin {
             NodeState::Draining => "Leaving",
             NodeState::Lost => "Lost",
         };
-        let Held { copies, behind } = held;
+        let ReplicaCounts { copies, behind } = held;
         let is_me = node.id == self.me();
         // Log bytes that no generation needs do not count as data at risk.
         let wal_bytes = if is_me && copies > 0 { self.wal.usage().used } else { 0 };
@@ -210,7 +210,7 @@ impl Admin {
     }
 
     /// Whether the member answers, as the ring's leader knows it.
-    pub(super) fn hears_of(&self, node: NodeId) -> bool {
+    pub(super) fn is_reachable_member(&self, node: NodeId) -> bool {
         if node == self.me() {
             return true;
         }
@@ -222,13 +222,13 @@ impl Admin {
 /// Shards by how they are. One that has all the copies it was given lacks one all the same where more are wanted: a ring that
 /// has just
 /// been founded has one node.
-fn shards(view: &RingView, copies: usize, is_well: impl Fn(NodeId) -> bool) -> Value {
+fn shards(view: &RingView, copies: usize, is_reachable: impl Fn(NodeId) -> bool) -> Value {
     let map = &view.state.map;
     let (mut healthy, mut under, mut unavailable) = (0, 0, 0);
     let mut worst = Vec::new();
     for record in map.shards.values() {
         let want = record.members.len().max(copies);
-        let live = record.members.iter().filter(|node| is_well(**node)).count();
+        let live = record.members.iter().filter(|node| is_reachable(**node)).count();
         if live == want {
             healthy += 1;
             continue;

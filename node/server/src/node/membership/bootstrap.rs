@@ -25,7 +25,7 @@ use crate::context::NodeContext;
 use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
 
 /// The address of a node that no other one can reach; the node says where it is when it is opened with peers.
-const ALONE: &str = "alone";
+const STANDALONE_ADDRESS: &str = "alone";
 /// Recovery advice for when this node cannot take part in the ring any more.
 pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not vote any more. If other \
     nodes run: `vivace admin remove NAME --lost` there, and start this one with an empty data directory. If it was alone: \
@@ -53,16 +53,16 @@ pub(crate) async fn open_ring(
     let id = group.node();
     let transport = peers.map(|peers| peers.transport.clone());
     let clock = Arc::clone(&common.clock);
-    let port = Arc::new(RingClient::new(group.clone(), view, answers, clock, transport.clone()));
+    let ring = Arc::new(RingClient::new(group.clone(), view, answers, clock, transport.clone()));
     if let Some(peers) = peers {
         // The ring is answered for before there are shards: a majority may need this node's vote.
         peers.service.open(PeerServiceParts {
-            ring: Arc::clone(&port),
+            ring: Arc::clone(&ring),
             peers: peers.transport.clone(),
             shards: None,
         });
     }
-    let card = NodeInfo::of(settings, id);
+    let info = NodeInfo::of(settings, id);
     let is_new = identity::cluster(data_dir)? == 0;
     let seeds: Vec<Arc<str>> = settings
         .cluster
@@ -72,49 +72,49 @@ pub(crate) async fn open_ring(
         .collect();
     match (&transport, founding) {
         (Some(transport), None) if is_new => {
-            members::join(transport, &seeds, &card, &background.stop).await?;
-            identity::keep_cluster(data_dir, transport.cluster())?;
+            members::join(transport, &seeds, &info, &background.stop).await?;
+            identity::store_cluster_id(data_dir, transport.cluster())?;
         }
         (_, Some(founding)) if is_new => {
             group.found(&BTreeSet::from([id])).await?;
             group.wait_recovered(RECOVERY_MAX).await?;
-            if !port.ring_view().state.is_founded() {
+            if !ring.ring_view().state.is_founded() {
                 let address = match &transport {
                     Some(transport) => Arc::clone(&transport.identity().address),
-                    None => ALONE.into(),
+                    None => STANDALONE_ADDRESS.into(),
                 };
                 found_cluster(
                     common,
-                    &port,
+                    &ring,
                     founding.cluster,
                     founding.rebuilt.as_ref(),
                     address,
-                    &card,
+                    &info,
                 )
                 .await?;
             }
-            let cluster = port.ring_view().state.cluster;
-            identity::keep_cluster(data_dir, cluster)?;
+            let cluster = ring.ring_view().state.cluster;
+            identity::store_cluster_id(data_dir, cluster)?;
             if let Some(transport) = &transport {
-                transport.belongs_to(cluster);
+                transport.set_cluster(cluster);
             }
         }
         _ => {}
     }
     let finding = transport.as_ref().map(|transport| {
-        for node in port.ring_view().state.nodes.values() {
-            transport.book().record(node.id, &node.address);
+        for node in ring.ring_view().state.nodes.values() {
+            transport.address_book().record(node.id, &node.address);
         }
-        background.spawn(|stop| members::find(Arc::clone(&port), transport.clone(), seeds, stop))
+        background.spawn(|stop| members::discover(Arc::clone(&ring), transport.clone(), seeds, stop))
     });
-    let mut views = port.views();
+    let mut views = ring.views();
     let founded = tokio::time::timeout(RECOVERY_MAX, views.wait_for(|view| view.state.is_founded())).await;
     founded.context("the ring could not be read back: a majority of its voters is away")??;
     drop(views);
     if let Some(finding) = finding {
         finding.abort();
     }
-    let known = port.ring_view().state.cluster;
+    let known = ring.ring_view().state.cluster;
     anyhow::ensure!(
         known == identity::cluster(data_dir)?,
         "the log is of another cluster than the folder it is in"
@@ -122,18 +122,18 @@ pub(crate) async fn open_ring(
     if transport.is_none() {
         group.wait_recovered(RECOVERY_MAX).await?;
     }
-    background.spawn(|stop| ring::keep_time(Arc::clone(&port), stop));
-    background.spawn(|stop| ring::forward_views(Arc::clone(&port), stop));
+    background.spawn(|stop| ring::tick_clock(Arc::clone(&ring), stop));
+    background.spawn(|stop| ring::forward_views(Arc::clone(&ring), stop));
     if let Some(transport) = transport {
         let wanted = members::DesiredSettings {
             replicas: settings.cluster.replicas,
             voters: settings.cluster.voters,
             shards: settings.shards.count,
         };
-        background.spawn(|stop| members::announce(Arc::clone(&port), transport.clone(), card, stop));
-        background.spawn(|stop| members::keep(Arc::clone(&port), transport, wanted, stop));
+        background.spawn(|stop| members::announce(Arc::clone(&ring), transport.clone(), info, stop));
+        background.spawn(|stop| members::run(Arc::clone(&ring), transport, wanted, stop));
     }
-    Ok(port)
+    Ok(ring)
 }
 
 /// Founds a cluster again on an empty disk, from the contents of its object store.
@@ -150,32 +150,32 @@ pub(crate) async fn rebuild_from_store(
     let answers = machine.answers();
     let group = groups.open(GroupId::Ring, machine).await?;
     let clock = Arc::clone(&common.clock);
-    let port = RingClient::new(group.clone(), view, answers, clock, None);
+    let ring = RingClient::new(group.clone(), view, answers, clock, None);
     group.found(&BTreeSet::from([group.node()])).await?;
     group.wait_recovered(RECOVERY_MAX).await?;
-    if !port.ring_view().state.is_founded() {
-        let card = NodeInfo::of(settings, group.node());
-        found_cluster(common, &port, cluster, Some(rebuilt), ALONE.into(), &card).await?;
+    if !ring.ring_view().state.is_founded() {
+        let info = NodeInfo::of(settings, group.node());
+        found_cluster(common, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
     }
-    identity::keep_cluster(&settings.node.data_dir, cluster)
+    identity::store_cluster_id(&settings.node.data_dir, cluster)
 }
 
 /// Makes a cluster of this node alone, all shards here, with the catalog of its earlier life if it had one.
 async fn found_cluster(
     common: &NodeContext,
-    port: &RingClient,
+    ring: &RingClient,
     cluster: u128,
     rebuilt: Option<&Rebuilt>,
     address: Arc<str>,
-    card: &NodeInfo,
+    info: &NodeInfo,
 ) -> anyhow::Result<()> {
     for part in rebuilt
         .iter()
         .flat_map(|rebuilt| rebuilt.catalog.view().parts(RESTORED_AT_ONCE_BYTES))
     {
-        port.propose(Body::Restore(Catalog::of(part))).await?;
+        ring.propose(Body::Restore(Catalog::of(part))).await?;
     }
-    let id = port.node();
+    let id = ring.node();
     // None of an earlier life under the same id.
     let generation = rebuilt.map_or(Generation(1), |rebuilt| rebuilt.next_generation);
     let count = common.settings.shards.count;
@@ -189,14 +189,14 @@ async fn found_cluster(
     };
     let node = NodeRecord {
         id,
-        pod: Arc::clone(&card.name),
-        zone: Arc::clone(&card.zone),
+        pod: Arc::clone(&info.name),
+        zone: Arc::clone(&info.zone),
         address,
         state: NodeState::Active,
         feature_level: FEATURE_LEVEL,
         joined_unix_nanos: 0,
     };
-    port.propose(Body::Bootstrap {
+    ring.propose(Body::Bootstrap {
         cluster,
         nodes: vec![node],
         shards: (0..count).map(shard).collect(),

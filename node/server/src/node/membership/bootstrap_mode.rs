@@ -25,8 +25,8 @@ use crate::node::storage::prefix_owner;
 use crate::peer::PeerTransport;
 
 /// How long the owner's nodes are looked for before they count as gone. All may just be starting.
-const LOOK_FOR: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const DISCOVER_FOR: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(500);
 
 /// The cluster that a node founds.
 pub(crate) struct NewCluster {
@@ -61,20 +61,20 @@ pub(crate) async fn for_empty_disk(
             match (lost, &cluster.restore_from) {
                 (Some(lost), _) => lost,
                 (None, None) => {
-                    prefix_owner::vacant(&**objects, prefix).await?;
+                    prefix_owner::ensure_vacant(&**objects, prefix).await?;
                     return Ok(Some(NewCluster::new(identity::new_cluster())));
                 }
                 (None, Some(source)) => {
                     let id = identity::founding(&settings.node.data_dir)?;
                     if !prefix_owner::take(objects, prefix, id, name).await? {
-                        prefix_owner::vacant(&**objects, prefix).await?;
+                        prefix_owner::ensure_vacant(&**objects, prefix).await?;
                     }
                     return restored(common, objects, prefix, source, id).await.map(Some);
                 }
             }
         }
         Some(_) if cluster.founder.is_none() || cluster.founder != cluster.name => {
-            prefix_owner::is_named(&**objects, prefix, name).await?;
+            prefix_owner::check_name(&**objects, prefix, name).await?;
             return Ok(None);
         }
         Some(peers) => {
@@ -88,7 +88,7 @@ pub(crate) async fn for_empty_disk(
                 }));
             }
             let owner = prefix_owner::of(&**objects, prefix, name).await?;
-            if is_anywhere(peers, &cluster.join, owner).await {
+            if any_member_answers(peers, &cluster.join, owner).await {
                 return Ok(None);
             }
             if !cluster.rebuild {
@@ -171,19 +171,19 @@ async fn restored(
 }
 
 /// Whether a node of that cluster answers at one of the addresses.
-async fn is_anywhere(peers: &PeerTransport, addresses: &[String], cluster: u128) -> bool {
+async fn any_member_answers(peers: &PeerTransport, addresses: &[String], cluster: u128) -> bool {
     let addresses: Vec<Arc<str>> = addresses.iter().map(|address| address.as_str().into()).collect();
     let looking = async {
         loop {
             for address in &addresses {
-                if let Ok(them) = peers.who_is_at(address).await
+                if let Ok(them) = peers.identify(address).await
                     && them.cluster == cluster
                 {
                     return;
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL).await;
         }
     };
-    tokio::time::timeout(LOOK_FOR, looking).await.is_ok()
+    tokio::time::timeout(DISCOVER_FOR, looking).await.is_ok()
 }

@@ -16,7 +16,7 @@ use model::{Clock, NodeId};
 use parking_lot::Mutex;
 
 /// How long a voter's clock report stays valid. Voters report twice a minute.
-const HEARD_FOR: Duration = Duration::from_secs(300);
+const REPORT_VALID_FOR: Duration = Duration::from_secs(300);
 
 /// See the module's documentation.
 pub(crate) struct Clocks {
@@ -42,7 +42,7 @@ impl Clocks {
     pub(crate) fn hear(&self, node: NodeId, unix_nanos: u64) {
         let now = self.own.monotonic();
         let mut heard = self.heard.lock();
-        heard.retain(|_, (_, at)| now.saturating_sub(*at) <= HEARD_FOR);
+        heard.retain(|_, (_, at)| now.saturating_sub(*at) <= REPORT_VALID_FOR);
         heard.insert(node, (unix_nanos, now));
     }
 
@@ -57,7 +57,7 @@ impl Clocks {
             let (unix_nanos, at) = heard.get(node)?;
             let since = now.saturating_sub(*at);
             let since_nanos = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX);
-            (since <= HEARD_FOR).then(|| unix_nanos.saturating_add(since_nanos))
+            (since <= REPORT_VALID_FOR).then(|| unix_nanos.saturating_add(since_nanos))
         };
         let mut shown: Vec<u64> = voters.iter().filter_map(shows).collect();
         shown.sort_unstable_by(|a, b| b.cmp(a));
@@ -135,7 +135,7 @@ mod tests {
         let clocks = Clocks::new(clock.clone());
         let voters = [1, 2, 3].map(NodeId).into();
         clocks.hear(NodeId(2), NOW);
-        clock.advance(HEARD_FOR);
+        clock.advance(REPORT_VALID_FOR);
         let now = clock.unix_nanos();
         assert_eq!(clocks.agreed(NodeId(1), &voters), Some(now));
         clock.advance(Duration::from_nanos(1));

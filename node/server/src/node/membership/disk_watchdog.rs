@@ -21,17 +21,17 @@ use super::members::{self, KEPT_UP_ENTRIES};
 use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 /// Longer than a disk that is merely slow takes: the p99 of shared virtual disks is 10 to 60 ms, and bursts of others' writes
 /// hold a sync up for a second or two.
 const STALL_MAX: Duration = Duration::from_secs(5);
 /// How long a disk must have been healthy before the node leads again.
-const WELL_NANOS: u64 = 60 * 1_000_000_000;
+const HEALTHY_NANOS: u64 = 60 * 1_000_000_000;
 /// The lease is renewed well before it ends.
-const TELL_EVERY: Duration = Duration::from_secs(15);
+const RENEW_EVERY: Duration = Duration::from_secs(15);
 /// The ring's answer arrives through the log, which may be stalled.
-const TELL_WITHIN: Duration = Duration::from_secs(2);
-const AILING: &str = "ailing/";
+const RENEW_WITHIN: Duration = Duration::from_secs(2);
+const STALLED_LEASE_PREFIX: &str = "ailing/";
 
 /// Nodes whose disk stalled recently; they are given no leaderships.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ pub(crate) struct StalledDisks(BTreeSet<NodeId>);
 
 impl StalledDisks {
     pub(crate) fn of(view: &RingView) -> Self {
-        Self(members::named_by_leases(view, AILING))
+        Self(members::nodes_with_lease(view, STALLED_LEASE_PREFIX))
     }
 
     pub(crate) fn has(&self, node: NodeId) -> bool {
@@ -48,33 +48,33 @@ impl StalledDisks {
 }
 
 /// Watches the log's disk for stalls.
-pub(crate) async fn keep(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
-    let mut told = None::<Instant>;
+pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
+    let mut renewed = None::<Instant>;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL) => {}
         }
         let stalled = wal.writing_for();
         if stalled < STALL_MAX {
             continue;
         }
-        members::give_away(&ring, &shards, KEPT_UP_ENTRIES).await;
-        if told.is_some_and(|told| told.elapsed() < TELL_EVERY) {
+        members::transfer_all_leaderships(&ring, &shards, KEPT_UP_ENTRIES).await;
+        if renewed.is_some_and(|renewed| renewed.elapsed() < RENEW_EVERY) {
             continue;
         }
         tracing::warn!(
             ?stalled,
             "the disk stands still: whoever can takes over what is led here"
         );
-        told = Some(Instant::now());
-        let lease: LeaseName = format!("{AILING}{:016x}", ring.node().0).into();
-        let telling = ring.propose(Body::AcquireLease {
+        renewed = Some(Instant::now());
+        let lease: LeaseName = format!("{STALLED_LEASE_PREFIX}{:016x}", ring.node().0).into();
+        let renewing = ring.propose(Body::AcquireLease {
             lease,
             holder: ring.node(),
-            duration_nanos: WELL_NANOS,
+            duration_nanos: HEALTHY_NANOS,
         });
         // A node that misses the lease may hand a leadership back, which is then transferred again.
-        let _ = tokio::time::timeout(TELL_WITHIN, telling).await;
+        let _ = tokio::time::timeout(RENEW_WITHIN, renewing).await;
     }
 }

@@ -53,7 +53,7 @@ fn cluster_in(path: &Path) -> anyhow::Result<u128> {
 }
 
 /// Keeps the cluster's id, durably. A disk belongs to one cluster for life.
-pub(crate) fn keep_cluster(data_dir: &Path, id: u128) -> anyhow::Result<()> {
+pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> {
     match cluster(data_dir)? {
         0 => {
             let path = data_dir.join(CLUSTER_FILE);
@@ -118,9 +118,9 @@ mod tests {
     fn a_disk_belongs_to_one_cluster_for_life() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(cluster(folder.path()).unwrap(), 0);
-        keep_cluster(folder.path(), 7).unwrap();
-        keep_cluster(folder.path(), 7).unwrap();
-        assert!(keep_cluster(folder.path(), 8).is_err());
+        store_cluster_id(folder.path(), 7).unwrap();
+        store_cluster_id(folder.path(), 7).unwrap();
+        assert!(store_cluster_id(folder.path(), 8).is_err());
         assert_eq!(cluster(folder.path()).unwrap(), 7);
         fs::write(folder.path().join(CLUSTER_FILE), "").unwrap();
         assert!(cluster(folder.path()).is_err());

@@ -24,7 +24,7 @@ use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-const LOOK: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 const ASK_WITHIN: Duration = Duration::from_secs(10);
@@ -40,13 +40,13 @@ const FULL_FOR: Duration = Duration::from_secs(2);
 
 /// How long a node may be away for a restart before the others stop sparing it.
 pub(crate) const RESTART_NANOS: u64 = 600 * 1_000_000_000;
-const RESTART: &str = "restart/";
+const RESTART_LEASE_PREFIX: &str = "restart/";
 /// A node that is about to be restarted transfers its leaderships as fast as others accept them.
-const GIVE_AWAY_EVERY: Duration = Duration::from_millis(500);
+const TRANSFER_EVERY: Duration = Duration::from_millis(500);
 
 /// The lease by which a node is known to be about to be restarted.
 pub(crate) fn restart_lease(node: NodeId) -> LeaseName {
-    format!("{RESTART}{:016x}", node.0).into()
+    format!("{RESTART_LEASE_PREFIX}{:016x}", node.0).into()
 }
 
 /// Nodes that are about to be restarted; they are given no leaderships.
@@ -55,7 +55,7 @@ pub(crate) struct Restarts(BTreeSet<NodeId>);
 
 impl Restarts {
     pub(crate) fn of(view: &RingView) -> Self {
-        Self(named_by_leases(view, RESTART))
+        Self(nodes_with_lease(view, RESTART_LEASE_PREFIX))
     }
 
     pub(crate) fn has(&self, node: NodeId) -> bool {
@@ -64,7 +64,7 @@ impl Restarts {
 }
 
 /// The nodes in the names of leases that begin like this and are held.
-pub(crate) fn named_by_leases(view: &RingView, prefix: &str) -> BTreeSet<NodeId> {
+pub(crate) fn nodes_with_lease(view: &RingView, prefix: &str) -> BTreeSet<NodeId> {
     let now = view.state.clock.unix_nanos;
     let leases = view.state.leases.iter();
     let held = leases.filter(|(_, lease)| lease.expires_unix_nanos > now);
@@ -97,13 +97,13 @@ impl NodeInfo {
 pub(crate) async fn join(
     peers: &PeerTransport,
     addresses: &[Arc<str>],
-    card: &NodeInfo,
+    info: &NodeInfo,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let mut said = vec![String::new(); addresses.len()];
+    let mut last_problem = vec![String::new(); addresses.len()];
     loop {
-        for (address, said) in addresses.iter().zip(&mut said) {
-            let outcome = ask_to_join(peers, address, card).await;
+        for (address, last_problem) in addresses.iter().zip(&mut last_problem) {
+            let outcome = ask_to_join(peers, address, info).await;
             let problem = match outcome {
                 Ok(PeerResponse::Done) => return Ok(()),
                 Ok(PeerResponse::Refused(refusal)) if refusal.kind == crate::api_error::Kind::Rejected => {
@@ -112,9 +112,9 @@ pub(crate) async fn join(
                 Ok(reply) => format!("{address}: {reply:?}"),
                 Err(error) => format!("{address}: {error:#}"),
             };
-            if problem != *said {
+            if problem != *last_problem {
                 tracing::warn!(problem, "cannot join yet; trying on");
-                *said = problem;
+                *last_problem = problem;
             }
         }
         tokio::select! {
@@ -124,15 +124,15 @@ pub(crate) async fn join(
     }
 }
 
-async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, card: &NodeInfo) -> anyhow::Result<PeerResponse> {
-    let them = peers.who_is_at(address).await?;
+async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<PeerResponse> {
+    let them = peers.identify(address).await?;
     let mut at = them.node;
     anyhow::ensure!(at != peers.identity().node, "this is our own address");
-    peers.belongs_to(them.cluster);
+    peers.set_cluster(them.cluster);
     let identity = peers.identity();
     let request = PeerRequest::Join {
-        name: Arc::clone(&card.name),
-        zone: Arc::clone(&card.zone),
+        name: Arc::clone(&info.name),
+        zone: Arc::clone(&info.zone),
         address: Arc::clone(&identity.address),
         feature_level: identity.feature_level,
     };
@@ -146,7 +146,7 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, card: &NodeInfo)
         else {
             return Ok(reply);
         };
-        peers.book().hear(*leader, address);
+        peers.address_book().hear(*leader, address);
         at = *leader;
     }
     anyhow::bail!("the leader is just changing")
@@ -154,7 +154,7 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, card: &NodeInfo)
 
 /// Discovers the nodes at the configured addresses. A restarted node knows no peers, and all of them may have restarted
 /// too. Ends when the ring is known.
-pub(crate) async fn find(
+pub(crate) async fn discover(
     ring: Arc<RingClient>,
     peers: PeerTransport,
     addresses: Vec<Arc<str>>,
@@ -163,7 +163,7 @@ pub(crate) async fn find(
     while !ring.ring_view().state.is_founded() {
         for address in &addresses {
             // A node that answers is recorded; the other addresses are retried.
-            let _ = peers.who_is_at(address).await;
+            let _ = peers.identify(address).await;
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -173,15 +173,15 @@ pub(crate) async fn find(
 }
 
 /// Updates this node's record in the ring if it is out of date: names, zones and addresses change between two starts.
-pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, card: NodeInfo, stop: CancellationToken) {
+pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: NodeInfo, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
         let view = ring.ring_view();
         let identity = peers.identity();
         if let Some(known) = view.state.nodes.get(&identity.node) {
             let mut record = known.clone();
-            record.pod = Arc::clone(&card.name);
-            record.zone = Arc::clone(&card.zone);
+            record.pod = Arc::clone(&info.name);
+            record.zone = Arc::clone(&info.zone);
             record.address = Arc::clone(&identity.address);
             record.feature_level = identity.feature_level;
             if record != *known
@@ -195,7 +195,7 @@ pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, card: 
             () = tokio::time::sleep(ANNOUNCE_EVERY) => {}
             changed = views.changed() => if changed.is_err() { return },
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
@@ -211,28 +211,23 @@ pub(crate) struct DesiredSettings {
 }
 
 /// Keeps addresses and connections as the ring records them, and does the leader's duties while this node leads the ring.
-pub(crate) async fn keep(
-    ring: Arc<RingClient>,
-    peers: PeerTransport,
-    wanted: DesiredSettings,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: DesiredSettings, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             changed = views.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL) => {}
         }
         let view = ring.ring_view();
         for node in view.state.nodes.values() {
-            peers.book().record(node.id, &node.address);
+            peers.address_book().record(node.id, &node.address);
         }
         if view.state.is_founded() {
             peers.switched_on(view.state.feature_level);
         }
         if ring.group().is_leader()
-            && let Err(error) = duty(&ring, wanted).await
+            && let Err(error) = leader_step(&ring, wanted).await
         {
             tracing::warn!(
                 error = format!("{error:#}"),
@@ -243,7 +238,7 @@ pub(crate) async fn keep(
 }
 
 /// The next step that is due, if any.
-async fn duty(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> {
+async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> {
     let view = ring.ring_view();
     let status = ring.group().status();
     if !status.voters.contains(&ring.node()) {
@@ -267,11 +262,13 @@ async fn duty(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> 
         let step = placement::voters_step(&status.voters, &voters, ring.node());
         let voters = match step {
             placement::VotersStep::Set(voters) => voters,
-            placement::VotersStep::HandOverTo(heirs) => {
-                let heir = heirs.into_iter().max_by_key(|node| status.matched.get(node).copied());
-                if let Some(heir) = heir {
-                    ring.group().transfer_leader(heir, HAND_OVER_WITHIN).await?;
-                    tracing::info!(to = %heir, "the ring's leader will vote no more and has handed over");
+            placement::VotersStep::HandOverTo(successors) => {
+                let successor = successors
+                    .into_iter()
+                    .max_by_key(|node| status.matched.get(node).copied());
+                if let Some(successor) = successor {
+                    ring.group().transfer_leader(successor, HAND_OVER_WITHIN).await?;
+                    tracing::info!(to = %successor, "the ring's leader will vote no more and has handed over");
                 }
                 return Ok(());
             }
@@ -305,18 +302,18 @@ async fn duty(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> 
 
 /// Hands generations that are led here to their preferred leader, once that one has kept up for a while; one at a time.
 /// A node whose disk is full gives everything away: it can neither take nor flush spans, and others may.
-pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
-    let (mut calm, mut full) = (0, 0);
+pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
+    let (mut idle_rounds, mut full) = (0, 0);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(GIVE_AWAY_EVERY) => {}
+            () = tokio::time::sleep(TRANSFER_EVERY) => {}
         }
         let view = ring.ring_view();
         let me = ring.node();
         let restarts = Restarts::of(&view);
         if restarts.has(me) {
-            give_away(&ring, &shards, u64::MAX).await;
+            transfer_all_leaderships(&ring, &shards, u64::MAX).await;
             continue;
         }
         let usage = wal.usage();
@@ -325,12 +322,12 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
         } else {
             0
         };
-        if GIVE_AWAY_EVERY * full >= FULL_FOR {
+        if TRANSFER_EVERY * full >= FULL_FOR {
             tracing::warn!("the disk is full: whoever can takes over what is led here");
-            give_away(&ring, &shards, u64::MAX).await;
+            transfer_all_leaderships(&ring, &shards, u64::MAX).await;
             // The others' disks may be full too; the pause limits how fast leaderships circulate.
             full = 0;
-            calm = 0;
+            idle_rounds = 0;
             let pause = tokio::time::sleep(HAND_OVER_AFTER);
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -338,12 +335,12 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
             }
             continue;
         }
-        calm += 1;
-        if GIVE_AWAY_EVERY * calm < HAND_OVER_AFTER {
+        idle_rounds += 1;
+        if TRANSFER_EVERY * idle_rounds < HAND_OVER_AFTER {
             continue;
         }
-        calm = 0;
-        let ailing = StalledDisks::of(&view);
+        idle_rounds = 0;
+        let stalled_disks = StalledDisks::of(&view);
         for replica in shards.all() {
             let Some(record) = view.state.map.shards.get(&replica.key.shard) else {
                 continue;
@@ -351,7 +348,7 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
             let status = replica.group.status();
             let is_wanted = record.key() == replica.key && record.preferred != me && status.leadership.is_leader;
             let matched = status.matched.get(&record.preferred).map_or(0, |matched| matched.0);
-            let is_spared = restarts.has(record.preferred) || ailing.has(record.preferred);
+            let is_spared = restarts.has(record.preferred) || stalled_disks.has(record.preferred);
             if !is_wanted || is_spared || matched == 0 || matched + KEPT_UP_ENTRIES < status.last.0 {
                 continue;
             }
@@ -364,35 +361,35 @@ pub(crate) async fn hand_over(ring: Arc<RingClient>, shards: Arc<Shards>, wal: W
     }
 }
 
-/// Transfers every leadership to the most up-to-date follower that lags by at most `lacks_max` entries.
-pub(crate) async fn give_away(ring: &RingClient, shards: &Shards, lacks_max: u64) {
-    let ailing = StalledDisks::of(&ring.ring_view());
+/// Transfers every leadership to the most up-to-date follower that lags by at most `lag_max` entries.
+pub(crate) async fn transfer_all_leaderships(ring: &RingClient, shards: &Shards, lag_max: u64) {
+    let stalled_disks = StalledDisks::of(&ring.ring_view());
     let replicas = shards.all();
     let giving = replicas
         .iter()
-        .map(|replica| give_one(&replica.group, &ailing, lacks_max));
+        .map(|replica| transfer_leadership(&replica.group, &stalled_disks, lag_max));
     // Concurrently, because each transfer may take its full timeout.
     futures::future::join_all(giving).await;
-    give_one(ring.group(), &ailing, lacks_max).await;
+    transfer_leadership(ring.group(), &stalled_disks, lag_max).await;
 }
 
-async fn give_one<M: Machine>(group: &Group<M>, ailing: &StalledDisks, lacks_max: u64) {
+async fn transfer_leadership<M: Machine>(group: &Group<M>, stalled_disks: &StalledDisks, lag_max: u64) {
     let status = group.status();
     if !status.leadership.is_leader {
         return;
     }
     let is_fit = |node: NodeId, matched: LogIndex| {
         let is_other_voter = status.voters.contains(&node) && node != group.node();
-        is_other_voter && !ailing.has(node) && status.last.0.saturating_sub(matched.0) <= lacks_max
+        is_other_voter && !stalled_disks.has(node) && status.last.0.saturating_sub(matched.0) <= lag_max
     };
-    let heirs = status
+    let successors = status
         .matched
         .iter()
         .filter(|(node, matched)| is_fit(**node, **matched));
-    let Some((heir, _)) = heirs.max_by_key(|(_, matched)| **matched) else {
+    let Some((successor, _)) = successors.max_by_key(|(_, matched)| **matched) else {
         return;
     };
-    if let Err(error) = group.transfer_leader(*heir, HAND_OVER_WITHIN).await {
-        tracing::warn!(group = %group.id(), %heir, %error, "could not hand over");
+    if let Err(error) = group.transfer_leader(*successor, HAND_OVER_WITHIN).await {
+        tracing::warn!(group = %group.id(), %successor, %error, "could not hand over");
     }
 }

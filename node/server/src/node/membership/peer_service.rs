@@ -19,7 +19,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::node::read::live_tails::{LiveTails, LogBound};
 use crate::node::read::reader::Reader;
 use crate::node::write::proposal_batcher::WriteError;
-use crate::node::write::router::{Router, Told};
+use crate::node::write::router::{ExcessSupport, Router};
 use crate::peer::PeerTransport;
 use crate::peer::accept::RequestHandler;
 use crate::peer::hello::Hello;
@@ -132,25 +132,35 @@ impl PeerServiceParts {
             PeerRequest::Behind => match &self.shards {
                 None => self.not_leader(None),
                 Some(shards) => PeerResponse::Behind(
-                    replica_lag::known_here(&shards.tails.shards, self.ring.node())
+                    replica_lag::local_lag(&shards.tails.shards, self.ring.node())
                         .into_iter()
                         .collect(),
                 ),
             },
-            PeerRequest::Look(remote_scan) => match &self.shards {
+            PeerRequest::RemoteScan(remote_scan) => match &self.shards {
                 None => self.not_leader(None),
                 Some(shards) => match shards.reader.serve_remote_scan(&remote_scan).await {
-                    Ok(response) => PeerResponse::ScanStats(response),
+                    Ok(response) => PeerResponse::ScanResult(response),
                     Err(refusal) => PeerResponse::Refused(refusal),
                 },
             },
             PeerRequest::Store { group, frame } => match &self.shards {
                 None => self.not_leader(None),
-                Some(shards) => self.stored(shards.router.store_for(group, frame, Told::Nothing).await),
+                Some(shards) => self.stored(
+                    shards
+                        .router
+                        .store_forwarded(group, frame, ExcessSupport::Unreported)
+                        .await,
+                ),
             },
             PeerRequest::StoreLimited { group, frame } => match &self.shards {
                 None => self.not_leader(None),
-                Some(shards) => self.stored(shards.router.store_for(group, frame, Told::LeftOut).await),
+                Some(shards) => self.stored(
+                    shards
+                        .router
+                        .store_forwarded(group, frame, ExcessSupport::Reported)
+                        .await,
+                ),
             },
         }
     }
@@ -159,7 +169,7 @@ impl PeerServiceParts {
         let Some(shards) = &self.shards else {
             return self.not_leader(None);
         };
-        match shards.tails.hand_out(group, after, upto).await {
+        match shards.tails.serve_tail(group, after, upto).await {
             Ok(reply) => reply,
             Err(Ok(leader)) => self.not_leader(leader),
             Err(Err(message)) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, message)),
@@ -189,7 +199,7 @@ impl PeerServiceParts {
     fn not_leader(&self, leader: Option<NodeId>) -> PeerResponse {
         PeerResponse::NotLeader {
             leader,
-            address: leader.and_then(|leader| self.peers.book().address_of(leader)),
+            address: leader.and_then(|leader| self.peers.address_book().address_of(leader)),
         }
     }
 }

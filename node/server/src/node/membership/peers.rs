@@ -40,7 +40,7 @@ impl Peers {
             return Ok(None);
         };
         let listener = platform
-            .wires
+            .network
             .listen(address)
             .await
             .with_context(|| format!("listen.peer: cannot listen on {address}"))?;
@@ -55,7 +55,7 @@ impl Peers {
         };
         let timeout = settings.cluster.connect_timeout.duration();
         Ok(Some(Self {
-            transport: PeerTransport::over(Arc::clone(&platform.wires), identity, cluster, security, timeout),
+            transport: PeerTransport::over(Arc::clone(&platform.network), identity, cluster, security, timeout),
             service: Arc::default(),
             listener: Some(listener),
             stop: CancellationToken::new(),
@@ -65,8 +65,8 @@ impl Peers {
 
     pub(crate) fn serve(&mut self, groups: Groups) {
         if let Some(listener) = self.listener.take() {
-            let door = PeerListener::new(self.transport.clone(), groups, Arc::clone(&self.service) as _);
-            let serving = door.serve(listener, self.stop.clone(), self.tasks.clone());
+            let server = PeerListener::new(self.transport.clone(), groups, Arc::clone(&self.service) as _);
+            let serving = server.serve(listener, self.stop.clone(), self.tasks.clone());
             self.tasks.spawn(serving);
         }
     }

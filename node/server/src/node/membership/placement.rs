@@ -24,7 +24,7 @@ const MOVES_MAX: usize = 2;
 const FIVE_VOTERS_FROM: usize = 9;
 
 /// How many copies `nodes` nodes can sensibly hold: an even number survives no more losses than one fewer.
-fn sensible(wanted: usize, nodes: usize) -> usize {
+fn odd_replica_count(wanted: usize, nodes: usize) -> usize {
     [7, 5, 3, 1]
         .into_iter()
         .find(|n| *n <= wanted && *n <= nodes)
@@ -33,7 +33,7 @@ fn sensible(wanted: usize, nodes: usize) -> usize {
 
 /// Whether `members`, of which `left` are, are better left alone than replaced by `count` new ones: they would bear no fewer
 /// losses from now on, and have more copies.
-fn are_better(members: usize, left: usize, count: usize) -> bool {
+fn is_safer_to_keep(members: usize, left: usize, count: usize) -> bool {
     let majority = members / 2 + 1;
     left > count
         && left
@@ -54,13 +54,14 @@ pub(crate) fn ring_voters(
     let candidates: Vec<&NodeRecord> = state.nodes.values().filter(may).collect();
     let by_size = if candidates.len() >= FIVE_VOTERS_FROM { 5 } else { 3 };
     let wanted = asked.map_or(by_size, |asked| asked as usize);
-    let count = sensible(wanted, candidates.len());
+    let count = odd_replica_count(wanted, candidates.len());
     let has_left = |node: &&NodeId| state.nodes.get(*node).is_none_or(|node| node.state == NodeState::Lost);
     let lost = voters.iter().filter(has_left).count();
     let active = candidates.iter().filter(|node| voters.contains(&node.id)).count();
     // A draining voter is always removed, because an administrator asked for it.
     let is_merely_lost = lost > 0 && lost + active == voters.len();
-    if is_merely_lost && count < sensible(wanted, usize::MAX) && are_better(voters.len(), active, count) {
+    if is_merely_lost && count < odd_replica_count(wanted, usize::MAX) && is_safer_to_keep(voters.len(), active, count)
+    {
         return voters.clone();
     }
     // Current voters stay if zones allow.
@@ -81,11 +82,11 @@ pub(crate) fn voters_step(now: &BTreeSet<NodeId>, wanted: &BTreeSet<NodeId>, lea
     if wanted.contains(&leader) {
         return VotersStep::Set(wanted.clone());
     }
-    let heirs: BTreeSet<NodeId> = now.intersection(wanted).copied().collect();
-    if heirs.is_empty() {
+    let successors: BTreeSet<NodeId> = now.intersection(wanted).copied().collect();
+    if successors.is_empty() {
         return VotersStep::Set(now.union(wanted).copied().collect());
     }
-    VotersStep::HandOverTo(heirs)
+    VotersStep::HandOverTo(successors)
 }
 
 /// The next shard map; `None` if no change is needed or enough shards are already moving.
@@ -95,8 +96,8 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
         .values()
         .filter(|node| node.state == NodeState::Active)
         .collect();
-    let count = sensible(replicas as usize, active.len());
-    let are_too_few = count < sensible(replicas as usize, usize::MAX);
+    let count = odd_replica_count(replicas as usize, active.len());
+    let are_too_few = count < odd_replica_count(replicas as usize, usize::MAX);
     let left = |members: &BTreeSet<NodeId>| {
         let is_left = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
         members.iter().filter(is_left).count()
@@ -118,7 +119,7 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
         let kept = record.members.iter().filter(|member| is_active(member)).count();
         // Fewer copies than before only where nodes left; a replica count that was lowered waits for the next move.
         let lacks = kept < record.members.len() || kept < count;
-        let waits = are_too_few && are_better(record.members.len(), left(&record.members), count);
+        let waits = are_too_few && is_safer_to_keep(record.members.len(), left(&record.members), count);
         if lacks && !waits && moves > 0 {
             let members = place(record, &active, count, &load);
             if members != record.members {
@@ -128,12 +129,12 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
             }
         }
     }
-    if !has_changed && let Some((record, members)) = even_out(state, &active, &load) {
+    if !has_changed && let Some((record, members)) = rebalance_one(state, &active, &load) {
         load.moved(&record.members, &members);
         reopen(&mut next, record, members, &mut load);
         has_changed = true;
     }
-    has_changed |= prefer_evenly(&mut next, &is_active);
+    has_changed |= balance_preferred_leaders(&mut next, &is_active);
     has_changed.then(|| next.into_values().collect())
 }
 
@@ -246,7 +247,7 @@ fn spread<K: Ord>(nodes: &[&NodeRecord], count: usize, rank: impl Fn(&NodeRecord
 
 /// One move from the node with the most copies to the one with the fewest, when they differ by two or more and the zones
 /// of the shard get no fewer.
-fn even_out<'a>(
+fn rebalance_one<'a>(
     state: &'a RingState,
     active: &[&NodeRecord],
     load: &Load,
@@ -300,7 +301,7 @@ fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members:
 
 /// Spreads leaders: moves a preference from the node that has most to the one that has fewest, where that helps. Costs a
 /// transfer of leadership and no new generation.
-fn prefer_evenly(next: &mut BTreeMap<ShardId, ShardRecord>, is_active: &impl Fn(&NodeId) -> bool) -> bool {
+fn balance_preferred_leaders(next: &mut BTreeMap<ShardId, ShardRecord>, is_active: &impl Fn(&NodeId) -> bool) -> bool {
     let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
     for record in next.values() {
         for member in &record.members {

@@ -17,7 +17,7 @@ const BEHIND_ENTRIES: u64 = 16;
 const ASK_WITHIN: Duration = Duration::from_millis(500);
 
 /// Lagging replicas by node, for generations led here and for local ones without a leader.
-pub(crate) fn known_here(shards: &Shards, me: NodeId) -> BTreeMap<NodeId, u32> {
+pub(crate) fn local_lag(shards: &Shards, me: NodeId) -> BTreeMap<NodeId, u32> {
     let mut behind = BTreeMap::new();
     for replica in shards.all() {
         let status = replica.group.status();
@@ -39,13 +39,13 @@ pub(crate) fn known_here(shards: &Shards, me: NodeId) -> BTreeMap<NodeId, u32> {
 }
 
 /// Lagging replicas by node, according to all nodes that answer.
-pub(crate) async fn known_anywhere(
+pub(crate) async fn cluster_lag(
     shards: &Shards,
     me: NodeId,
     peers: Option<&PeerTransport>,
     others: impl Iterator<Item = NodeId>,
 ) -> BTreeMap<NodeId, u32> {
-    let mut behind = known_here(shards, me);
+    let mut behind = local_lag(shards, me);
     let Some(peers) = peers else { return behind };
     let asking = others.map(|node| peers.ask(node, PeerRequest::Behind.encode(), ASK_WITHIN));
     for answer in futures::future::join_all(asking).await.into_iter().flatten() {

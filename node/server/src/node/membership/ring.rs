@@ -37,7 +37,7 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout of one attempt.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
-const LOOK_FOR_DAMAGE: Duration = Duration::from_secs(1);
+const DAMAGE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 pub(crate) struct RingClient {
@@ -152,7 +152,7 @@ impl RingClient {
                 Ok(PeerResponse::At(index)) => Ok(LeaderAnswer::At(index)),
                 Ok(PeerResponse::NotLeader { leader, address }) => {
                     if let (Some(leader), Some(address)) = (leader, address) {
-                        peers.book().hear(leader, &address);
+                        peers.address_book().hear(leader, &address);
                     }
                     Ok(LeaderAnswer::Elsewhere(leader))
                 }
@@ -258,25 +258,25 @@ impl CatalogClient for RingClient {
 }
 
 /// Moves the ring's time while nothing else does, reports this voter's clock to the leader, and keeps its log short.
-pub(crate) async fn keep_time(port: Arc<RingClient>, stop: CancellationToken) {
+pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             _ = tick.tick() => {}
         }
-        if port.group.status().voters.contains(&port.node()) {
+        if ring.group.status().voters.contains(&ring.node()) {
             let ticked = tokio::select! {
                 () = stop.cancelled() => return,
-                ticked = port.propose(Body::Tick) => ticked,
+                ticked = ring.propose(Body::Tick) => ticked,
             };
             if let Err(error) = ticked
-                && port.group.is_leader()
+                && ring.group.is_leader()
             {
                 tracing::warn!(%error, "the ring's clock cannot be moved");
             }
         }
-        if let Err(error) = port.group.shorten_log(LOG_ENTRIES_MAX, SHORTEN_WITHIN).await {
+        if let Err(error) = ring.group.shorten_log(LOG_ENTRIES_MAX, SHORTEN_WITHIN).await {
             tracing::warn!(%error, "the ring's log cannot be shortened");
         }
     }
@@ -285,42 +285,42 @@ pub(crate) async fn keep_time(port: Arc<RingClient>, stop: CancellationToken) {
 /// Ends the process when the ring's log turns out to be damaged here so that its group has stopped: a node that hears
 /// nothing of the ring any more flushes nothing and answers from an old view. Its next start prints recovery advice.
 /// While others can lead, a copy that is damaged merely does not.
-pub(crate) async fn end_if_damaged(port: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
+pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
     let mut has_stepped_aside = false;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK_FOR_DAMAGE) => {}
+            () = tokio::time::sleep(DAMAGE_CHECK_EVERY) => {}
         }
-        let Some(ConsensusError::Log { source, .. }) = port.group.damage() else {
+        let Some(ConsensusError::Log { source, .. }) = ring.group.damage() else {
             continue;
         };
-        if !port.group.status().is_running {
+        if !ring.group.status().is_running {
             tracing::error!(error = &source as &dyn std::error::Error, "stopping: {RING_IS_DAMAGED}");
             end(&source);
             return;
         }
-        if !has_stepped_aside && port.peers.is_some() {
+        if !has_stepped_aside && ring.peers.is_some() {
             tracing::error!(
                 error = &source as &dyn std::error::Error,
                 "the ring's log is damaged here; others lead it"
             );
-            port.group.step_aside(ASK_WITHIN).await;
+            ring.group.step_aside(ASK_WITHIN).await;
             has_stepped_aside = true;
         }
     }
 }
 
 /// Notifies the tasks that wait for a newer catalog.
-pub(crate) async fn forward_views(port: Arc<RingClient>, stop: CancellationToken) {
-    let mut views = port.view.clone();
+pub(crate) async fn forward_views(ring: Arc<RingClient>, stop: CancellationToken) {
+    let mut views = ring.view.clone();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             changed = views.changed() => if changed.is_err() { return },
         }
         let catalog = Arc::clone(views.borrow_and_update().state.catalog.view());
-        port.catalog.send_if_modified(|known| {
+        ring.catalog.send_if_modified(|known| {
             let is_new = known.revision() != catalog.revision();
             *known = catalog;
             is_new

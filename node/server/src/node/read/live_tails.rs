@@ -36,8 +36,8 @@ use shard::shard_state::{Shard, ShardOptions};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::quorum_loss::{PATIENCE, QuorumLosses, QuorumOf};
-pub(crate) use self::stuck_generations::WAY_OUT;
+use self::quorum_loss::{QUORUM_WAIT, QuorumLosses, QuorumOf};
+pub(crate) use self::stuck_generations::SALVAGE_ADVICE;
 use crate::backend::querier::Consistency;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::{Replica, Shards};
@@ -58,7 +58,7 @@ const ASK_COPY_WITHIN: Duration = Duration::from_secs(1);
 const PAGE_BYTES: usize = 2 << 20;
 /// Mirrors are dropped after this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-const TIDY_EVERY: Duration = Duration::from_secs(10);
+const EVICT_EVERY: Duration = Duration::from_secs(10);
 
 /// See the module's documentation.
 pub(crate) struct LiveTails {
@@ -121,11 +121,11 @@ pub(crate) enum LogBound {
     Unconfirmed,
 }
 
-enum Miss {
+enum TailError {
     /// Worth another try.
-    Yet(String),
+    Transient(String),
     /// Not in this query's time.
-    Never(String),
+    Permanent(String),
 }
 
 impl LiveTails {
@@ -144,10 +144,10 @@ impl LiveTails {
         });
         for outcome in futures::future::join_all(reading).await.into_iter().flatten() {
             match outcome {
-                Ok((shard, life, doubt)) => {
+                Ok((shard, life, warning)) => {
                     readable.shards.push(shard);
                     readable.lives.push(life);
-                    readable.missing.extend(doubt);
+                    readable.missing.extend(warning);
                 }
                 Err(missing) => readable.missing.push(missing),
             }
@@ -185,28 +185,28 @@ impl LiveTails {
             let (shard, life, _) = copy.ok_or_else(|| missing("none of its nodes answers"))?;
             return Ok((shard, life, None));
         }
-        let (whose, begun) = (QuorumOf::Shard(key), Instant::now());
-        let deadline = begun + PATIENCE;
+        let (group, begun) = (QuorumOf::Shard(key), Instant::now());
+        let deadline = begun + QUORUM_WAIT;
         let mut why = "no majority confirms who leads".to_owned();
         for tries in 0.. {
-            if self.losses.is_settled(whose) {
+            if self.losses.is_settled(group) {
                 break;
             }
             let reading = tokio::time::timeout_at(deadline, self.try_read(key, members, tries));
             why = match reading.await {
                 Ok(Ok((shard, life))) => {
-                    self.losses.clear(whose);
+                    self.losses.clear(group);
                     return Ok((shard, life, None));
                 }
-                Ok(Err(Miss::Never(why))) => return Err(missing(&why)),
-                Ok(Err(Miss::Yet(why))) => why,
+                Ok(Err(TailError::Permanent(why))) => return Err(missing(&why)),
+                Ok(Err(TailError::Transient(why))) => why,
                 Err(_) => "no answer in time".to_owned(),
             };
             if self.peers.is_none() {
                 break;
             }
             if Instant::now() + PAUSE >= deadline {
-                self.losses.note(whose, begun);
+                self.losses.note(group, begun);
                 break;
             }
             tokio::time::sleep(PAUSE).await;
@@ -217,10 +217,10 @@ impl LiveTails {
             false => None,
         };
         let (shard, life, member) = copy.ok_or_else(|| missing(&why))?;
-        let doubt = missing(&format!(
+        let warning = missing(&format!(
             "{why}; shown is what node {member} has, which may lack the newest"
         ));
-        Ok((shard, life, Some(doubt)))
+        Ok((shard, life, Some(warning)))
     }
 
     /// Reads from any member, this node first: stale spans are better than none if the answer is marked.
@@ -236,7 +236,7 @@ impl LiveTails {
         let reading = async {
             let (here, there): (Vec<_>, Vec<_>) = members.iter().copied().partition(|member| *member == me);
             for member in here.into_iter().chain(there) {
-                if let Ok((shard, life)) = self.read_there(key, member, &slot, LogBound::Unconfirmed).await {
+                if let Ok((shard, life)) = self.read_mirror(key, member, &slot, LogBound::Unconfirmed).await {
                     return Some((shard, life, member));
                 }
             }
@@ -250,7 +250,7 @@ impl LiveTails {
         key: GroupKey,
         members: &BTreeSet<NodeId>,
         tries: usize,
-    ) -> Result<(Arc<Shard>, u64), Miss> {
+    ) -> Result<(Arc<Shard>, u64), TailError> {
         let replica = self.shards.get(key);
         if let Some(replica) = &replica
             && (members.len() == 1 || replica.group.is_leader())
@@ -258,7 +258,7 @@ impl LiveTails {
             return read_here(replica, members.len()).await;
         }
         if self.peers.is_none() {
-            return Err(Miss::Yet("they are on another node".to_owned()));
+            return Err(TailError::Transient("they are on another node".to_owned()));
         }
         let slot = Arc::clone(self.slots.lock().entry(key).or_default());
         let leader = replica
@@ -267,26 +267,32 @@ impl LiveTails {
         let one_of_them = members.iter().nth(tries % members.len().max(1)).copied();
         let leader = leader.filter(|_| tries % 3 < 2);
         let Some(target) = leader.or(one_of_them) else {
-            return Err(Miss::Yet("nobody has them".to_owned()));
+            return Err(TailError::Transient("nobody has them".to_owned()));
         };
         if target == self.ring.node() {
-            return Err(Miss::Yet("it is not known who leads".to_owned()));
+            return Err(TailError::Transient("it is not known who leads".to_owned()));
         }
         tokio::select! {
-            read = self.read_there(key, target, &slot, LogBound::Confirmed) => read,
+            read = self.read_mirror(key, target, &slot, LogBound::Confirmed) => read,
             next = self.shards.other_leader(key, target), if leader.is_some() => {
-                Err(Miss::Yet(format!("node {next} leads from now on")))
+                Err(TailError::Transient(format!("node {next} leads from now on")))
             }
         }
     }
 
     /// Asks a member, which may be this one, for a part of its log.
-    async fn ask(&self, target: NodeId, key: GroupKey, after: LogIndex, upto: LogBound) -> Result<PeerResponse, Miss> {
+    async fn ask(
+        &self,
+        target: NodeId,
+        key: GroupKey,
+        after: LogIndex,
+        upto: LogBound,
+    ) -> Result<PeerResponse, TailError> {
         if target == self.ring.node() {
-            return match self.hand_out(key, after, upto).await {
+            return match self.serve_tail(key, after, upto).await {
                 Ok(reply) => Ok(reply),
                 Err(Ok(leader)) => Ok(PeerResponse::NotLeader { leader, address: None }),
-                Err(Err(why)) => Err(Miss::Yet(why)),
+                Err(Err(why)) => Err(TailError::Transient(why)),
             };
         }
         let tail = |upto| PeerRequest::Tail {
@@ -299,25 +305,25 @@ impl LiveTails {
             LogBound::Known(upto) => tail(Some(upto)),
             LogBound::Unconfirmed => PeerRequest::Copy { group: key, after },
         };
-        let away = || Miss::Yet(format!("node {target} does not answer"));
+        let away = || TailError::Transient(format!("node {target} does not answer"));
         let peers = self.peers.as_ref().ok_or_else(away)?;
         let within = match upto {
             LogBound::Unconfirmed => ASK_COPY_WITHIN,
             LogBound::Confirmed | LogBound::Known(_) => ASK_WITHIN,
         };
         let answer = peers.ask(target, query.encode(), within).await;
-        let other_version = |_| Miss::Never(format!("node {target} is of another version"));
+        let other_version = |_| TailError::Permanent(format!("node {target} is of another version"));
         PeerResponse::decode(answer.map_err(|_| away())?).map_err(other_version)
     }
 
     /// Catches the mirror and the catalog up with `target`.
-    async fn read_there(
+    async fn read_mirror(
         &self,
         key: GroupKey,
         target: NodeId,
         slot: &Slot,
         mut upto: LogBound,
-    ) -> Result<(Arc<Shard>, u64), Miss> {
+    ) -> Result<(Arc<Shard>, u64), TailError> {
         let mut held = slot.mirror.lock().await;
         *slot.used.lock() = self.clock.monotonic();
         let watermark = self.ring.watermark(key);
@@ -338,14 +344,14 @@ impl LiveTails {
                 PeerResponse::Tail { entries, reached, upto } => (entries, reached, upto),
                 PeerResponse::NotLeader { leader, address } => {
                     if let (Some(leader), Some(address), Some(peers)) = (leader, address, &self.peers) {
-                        peers.book().hear(leader, &address);
+                        peers.address_book().hear(leader, &address);
                     }
                     *slot.leader.lock() = leader;
-                    return Err(Miss::Yet("it is not known who leads".to_owned()));
+                    return Err(TailError::Transient("it is not known who leads".to_owned()));
                 }
                 // The log purged entries that are now in blocks; a newer catalog will arrive here shortly.
-                PeerResponse::Refused(refusal) => return Err(Miss::Yet(refusal.message.to_string())),
-                _ => return Err(Miss::Never(format!("node {target} is of another version"))),
+                PeerResponse::Refused(refusal) => return Err(TailError::Transient(refusal.message.to_string())),
+                _ => return Err(TailError::Permanent(format!("node {target} is of another version"))),
             };
             if upto != LogBound::Unconfirmed {
                 *slot.leader.lock() = Some(target);
@@ -359,18 +365,20 @@ impl LiveTails {
             });
             match taking.await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => return Err(Miss::Never(format!("they cannot be read: {error}"))),
-                Err(_) => return Err(Miss::Never("reading them was lost".to_owned())),
+                Ok(Err(error)) => return Err(TailError::Permanent(format!("they cannot be read: {error}"))),
+                Err(_) => return Err(TailError::Permanent("reading them was lost".to_owned())),
             }
             if reached <= mirror.reached && reached < applied {
                 // An incomplete tail must not be reported as complete.
-                return Err(Miss::Yet(format!("node {target} does not hand out all it has")));
+                return Err(TailError::Transient(format!(
+                    "node {target} does not hand out all it has"
+                )));
             }
             mirror.reached = mirror.reached.max(reached);
             if self.bytes() > self.bytes_max {
                 *slot.shard.lock() = None;
                 *held = None;
-                return Err(Miss::Never(
+                return Err(TailError::Permanent(
                     "they are on another node, and too many to be read here".to_owned(),
                 ));
             }
@@ -403,19 +411,19 @@ impl LiveTails {
     }
 
     /// Drops idle mirrors and reports stuck generations.
-    pub(crate) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn evict_idle(self: Arc<Self>, stop: CancellationToken) {
         let mut stuck = BTreeSet::new();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(TIDY_EVERY) => {}
+                () = tokio::time::sleep(EVICT_EVERY) => {}
             }
             let now = self.clock.monotonic();
             let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.used.lock()) < IDLE_MAX;
             self.slots.lock().retain(|_, slot| is_used(slot));
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.say_what_is_stuck(&mut stuck) => {}
+                () = self.report_stuck_generations(&mut stuck) => {}
             }
         }
     }
@@ -423,7 +431,7 @@ impl LiveTails {
     /// Serves a peer's request for the committed entries above `after` in a local log.
     ///
     /// Errors: the actual leader; or why there is nothing to hand out.
-    pub(crate) async fn hand_out(
+    pub(crate) async fn serve_tail(
         &self,
         key: GroupKey,
         after: LogIndex,
@@ -481,16 +489,16 @@ impl LiveTails {
     }
 }
 
-async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), Miss> {
+async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
     let life = replica.shard.life();
     let Some(life) = life else {
-        return Err(Miss::Yet("they are being read back from the log".to_owned()));
+        return Err(TailError::Transient("they are being read back from the log".to_owned()));
     };
     // A single-member group needs no confirmation of its leader.
     if members > 1 {
         let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
         if !matches!(confirmed, Ok(Ok(_))) {
-            return Err(Miss::Yet("no majority confirmed who leads".to_owned()));
+            return Err(TailError::Transient("no majority confirmed who leads".to_owned()));
         }
     }
     Ok((Arc::clone(&replica.shard), life))

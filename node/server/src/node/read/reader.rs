@@ -50,14 +50,14 @@ const THREADS_PER_CPU: usize = 4;
 /// Threads of one query at most.
 const THREADS_MAX: usize = 32;
 /// Tenants whose memory is remembered although none of their queries runs.
-const MEMORIES_TIDY: usize = 1_000;
+const TENANT_POOLS_MAX: usize = 1_000;
 
 /// How often a tail may have been flushed between being read and being named by the catalog; a flush takes seconds.
 const STALE_MAX: u32 = 40;
 const STALE_PAUSE: Duration = Duration::from_millis(50);
 /// Largest response to a remote scan. Beyond it, the coordinating node scans the row groups itself, within the query's
 /// memory limit.
-const BROUGHT_BYTES_MAX: usize = 8 << 20;
+const SCAN_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// Answers queries.
 pub(crate) struct Reader {
@@ -71,11 +71,11 @@ pub(crate) struct Reader {
     threads: usize,
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
-    memories: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
+    tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
     pub(crate) common: NodeContext,
     /// `None`: this node is alone.
     pub(super) peers: Option<PeerTransport>,
-    resting: PeerBackoff,
+    backoff: PeerBackoff,
     pub(super) verdicts: VerdictCache,
     day_sums: DaySums,
     pub(crate) erasures: Arc<Erasures>,
@@ -91,7 +91,7 @@ impl Drop for CancelOnDrop {
 }
 
 /// Threads of all queries that compute at once.
-fn at_once(settings: &NodeSettings) -> usize {
+fn cpu_slots(settings: &NodeSettings) -> usize {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     settings.query.threads.map_or(cpus, |threads| threads as usize)
 }
@@ -100,7 +100,7 @@ fn at_once(settings: &NodeSettings) -> usize {
 pub(crate) fn scheduler(common: &NodeContext) -> Arc<FairScheduler> {
     FairScheduler::on(
         common.computing.clone(),
-        at_once(&common.settings),
+        cpu_slots(&common.settings),
         Arc::clone(&common.clock),
     )
 }
@@ -123,11 +123,11 @@ impl Reader {
             blocks: Arc::clone(&stored.blocks),
             caches: Arc::clone(&stored.query_caches),
             scheduler,
-            threads: (at_once(settings) * THREADS_PER_CPU).min(THREADS_MAX),
+            threads: (cpu_slots(settings) * THREADS_PER_CPU).min(THREADS_MAX),
             memory: Arc::new(SharedMemory::new(common.budgets.queries.bytes(), "memory.queries")),
-            memories: Mutex::default(),
+            tenant_pools: Mutex::default(),
             peers,
-            resting: PeerBackoff::default(),
+            backoff: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
             erasures: Arc::default(),
             day_sums: DaySums::new(common.budgets.summaries.bytes()),
@@ -157,13 +157,13 @@ impl Reader {
         consistency: Consistency,
         trace: Option<&TraceId>,
     ) -> Result<Arc<Snapshot>, ApiError> {
-        let mut snapshot = self.whole_snapshot(tenant, consistency, trace).await?;
+        let mut snapshot = self.snapshot_with_erased(tenant, consistency, trace).await?;
         self.erasures.hide(&mut snapshot, &self.common.limits.load());
         Ok(Arc::new(snapshot))
     }
 
     /// The same with the traces that are being erased; never for an answer.
-    pub(super) async fn whole_snapshot(
+    pub(super) async fn snapshot_with_erased(
         &self,
         tenant: &TenantId,
         consistency: Consistency,
@@ -228,7 +228,7 @@ impl Reader {
         let peers = self.peers.clone()?;
         let clock = Arc::clone(&self.common.clock);
         let patience = self.common.settings.query.share_after.duration();
-        let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, patience, self.resting.clone());
+        let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, patience, self.backoff.clone());
         scan_peers.map(|scan_peers| Arc::new(scan_peers) as _)
     }
 
@@ -252,7 +252,7 @@ impl Reader {
         let response = writing
             .await
             .map_err(|_| ApiError::new(Kind::Internal, "writing what was found was lost"))?;
-        if response.len() > BROUGHT_BYTES_MAX {
+        if response.len() > SCAN_RESPONSE_BYTES_MAX {
             let message = "what was found is too much to be sent to another node";
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
@@ -267,14 +267,14 @@ impl Reader {
             true => limit.min(self.common.budgets.queries.bytes() / 4 * 3),
             false => limit,
         };
-        let mut memories = self.memories.lock();
-        if memories.len() >= MEMORIES_TIDY {
-            memories.retain(|_, memory| memory.strong_count() > 0);
+        let mut tenant_pools = self.tenant_pools.lock();
+        if tenant_pools.len() >= TENANT_POOLS_MAX {
+            tenant_pools.retain(|_, memory| memory.strong_count() > 0);
         }
-        let known = memories.get(tenant).and_then(Weak::upgrade);
+        let known = tenant_pools.get(tenant).and_then(Weak::upgrade);
         let memory = known.unwrap_or_else(|| Arc::new(SharedMemory::new(limit, "queries_memory_max")));
         memory.set_limit(limit);
-        memories.insert(tenant.clone(), Arc::downgrade(&memory));
+        tenant_pools.insert(tenant.clone(), Arc::downgrade(&memory));
         memory
     }
 

@@ -64,7 +64,7 @@ impl Host for Reader {
 
     fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
         Box::pin(async {
-            self.whole_snapshot(tenant, Consistency::Strict, None)
+            self.snapshot_with_erased(tenant, Consistency::Strict, None)
                 .await
                 .map_err(anyhow::Error::msg)
         })

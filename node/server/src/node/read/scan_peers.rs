@@ -27,22 +27,22 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// The timeout once the query has no other work: scanning locally is then faster than waiting.
 const WAIT_WITHIN: Duration = Duration::from_secs(1);
 /// Backoff after a peer has failed.
-const REST: Duration = Duration::from_secs(30);
+const BACKOFF: Duration = Duration::from_secs(30);
 
 /// The peers that failed, and when their backoff ends.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
 
 impl PeerBackoff {
-    fn rests(&self, node: NodeId, now: Duration) {
+    fn start(&self, node: NodeId, now: Duration) {
         tracing::debug!(%node, "does not look at blocks for others now");
-        self.0.lock().insert(node, now + REST);
+        self.0.lock().insert(node, now + BACKOFF);
     }
 
     fn now(&self, now: Duration) -> Vec<NodeId> {
-        let mut resting = self.0.lock();
-        resting.retain(|_, until| *until > now);
-        resting.keys().copied().collect()
+        let mut backoff = self.0.lock();
+        backoff.retain(|_, until| *until > now);
+        backoff.keys().copied().collect()
     }
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct ScanPeers {
     clock: Arc<dyn Clock>,
     /// A query that finishes within this time stays local: a network hop and parsing it again cost more than they save.
     share_delay: Duration,
-    resting: PeerBackoff,
+    backoff: PeerBackoff,
 }
 
 impl std::fmt::Debug for ScanPeers {
@@ -71,11 +71,11 @@ impl ScanPeers {
         peers: PeerTransport,
         clock: Arc<dyn Clock>,
         share_delay: Duration,
-        resting: PeerBackoff,
+        backoff: PeerBackoff,
     ) -> Option<Self> {
         let me = peers.identity().node;
-        let (restarts, tired) = (Restarts::of(view), resting.now(clock.monotonic()));
-        let may = |node: &NodeId| *node == me || !restarts.has(*node) && !tired.contains(node);
+        let (restarts, backed_off) = (Restarts::of(view), backoff.now(clock.monotonic()));
+        let may = |node: &NodeId| *node == me || !restarts.has(*node) && !backed_off.contains(node);
         let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
         let nodes: Vec<NodeId> = active.map(|node| node.id).filter(may).collect();
         (nodes.iter().any(|node| *node != me)).then_some(Self {
@@ -84,7 +84,7 @@ impl ScanPeers {
             peers,
             clock,
             share_delay,
-            resting,
+            backoff,
         })
     }
 }
@@ -111,15 +111,17 @@ impl RemoteScanners for ScanPeers {
     }
 
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>> {
-        let (peers, clock, resting) = (self.peers.clone(), Arc::clone(&self.clock), self.resting.clone());
+        let (peers, clock, backoff) = (self.peers.clone(), Arc::clone(&self.clock), self.backoff.clone());
         async move {
-            let answer = peers.ask(to, PeerRequest::Look(remote_scan).encode(), ASK_WITHIN).await;
+            let answer = peers
+                .ask(to, PeerRequest::RemoteScan(remote_scan).encode(), ASK_WITHIN)
+                .await;
             match answer.map(PeerResponse::decode) {
-                Ok(Ok(PeerResponse::ScanStats(response))) => Some(response),
+                Ok(Ok(PeerResponse::ScanResult(response))) => Some(response),
                 // The query exceeded a limit there; the node is healthy and gets no backoff.
                 Ok(Ok(PeerResponse::Refused(_))) => None,
                 _ => {
-                    resting.rests(to, clock.monotonic());
+                    backoff.start(to, clock.monotonic());
                     None
                 }
             }
@@ -128,10 +130,10 @@ impl RemoteScanners for ScanPeers {
     }
 
     fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()> {
-        let (clock, resting) = (Arc::clone(&self.clock), self.resting.clone());
+        let (clock, backoff) = (Arc::clone(&self.clock), self.backoff.clone());
         async move {
             tokio::time::sleep(WAIT_WITHIN).await;
-            resting.rests(node, clock.monotonic());
+            backoff.start(node, clock.monotonic());
         }
         .boxed()
     }

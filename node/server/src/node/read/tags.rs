@@ -38,7 +38,7 @@ impl Reader {
             let show = move |parts: Vec<TagNames>| {
                 let mut names = names.lock();
                 parts.into_iter().for_each(|part| names.merge(part));
-                spell_names(&names, &scopes)
+                names_answer(&names, &scopes)
             };
             Watcher::over(preview, show)
         });
@@ -50,7 +50,7 @@ impl Reader {
                 collect_tag_names(&wanted, &scopes, chunk, names, budget)
             };
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
-            let scanned = in_time(scan, query.time_max, &context.budget).await?;
+            let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             answer.stats.add(scanned.stats);
             answer
                 .stats
@@ -63,7 +63,7 @@ impl Reader {
             }
         }
         let names = names.lock();
-        let TagsAnswer { scopes, is_cut, .. } = spell_names(&names, &scopes);
+        let TagsAnswer { scopes, is_cut, .. } = names_answer(&names, &scopes);
         Ok(TagsAnswer {
             scopes,
             is_cut,
@@ -88,7 +88,7 @@ impl Reader {
                 parts.into_iter().for_each(|part| values.merge(part));
                 // Sorted here, once, and not in each copy.
                 values.is_cut();
-                spell_values(values.clone(), bytes_max)
+                values_answer(values.clone(), bytes_max)
             };
             Watcher::over(preview, show)
         });
@@ -100,19 +100,19 @@ impl Reader {
                 collect_tag_values(&wanted, &field, chunk, values, budget)
             };
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
-            let scanned = in_time(scan, query.time_max, &context.budget).await?;
+            let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             answer.stats.add(scanned.stats);
             answer
                 .stats
                 .missing
                 .extend(why_cut(scanned.cut.as_ref(), query.time_max));
-            bring_together(&context.scheduler, tenant, &values, scanned.parts).await?;
+            merge_values(&context.scheduler, tenant, &values, scanned.parts).await?;
             if scanned.cut.is_some() {
                 break;
             }
         }
         let values = std::mem::take(&mut *values.lock());
-        let ValuesAnswer { values, is_cut, .. } = spell_values(values, bytes_max);
+        let ValuesAnswer { values, is_cut, .. } = values_answer(values, bytes_max);
         Ok(ValuesAnswer {
             values,
             is_cut,
@@ -122,7 +122,7 @@ impl Reader {
 }
 
 /// Merges the parts while holding a CPU slot: sorting a high-cardinality tag takes milliseconds.
-async fn bring_together(
+async fn merge_values(
     scheduler: &Arc<FairScheduler>,
     tenant: &TenantId,
     values: &Arc<Mutex<TagValues>>,
@@ -141,7 +141,7 @@ async fn bring_together(
 }
 
 /// Waits for a scan. On timeout the scan ends at its threads' next budget check, with partial results.
-async fn in_time<T>(
+async fn with_timeout<T>(
     scan: impl Future<Output = search::Result<Scanned<T>>>,
     time_max: Duration,
     budget: &Budget,
@@ -163,7 +163,7 @@ fn why_cut(cut: Option<&query::Error>, time_max: Duration) -> Option<String> {
     })
 }
 
-fn spell_names(names: &TagNames, scopes: &[Scope]) -> TagsAnswer {
+fn names_answer(names: &TagNames, scopes: &[Scope]) -> TagsAnswer {
     let of = |scope: &Scope| (*scope, names.names(*scope).map(str::to_owned).collect());
     TagsAnswer {
         scopes: scopes.iter().map(of).collect(),
@@ -172,7 +172,7 @@ fn spell_names(names: &TagNames, scopes: &[Scope]) -> TagsAnswer {
     }
 }
 
-fn spell_values(mut values: TagValues, bytes_max: usize) -> ValuesAnswer {
+fn values_answer(mut values: TagValues, bytes_max: usize) -> ValuesAnswer {
     let is_cut = values.is_cut();
     let mut values = values.into_list();
     ValuesAnswer {
@@ -185,31 +185,31 @@ fn spell_values(mut values: TagValues, bytes_max: usize) -> ValuesAnswer {
 /// Publishes the results so far as a preview.
 struct Watcher<A, F> {
     preview: Arc<Progress<A>>,
-    spell: F,
+    to_answer: F,
 }
 
 impl<A: Send + 'static, F> Watcher<A, F> {
-    fn over<T>(preview: Arc<Progress<A>>, spell: F) -> ScanObserver<T>
+    fn over<T>(preview: Arc<Progress<A>>, to_answer: F) -> ScanObserver<T>
     where
         Self: ProgressObserver<Scanned<T>>,
         F: Send + Sync + 'static,
     {
-        Arc::new(Self { preview, spell })
+        Arc::new(Self { preview, to_answer })
     }
 }
 
 /// Answers whose stats can be filled in.
-trait Counted {
+trait WithStats {
     fn count(&mut self, stats: ScanStats);
 }
 
-impl Counted for TagsAnswer {
+impl WithStats for TagsAnswer {
     fn count(&mut self, stats: ScanStats) {
         self.stats = stats;
     }
 }
 
-impl Counted for ValuesAnswer {
+impl WithStats for ValuesAnswer {
     fn count(&mut self, stats: ScanStats) {
         self.stats = stats;
     }
@@ -217,7 +217,7 @@ impl Counted for ValuesAnswer {
 
 impl<T, A, F> ProgressObserver<Scanned<T>> for Watcher<A, F>
 where
-    A: Counted + Send,
+    A: WithStats + Send,
     F: Fn(Vec<T>) -> A + Send + Sync,
 {
     fn wants_progress(&self) -> bool {
@@ -225,7 +225,7 @@ where
     }
 
     fn show(&self, so_far: Scanned<T>) {
-        let mut answer = (self.spell)(so_far.parts);
+        let mut answer = (self.to_answer)(so_far.parts);
         answer.count(so_far.stats);
         self.preview.show(answer);
     }
@@ -255,7 +255,7 @@ mod tests {
                 }
                 Ok(scanned)
             };
-            let scanned = in_time(scan, time_max, &budget).await.unwrap();
+            let scanned = with_timeout(scan, time_max, &budget).await.unwrap();
             assert_eq!(scanned.parts, [1], "what was found stays");
             let expected = expected.map(|time| format!("lookup exceeds query.tag_timeout: {time}"));
             assert_eq!(why_cut(scanned.cut.as_ref(), time_max), expected);

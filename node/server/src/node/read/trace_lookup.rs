@@ -21,10 +21,10 @@ use crate::peer::request::{PeerRequest, PeerResponse};
 /// One try at another node.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// While an election is on, an answer is worth waiting for.
-const WHOLE_WITHIN: Duration = Duration::from_secs(4);
+const COMPLETE_WITHIN: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
 /// An answer has the bytes of its trace, a message around a copy of them, and twice as much text.
-const WRITTEN_TIMES: usize = 4;
+const RESPONSE_SIZE_FACTOR: usize = 4;
 
 impl Reader {
     /// Looks the trace up on a node that has all its spans.
@@ -64,7 +64,7 @@ impl Reader {
         tenant: &TenantId,
         query: TraceQuery,
     ) -> Result<TraceAnswer, ApiError> {
-        let deadline = tokio::time::Instant::now() + WHOLE_WITHIN;
+        let deadline = tokio::time::Instant::now() + COMPLETE_WITHIN;
         let hash = tenant.placement_hash(&query.trace_id);
         for tries in 0.. {
             let view = self.ring.ring_view();
@@ -87,7 +87,7 @@ impl Reader {
                 None => self.trace_here(query.clone()).await?,
             };
             let is_over = answer.stats.missing.is_empty() || tokio::time::Instant::now() >= deadline;
-            if is_over || self.tails.waits_in_vain(hash).await {
+            if is_over || self.tails.has_lost_quorum(hash).await {
                 return Ok(answer);
             }
             tokio::time::sleep(PAUSE).await;
@@ -151,7 +151,7 @@ impl Reader {
         answer.is_picked = is_picked;
         answer.trace = assembled.bytes.into();
         budget.release(held);
-        budget.hold(WRITTEN_TIMES * answer.trace.len())?;
+        budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len())?;
         answer.held = budget.into();
         Ok(answer)
     }

@@ -38,14 +38,14 @@ impl Reader {
     /// Cancel: stops the reading.
     pub(crate) async fn warm_up(&self) {
         let begun = tokio::time::Instant::now();
-        match tokio::time::timeout(TIME_MAX, self.ask_itself()).await {
+        match tokio::time::timeout(TIME_MAX, self.run_warm_up_queries()).await {
             Ok(Ok(())) => tracing::debug!(took = ?begun.elapsed(), "warm"),
             Ok(Err(error)) => tracing::debug!(error = format!("{error:#}"), "could not warm up"),
             Err(_) => tracing::debug!("there is more to warm up with than there is time for"),
         }
     }
 
-    async fn ask_itself(&self) -> anyhow::Result<()> {
+    async fn run_warm_up_queries(&self) -> anyhow::Result<()> {
         let end_unix_nanos = self.common.clock.unix_nanos();
         let window = TimeRange {
             start_unix_nanos: end_unix_nanos.saturating_sub(WINDOW_NANOS),

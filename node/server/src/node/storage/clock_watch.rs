@@ -17,13 +17,13 @@ use shard::housekeeping::HousekeepingMetrics;
 use shard::retention::{Safeguard, Safeguards};
 use tokio_util::sync::CancellationToken;
 
-use super::housekeeping::say;
+use super::housekeeping::set_notice;
 use crate::context::NodeContext;
 
 /// How often the clocks are compared.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_secs(10);
 /// The ring's time moves at least once in so long.
-const STANDS_MAX: Duration = Duration::from_secs(60);
+const STEP_MAX: Duration = Duration::from_secs(60);
 const NOTICE: &str = "clock";
 
 /// See the module's documentation.
@@ -47,13 +47,13 @@ pub(super) struct ObservedRingTime {
 
 impl ObservedRingTime {
     /// Whether the ring's time is advancing.
-    fn goes_on(&mut self, ring_unix_nanos: u64, monotonic: Duration) -> bool {
+    fn is_advancing(&mut self, ring_unix_nanos: u64, monotonic: Duration) -> bool {
         let took = monotonic.saturating_sub(self.since);
         if ring_unix_nanos == self.unix_nanos {
-            return self.is_steady && took <= STANDS_MAX;
+            return self.is_steady && took <= STEP_MAX;
         }
         let is_steady = match ring_unix_nanos.checked_sub(self.unix_nanos) {
-            Some(step) => Duration::from_nanos(step).abs_diff(took) <= STANDS_MAX,
+            Some(step) => Duration::from_nanos(step).abs_diff(took) <= STEP_MAX,
             // An operator has reset the ring's time.
             None => true,
         };
@@ -67,21 +67,21 @@ impl ObservedRingTime {
 }
 
 impl ClockWatch {
-    pub(super) async fn keep(mut self, stop: CancellationToken) {
+    pub(super) async fn run(mut self, stop: CancellationToken) {
         loop {
-            self.look();
+            self.check();
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL) => {}
             }
         }
     }
 
-    fn look(&mut self) {
+    fn check(&mut self) {
         let (clock, now) = (&self.common.clock, self.catalog.now());
-        let goes_on = self.seen.goes_on(now.unix_nanos, clock.monotonic());
+        let is_advancing = self.seen.is_advancing(now.unix_nanos, clock.monotonic());
         // A ring time ahead of this clock cannot be stale.
-        if !goes_on && now.unix_nanos <= clock.unix_nanos() {
+        if !is_advancing && now.unix_nanos <= clock.unix_nanos() {
             return;
         }
         let fault = self.safeguards.clock_fault(now);
@@ -92,7 +92,7 @@ impl ClockWatch {
         self.metrics
             .has_clock_fault
             .store(fault.is_some().into(), Ordering::Relaxed);
-        say(&self.common.notices, NOTICE, fault.and_then(advice));
+        set_notice(&self.common.notices, NOTICE, fault.and_then(advice));
     }
 }
 
@@ -172,10 +172,10 @@ mod tests {
         }
 
         /// The notice after so many seconds, when the ring's time is `ring`.
-        fn look(&mut self, seconds: u64, ring: u64) -> String {
+        fn check(&mut self, seconds: u64, ring: u64) -> String {
             self.clock.advance(Duration::from_secs(seconds));
             self.ring.set_now(ring_time(ring));
-            self.watch.look();
+            self.watch.check();
             let said = self.watch.common.notices.lines();
             let is_wrong = self.watch.metrics.has_clock_fault.load(Ordering::Relaxed) == 1;
             assert_eq!(is_wrong, !said.is_empty());
@@ -186,45 +186,45 @@ mod tests {
     #[test]
     fn a_clock_that_is_behind_is_seen_at_once() {
         let mut machine = Machine::new(NOW - HOUR, NOW);
-        assert!(machine.look(0, NOW).contains("behind"));
+        assert!(machine.check(0, NOW).contains("behind"));
         // Credentials also expire while there is no leader.
         for minutes in 1..4 {
-            assert!(machine.look(60, NOW).contains("behind"));
+            assert!(machine.check(60, NOW).contains("behind"));
             assert_eq!(
                 machine.watch.common.access.now().as_second(),
                 seconds(NOW) + 60 * minutes
             );
         }
         machine.clock.jump_to(NOW + 180 * SECOND);
-        assert!(machine.look(10, NOW + 190 * SECOND).contains("was moved"));
+        assert!(machine.check(10, NOW + 190 * SECOND).contains("was moved"));
     }
 
     #[test]
     fn a_clock_that_is_ahead_is_seen_when_the_ring_goes_on() {
         let mut machine = Machine::new(NOW + HOUR, NOW);
-        assert_eq!(machine.look(0, NOW), "");
-        assert_eq!(machine.look(10, NOW), "");
-        assert!(machine.look(10, NOW + 20 * SECOND).contains("ahead of"));
+        assert_eq!(machine.check(0, NOW), "");
+        assert_eq!(machine.check(10, NOW), "");
+        assert!(machine.check(10, NOW + 20 * SECOND).contains("ahead of"));
         // Without a leader the ring's time stands still.
-        assert!(machine.look(3_600, NOW + 20 * SECOND).contains("ahead of"));
+        assert!(machine.check(3_600, NOW + 20 * SECOND).contains("ahead of"));
     }
 
     #[test]
     fn an_old_time_of_the_ring_is_no_fault_of_the_clock() {
         let mut machine = Machine::new(NOW, NOW - 60 * HOUR);
-        assert_eq!(machine.look(0, NOW - 60 * HOUR), "");
+        assert_eq!(machine.check(0, NOW - 60 * HOUR), "");
         // The ring's log is replayed.
-        assert_eq!(machine.look(10, NOW - 50 * HOUR), "");
+        assert_eq!(machine.check(10, NOW - 50 * HOUR), "");
         for seconds in [10, 30, 30] {
             let now = machine.clock.unix_nanos();
-            assert_eq!(machine.look(seconds, now), "");
+            assert_eq!(machine.check(seconds, now), "");
         }
         // The ring has no leader for an hour, then elects one.
         let before = machine.clock.unix_nanos();
         for seconds in [3_600, 10] {
-            assert_eq!(machine.look(seconds, before), "");
+            assert_eq!(machine.check(seconds, before), "");
         }
         let now = machine.clock.unix_nanos();
-        assert_eq!(machine.look(10, now), "");
+        assert_eq!(machine.check(10, now), "");
     }
 }

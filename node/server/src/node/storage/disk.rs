@@ -36,10 +36,10 @@ pub(crate) fn prepare(data_dir: &Path, platform: &Platform) -> anyhow::Result<()
 
 /// Opens the log as soon as no other process has it, and clears the files derived from it. After a pod was deleted by
 /// force, the next one starts while the former is still ending.
-pub(crate) async fn take_over(common: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
+pub(crate) async fn lock_and_open_wal(common: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
     let data_dir = common.settings.node.data_dir.as_path();
     let begun = common.clock.monotonic();
-    let mut is_told = false;
+    let mut is_logged = false;
     let wal = loop {
         let error = match open_wal(common, id, platform, &data_dir.join("wal")) {
             Ok(wal) => break wal,
@@ -49,9 +49,9 @@ pub(crate) async fn take_over(common: &NodeContext, id: NodeId, platform: &Platf
         if !is_locked || common.clock.monotonic().saturating_sub(begun) >= LOCK_WAIT_MAX {
             return Err(error);
         }
-        if !is_told {
+        if !is_logged {
             tracing::warn!("another process uses the data directory; waiting for its end");
-            is_told = true;
+            is_logged = true;
         }
         tokio::time::sleep(LOCK_RETRY).await;
     };
@@ -71,7 +71,7 @@ pub(crate) fn open_wal(common: &NodeContext, id: NodeId, platform: &Platform, di
             error = error as &dyn std::error::Error,
             "the log cannot be written; stopping at once"
         );
-        platform::end(wal_driver.as_deref(), error);
+        platform::abort(wal_driver.as_deref(), error);
     };
     let options = WalOptions {
         segment_bytes: u32::try_from(settings.segment_bytes.bytes()).context("wal.segment_bytes is too large")?,

@@ -26,7 +26,7 @@ use crate::node::write::state_machine::ShardMachine;
 use crate::telemetry::notice::Notices;
 
 /// How often is looked. A tail grows by some megabytes in that time.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL: Duration = Duration::from_millis(250);
 /// Pauses after a failure, doubling; at most as long as reads leave a store alone that does not answer. Whatever waits for a
 /// flush, a shard that moves for instance, waits for this too once the store is back.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
@@ -50,19 +50,19 @@ pub(crate) struct FlushContext {
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
     /// Heap bytes of this shard's live spans at which it cuts early.
-    pub(crate) heads_high: usize,
+    pub(crate) cut_heap_bytes: usize,
     /// Turns at building that all shards share: they fill evenly, and if all built at once no core were left to receive.
     pub(crate) builds: Arc<Semaphore>,
 }
 
 /// Runs until stopped.
-pub(crate) async fn run(room: FlushContext, stop: CancellationToken) {
+pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
     let mut backoff = BACKOFF_FIRST;
-    let mut pause = LOOK;
-    let mut forgotten = LogIndex(0);
-    let group = room.flusher.shard.group();
-    let told = FlushNotices {
-        notices: Arc::clone(&room.common.notices),
+    let mut pause = POLL;
+    let mut purged = LogIndex(0);
+    let group = flush.flusher.shard.group();
+    let notices = FlushNotices {
+        notices: Arc::clone(&flush.common.notices),
         part: (u64::from(group.shard.0) << 32) | group.generation.0,
     };
     loop {
@@ -73,18 +73,18 @@ pub(crate) async fn run(room: FlushContext, stop: CancellationToken) {
         let outcome = tokio::select! {
             // Dropping a round leaves the log as it was; at worst it leaves an orphan object.
             () = stop.cancelled() => return,
-            outcome = room.round(&mut forgotten) => outcome,
+            outcome = flush.round(&mut purged) => outcome,
         };
         match outcome {
             Ok(()) => {
-                (pause, backoff) = (LOOK, BACKOFF_FIRST);
-                told.well();
+                (pause, backoff) = (POLL, BACKOFF_FIRST);
+                notices.clear();
             }
             Err(error) => {
                 let text = format!("{error:#}");
-                tracing::warn!(error = text, shard = %room.flusher.shard.group(), "flush failed; trying again");
-                room.common.metrics.failed_flushes.inc();
-                told.failed(&error, &text);
+                tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; trying again");
+                flush.common.metrics.failed_flushes.inc();
+                notices.failed(&error, &text);
                 (pause, backoff) = (backoff, (backoff * 2).min(BACKOFF_MAX));
             }
         }
@@ -105,7 +105,7 @@ impl FlushNotices {
         self.notices.set_of("flush", self.part, Some(notice));
     }
 
-    fn well(&self) {
+    fn clear(&self) {
         crate::object_store_client::watch::refused(&self.notices, self.part, None);
         self.notices.set_of("flush", self.part, None);
     }
@@ -113,12 +113,12 @@ impl FlushNotices {
 
 impl Drop for FlushNotices {
     fn drop(&mut self) {
-        self.well();
+        self.clear();
     }
 }
 
 impl FlushContext {
-    async fn round(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
+    async fn round(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         let shard = &self.flusher.shard;
         if shard.is_live() && self.group.is_leader() {
             let is_over = self.seal().await?;
@@ -128,19 +128,19 @@ impl FlushContext {
                 drop(turn);
                 // Spooled blocks can be uploaded even if no new one can be built.
                 if let Err(error) = cut {
-                    self.upload(forgotten).await?;
+                    self.upload(purged).await?;
                     return Err(error.into());
                 }
             }
             if !self.waits_for_former(is_over) {
-                self.upload(forgotten).await?;
+                self.upload(purged).await?;
                 if is_over {
                     self.finish().await?;
-                    self.upload(forgotten).await?;
+                    self.upload(purged).await?;
                 }
             }
         }
-        self.forget(forgotten).await
+        self.purge(purged).await
     }
 
     fn waits_for_former(&self, is_over: bool) -> bool {
@@ -151,7 +151,7 @@ impl FlushContext {
 
     fn is_due(&self) -> bool {
         let shard = &self.flusher.shard;
-        let waiting = Waiting {
+        let waiting = Unflushed {
             tail: shard.tail(),
             heap_bytes: shard.head().heap_bytes(),
             spooled_blocks: shard.head().spooled_blocks(),
@@ -161,37 +161,37 @@ impl FlushContext {
                 .is_some_and(|since| self.damaged_log.wants_cut(since)),
         };
         let (settings, now) = (&self.common.settings.flush, self.common.clock.monotonic());
-        is_due(&waiting, settings, self.heads_high, self.wal.level(), now)
+        is_due(&waiting, settings, self.cut_heap_bytes, self.wal.level(), now)
     }
 
     /// Uploads the spooled blocks and records the flush point in the log, so that every member purges up to it. The
     /// point is advanced by these uploads, by ranges without spans, or by uploads before a failure or a restart.
-    async fn upload(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
+    async fn upload(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         loop {
             if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) {
-                self.let_go(forgotten).await?;
+                self.record_flush(purged).await?;
             }
             let uploaded = self.flusher.flush_oldest().await?;
-            self.let_go(forgotten).await?;
+            self.record_flush(purged).await?;
             if uploaded.is_none() {
                 return Ok(());
             }
         }
     }
 
-    async fn let_go(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
+    async fn record_flush(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         if let Some(to) = self.flusher.purgeable_to() {
             let command = ShardCommand::Flushed { to };
             self.group.propose(Payload::control(command.encode())).await?;
         }
-        self.forget(forgotten).await
+        self.purge(purged).await
     }
 
-    async fn forget(&self, forgotten: &mut LogIndex) -> anyhow::Result<()> {
+    async fn purge(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         let flushed = self.flusher.shard.flushed();
-        if flushed > *forgotten {
+        if flushed > *purged {
             self.group.snapshot_and_purge(flushed, PURGE_WITHIN).await?;
-            *forgotten = flushed;
+            *purged = flushed;
         }
         Ok(())
     }
@@ -247,7 +247,7 @@ fn has_former(map: &ShardMap, key: GroupKey, is_over: bool) -> bool {
 
 /// A shard's unflushed data.
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct Unflushed {
     tail: TailSize,
     heap_bytes: usize,
     spooled_blocks: usize,
@@ -256,12 +256,12 @@ struct Waiting {
 }
 
 /// Whether it is time to cut: there is enough, it is old enough, or room is wanted; and there is room for the block.
-fn is_due(waiting: &Waiting, settings: &FlushSettings, heads_high: usize, level: Level, now: Duration) -> bool {
+fn is_due(waiting: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize, level: Level, now: Duration) -> bool {
     let Some(since) = waiting.tail.since else { return false };
     waiting.spooled_blocks < SPOOLED_MAX
         && (waiting.tail.log_bytes >= settings.tail_bytes.bytes()
             || now.saturating_sub(since) >= settings.tail_age.duration()
-            || waiting.heap_bytes >= heads_high
+            || waiting.heap_bytes >= cut_heap_bytes
             || waiting.log_is_damaged
             || level != Level::Normal)
 }
@@ -278,8 +278,8 @@ mod tests {
     const HEADS_HIGH: usize = 1000;
     const NOW: Duration = Duration::from_secs(1000);
 
-    fn nothing_due() -> Waiting {
-        Waiting {
+    fn nothing_due() -> Unflushed {
+        Unflushed {
             tail: TailSize {
                 log_bytes: 1,
                 since: Some(NOW),
@@ -290,7 +290,7 @@ mod tests {
         }
     }
 
-    fn due(waiting: &Waiting, level: Level) -> bool {
+    fn due(waiting: &Unflushed, level: Level) -> bool {
         is_due(waiting, &FlushSettings::default(), HEADS_HIGH, level, NOW)
     }
 
@@ -299,7 +299,7 @@ mod tests {
         let settings = FlushSettings::default();
         assert!(!due(&nothing_due(), Level::Normal));
         assert!(due(&nothing_due(), Level::FlushAdvised));
-        let waiting = Waiting {
+        let waiting = Unflushed {
             log_is_damaged: true,
             ..nothing_due()
         };
@@ -317,7 +317,7 @@ mod tests {
             assert_eq!(due(&waiting, Level::Normal), expected, "{age:?}");
         }
         for (heap_bytes, expected) in [(HEADS_HIGH - 1, false), (HEADS_HIGH, true), (HEADS_HIGH + 1, true)] {
-            let waiting = Waiting {
+            let waiting = Unflushed {
                 heap_bytes,
                 ..nothing_due()
             };
@@ -364,7 +364,7 @@ mod tests {
     #[test]
     fn so_many_blocks_wait_for_their_upload() {
         for (spooled_blocks, expected) in [(63, true), (64, false), (65, false)] {
-            let mut waiting = Waiting {
+            let mut waiting = Unflushed {
                 heap_bytes: HEADS_HIGH,
                 spooled_blocks,
                 ..nothing_due()

@@ -55,9 +55,9 @@ const COLLECT_EVERY: u32 = 6;
 const MERGES_PER_MEASUREMENT: u32 = 16;
 
 /// How often a node looks for the cluster's first block, while the store has no copy of the catalog.
-const FIRST_COPY_EVERY: Duration = Duration::from_secs(1);
+const FIRST_CHECKPOINT_POLL: Duration = Duration::from_secs(1);
 /// Retry delay after the store refused the first checkpoint.
-const FIRST_COPY_AGAIN: Duration = Duration::from_secs(10);
+const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
 
 const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
@@ -74,7 +74,7 @@ pub(crate) struct Housekeeping {
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     pub(crate) metrics: Arc<HousekeepingMetrics>,
     /// Whether this node is currently responsible for maintenance.
-    pub(crate) is_ours: IsOurs,
+    pub(crate) is_leader: IsLeader,
     pub(crate) caches: Caches,
     pub(crate) safeguards: Arc<Safeguards>,
     pub(crate) rewrites: Arc<dyn Rewrites>,
@@ -93,17 +93,17 @@ pub(crate) struct Caches {
 }
 
 impl Caches {
-    async fn keep(self, catalog: Arc<dyn CatalogClient>, store: Store, beat: Duration, stop: CancellationToken) {
+    async fn run(self, catalog: Arc<dyn CatalogClient>, store: Store, interval: Duration, stop: CancellationToken) {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(beat) => self.forget(&catalog.view(), &store).await,
+                () = tokio::time::sleep(interval) => self.evict(&catalog.view(), &store).await,
             }
         }
     }
 
     /// Evicts objects that have left the catalog, whichever node deleted them.
-    async fn forget(&self, view: &CatalogView, store: &Store) {
+    async fn evict(&self, view: &CatalogView, store: &Store) {
         let named = Objects::named(view, store);
         self.columns.keep_only(&named);
         if let Some(on_disk) = &self.on_disk {
@@ -116,7 +116,7 @@ impl Caches {
 }
 
 /// Asked before each piece of work.
-pub(crate) type IsOurs = Arc<dyn Fn() -> bool + Send + Sync>;
+pub(crate) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl Housekeeping {
     /// Starts all maintenance tasks.
@@ -130,7 +130,7 @@ impl Housekeeping {
             metrics: Arc::clone(&self.metrics),
             seen: ObservedRingTime::default(),
         };
-        background.spawn(|stop| clock_watch.keep(stop));
+        background.spawn(|stop| clock_watch.run(stop));
         let limits = Arc::clone(&self.common.limits);
         let compactor = Arc::new(Compactor::new(CompactorOptions {
             // A block is thinned by its latest span, as it expires by it.
@@ -147,18 +147,18 @@ impl Housekeeping {
             clock: Arc::clone(&self.common.clock),
             metrics: Arc::clone(&self.metrics),
         })?);
-        let beat = settings.compaction.interval.duration();
-        let has_copy = Arc::new(AtomicBool::new(false));
-        let may_merge: IsOurs = {
-            let (is_ours, has_copy) = (Arc::clone(&self.is_ours), Arc::clone(&has_copy));
-            Arc::new(move || is_ours() && has_copy.load(Ordering::Relaxed))
+        let interval = settings.compaction.interval.duration();
+        let has_checkpoint = Arc::new(AtomicBool::new(false));
+        let may_merge: IsLeader = {
+            let (is_leader, has_checkpoint) = (Arc::clone(&self.is_leader), Arc::clone(&has_checkpoint));
+            Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
         };
         for _ in 0..self.common.budgets.jobs_max {
             background.spawn(|stop| {
                 merge(
                     Arc::clone(&compactor),
                     Arc::clone(&self.rewrites),
-                    beat,
+                    interval,
                     Arc::clone(&may_merge),
                     stop,
                 )
@@ -174,18 +174,18 @@ impl Housekeeping {
             metrics: Arc::clone(&self.metrics),
             damaged: Arc::default(),
         };
-        background.spawn(|stop| index(indexer, beat, Arc::clone(&self.is_ours), stop));
+        background.spawn(|stop| index(indexer, interval, Arc::clone(&self.is_leader), stop));
         let (catalog, store) = (Arc::clone(&self.catalog), self.store.clone());
         let forget_every = settings.retention.interval.duration();
-        background.spawn(|stop| self.caches.keep(catalog, store, forget_every, stop));
-        let folder = CatalogCheckpointer {
+        background.spawn(|stop| self.caches.run(catalog, store, forget_every, stop));
+        let checkpointer = CatalogCheckpointer {
             store: self.store.clone(),
             catalog: Arc::clone(&self.catalog),
             cluster: self.cluster,
             metrics: Arc::clone(&self.metrics),
             copy: Arc::default(),
         };
-        let copy = Arc::clone(&folder.copy);
+        let copy = Arc::clone(&checkpointer.copy);
         let retention = Retention {
             settings: settings.retention.clone(),
             store: self.store.clone(),
@@ -205,10 +205,10 @@ impl Housekeeping {
             common: self.common,
             retention,
             collector,
-            folder,
-            has_copy,
+            checkpointer,
+            has_checkpoint,
         };
-        background.spawn(|stop| deleters.keep(self.is_ours, stop));
+        background.spawn(|stop| deleters.run(self.is_leader, stop));
         Ok(())
     }
 }
@@ -217,12 +217,12 @@ impl Housekeeping {
 async fn merge(
     compactor: Arc<Compactor>,
     rewrites: Arc<dyn Rewrites>,
-    beat: Duration,
-    may_merge: IsOurs,
+    interval: Duration,
+    may_merge: IsLeader,
     stop: CancellationToken,
 ) {
     // The compactor listens to a watch; the token is translated.
-    let (told, tell) = watch::channel(false);
+    let (cancel, cancelled) = watch::channel(false);
     let mut merges = 0_u32;
     loop {
         let rewriting = async { may_merge() && rewrites.step(&compactor).await };
@@ -231,15 +231,15 @@ async fn merge(
         };
         let pause = match Some(()).filter(|()| may_merge()).and_then(|()| compactor.next()) {
             None if has_rewritten => Duration::ZERO,
-            None => beat,
+            None => interval,
             Some(claim) => {
                 let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
                 let outcome = tokio::select! {
                     () = stop.cancelled() => {
-                        told.send_replace(true);
+                        cancel.send_replace(true);
                         return;
                     }
-                    outcome = compactor.run(claim, tell.clone()) => outcome,
+                    outcome = compactor.run(claim, cancelled.clone()) => outcome,
                 };
                 match outcome {
                     Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
@@ -265,11 +265,11 @@ async fn merge(
 }
 
 /// Indexes one tenant after the other. The first round brings the directories of all indexes into memory.
-async fn index(indexer: Indexer, beat: Duration, is_ours: IsOurs, stop: CancellationToken) {
+async fn index(indexer: Indexer, interval: Duration, is_leader: IsLeader, stop: CancellationToken) {
     loop {
         let view = indexer.catalog.view();
         for (tenant, _) in view.tenants() {
-            if !is_ours() {
+            if !is_leader() {
                 break;
             }
             let outcome = tokio::select! {
@@ -289,7 +289,7 @@ async fn index(indexer: Indexer, beat: Duration, is_ours: IsOurs, stop: Cancella
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(beat) => {}
+            () = tokio::time::sleep(interval) => {}
         }
     }
 }
@@ -299,26 +299,26 @@ struct Deleters {
     common: NodeContext,
     retention: Retention,
     collector: Collector,
-    folder: CatalogCheckpointer,
+    checkpointer: CatalogCheckpointer,
     /// The store is known to have a copy of the catalog. It never loses its last one.
-    has_copy: Arc<AtomicBool>,
+    has_checkpoint: Arc<AtomicBool>,
 }
 
 impl Deleters {
-    async fn keep(self, is_ours: IsOurs, stop: CancellationToken) {
-        let beat = self.common.settings.retention.interval.duration();
+    async fn run(self, is_leader: IsLeader, stop: CancellationToken) {
+        let interval = self.common.settings.retention.interval.duration();
         // Intervals until the next survey. Starts at 0, so that a survey precedes any deletion.
         let mut until_survey = 0;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.make_first_copy(&is_ours) => {}
-                () = tokio::time::sleep(beat) => {}
+                () = self.write_first_checkpoint(&is_leader) => {}
+                () = tokio::time::sleep(interval) => {}
             }
-            if !is_ours() {
+            if !is_leader() {
                 until_survey = 0;
                 self.retention.safeguards.stand_down();
-                self.folder.copy.forget();
+                self.checkpointer.copy.forget();
                 self.common.notices.set(STORE_NOTICE, None);
                 self.common.notices.set(CATALOG_NOTICE, None);
                 self.common.notices.set(RETENTION_NOTICE, None);
@@ -329,29 +329,40 @@ impl Deleters {
             }
             until_survey -= 1;
             // Nor is a catalog kept that the store shows to be an old one.
-            if self.retention.safeguards.check_store(self.folder.catalog.now()).is_ok() {
-                self.fold().await;
+            if self
+                .retention
+                .safeguards
+                .check_store(self.checkpointer.catalog.now())
+                .is_ok()
+            {
+                self.checkpoint().await;
             }
-            self.forget().await;
+            self.expire().await;
         }
     }
 
     /// Copies the catalog into a store that has no copy of it, as soon as there is a block. Does not end.
     /// Cancel: nothing is lost, the next call goes on.
-    async fn make_first_copy(&self, is_ours: &IsOurs) {
-        let mut pause = FIRST_COPY_EVERY;
-        while !self.has_copy.load(Ordering::Relaxed) {
+    async fn write_first_checkpoint(&self, is_leader: &IsLeader) {
+        let mut pause = FIRST_CHECKPOINT_POLL;
+        while !self.has_checkpoint.load(Ordering::Relaxed) {
             tokio::time::sleep(pause).await;
-            if !is_ours() || self.folder.catalog.view().block_count() == 0 {
+            if !is_leader() || self.checkpointer.catalog.view().block_count() == 0 {
                 continue;
             }
-            pause = FIRST_COPY_AGAIN;
-            match has_root(&self.folder.store).await {
-                Ok(true) => self.has_copy.store(true, Ordering::Relaxed),
+            pause = FIRST_CHECKPOINT_RETRY;
+            match has_root(&self.checkpointer.store).await {
+                Ok(true) => self.has_checkpoint.store(true, Ordering::Relaxed),
                 // Survey the store first: a catalog older than the store must not be checkpointed.
                 Ok(false) => {
-                    if self.survey().await && self.retention.safeguards.check_store(self.folder.catalog.now()).is_ok() {
-                        self.fold().await;
+                    if self.survey().await
+                        && self
+                            .retention
+                            .safeguards
+                            .check_store(self.checkpointer.catalog.now())
+                            .is_ok()
+                    {
+                        self.checkpoint().await;
                     }
                 }
                 Err(error) => tracing::warn!(
@@ -387,13 +398,13 @@ impl Deleters {
         }
     }
 
-    async fn fold(&self) {
-        let folded = self.folder.run().await;
-        if folded.is_ok() {
+    async fn checkpoint(&self) {
+        let outcome = self.checkpointer.run().await;
+        if outcome.is_ok() {
             // A root exists now, regardless of the outcome.
-            self.has_copy.store(true, Ordering::Relaxed);
+            self.has_checkpoint.store(true, Ordering::Relaxed);
         }
-        let notice = match folded {
+        let notice = match outcome {
             Ok(CheckpointOutcome::Unchanged) => None,
             Ok(CheckpointOutcome::Written { manifests }) => {
                 tracing::debug!(manifests, "folded the catalog into the object store");
@@ -416,14 +427,14 @@ impl Deleters {
         self.common.notices.set(CATALOG_NOTICE, notice);
     }
 
-    async fn forget(&self) {
+    async fn expire(&self) {
         let limits = self.common.limits.load_full();
         let retention_of = move |tenant: &model::TenantId| limits.of(tenant.as_str()).retention.duration();
         let run = self.retention.run(&retention_of).await;
         if let Ok(run) = &run {
             let wait = self.retention.settings.large_drop_wait;
-            let notice = about_large_drops(&run.waiting, wait);
-            say(&self.common.notices, RETENTION_NOTICE, notice);
+            let notice = large_drop_notice(&run.waiting, wait);
+            set_notice(&self.common.notices, RETENTION_NOTICE, notice);
         }
         match run {
             Ok(run) if run.held.is_some() => {
@@ -445,7 +456,7 @@ impl Deleters {
 }
 
 /// Says at `/status` what is wrong, and in the log when it begins.
-pub(crate) fn say(notices: &Notices, subject: &'static str, notice: Option<String>) {
+pub(crate) fn set_notice(notices: &Notices, subject: &'static str, notice: Option<String>) {
     if let Some(notice) = &notice
         && notices.of(subject, 0).is_none()
     {
@@ -455,7 +466,7 @@ pub(crate) fn say(notices: &Notices, subject: &'static str, notice: Option<Strin
 }
 
 /// The warning that precedes a mass deletion.
-fn about_large_drops(waiting: &[LargeDrop], wait: Period) -> Option<String> {
+fn large_drop_notice(waiting: &[LargeDrop], wait: Period) -> Option<String> {
     let largest = waiting.iter().max_by_key(|drop| drop.due)?;
     let others = match waiting.len() - 1 {
         0 => String::new(),

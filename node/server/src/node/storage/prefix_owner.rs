@@ -2,7 +2,7 @@
 //!
 //! Objects that no catalog names are collected. A second catalog over the same objects, be it of another cluster or of a
 //! disk that came back empty, would therefore collect the blocks of the first. So:
-//! - A cluster is founded only on a prefix without an owner and without blocks ([`vacant`]).
+//! - A cluster is founded only on a prefix without an owner and without blocks ([`ensure_vacant`]).
 //! - Nothing is written or deleted below a prefix before its owner was read and is this cluster ([`OwnedStore`]). The first
 //!   to ask becomes it, by a write that fails if another was faster.
 //! - A prefix without an owner is not that of a cluster whose catalog names objects there, or which was its owner a
@@ -63,7 +63,7 @@ impl Owner {
 /// Whether a new cluster may be founded on `prefix`.
 ///
 /// Errors: the prefix is in use (with the remedy), or the store is unreachable.
-pub(crate) async fn vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
+pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
     const ADVICE: &str = "start with the data directory of that cluster, or set another storage.prefix; if all its data \
                           directories are lost, `vivace catalog rebuild` makes a new one of what the object store holds";
     if let Some(owner) = read(objects, &key(prefix)).await.context("object store")? {
@@ -110,7 +110,7 @@ pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> any
 /// Makes the cluster of this id the owner of a vacant prefix, before it is founded; says whether it is the owner. The cluster
 /// that is the owner instead is the one to join.
 ///
-/// Errors: as of [`vacant`]; or that the owner has another name.
+/// Errors: as of [`ensure_vacant`]; or that the owner has another name.
 pub(crate) async fn take(
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
@@ -121,7 +121,7 @@ pub(crate) async fn take(
     let owner = match found {
         Some(owner) => owner,
         None => {
-            vacant(&**objects, prefix).await?;
+            ensure_vacant(&**objects, prefix).await?;
             let claim = PrefixClaim {
                 cluster,
                 name: name.to_owned(),
@@ -139,7 +139,7 @@ pub(crate) async fn take(
 }
 
 /// Refuses to join a cluster by another name than its own. A store that does not answer is asked again after the start.
-pub(crate) async fn is_named(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn check_name(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<()> {
     match tokio::time::timeout(OWNER_WITHIN, read(objects, &key(prefix))).await {
         Ok(Ok(Some(owner))) => owner
             .other_name(name)
@@ -260,7 +260,7 @@ impl OwnedStore {
 
     /// Checks ownership before a write or removal. If the volume can be unmounted, the write succeeds only after a
     /// second check.
-    async fn in_place<T>(&self, write: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn while_owned<T>(&self, write: impl Future<Output = Result<T>>) -> Result<T> {
         self.confirm().await?;
         let written = write.await?;
         if self.claim.may_vanish {
@@ -350,7 +350,7 @@ impl MultipartUpload for OwnedUpload {
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        self.owned.in_place(self.parts.complete()).await
+        self.owned.while_owned(self.parts.complete()).await
     }
 
     async fn abort(&mut self) -> Result<()> {
@@ -362,7 +362,7 @@ impl MultipartUpload for OwnedUpload {
 impl ObjectStore for Owned {
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
         let write = self.0.objects.put_opts(location, payload, opts);
-        self.0.in_place(write).await
+        self.0.while_owned(write).await
     }
 
     async fn put_multipart_opts(&self, location: &Path, opts: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
@@ -405,7 +405,7 @@ impl ObjectStore for Owned {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let write = self.0.objects.copy_opts(from, to, options);
-        self.0.in_place(write).await
+        self.0.while_owned(write).await
     }
 }
 
@@ -526,7 +526,7 @@ mod tests {
         };
         let store = OwnedStore::new(Arc::clone(&objects), &prefix(), claim);
         let write = async { objects.delete(&key(&prefix())).await };
-        let refused = store.in_place(write).await.unwrap_err().to_string();
+        let refused = store.while_owned(write).await.unwrap_err().to_string();
         assert!(refused.contains("owner.json is gone"), "{refused}");
         let text = serde_json::to_string(&store.as_owner()).unwrap();
         objects.put(&key(&prefix()), text.into()).await.unwrap();
@@ -566,10 +566,10 @@ mod tests {
         for foreign in ["t/readme", "t/cluster.json", "t/l0x/a", "u/l0/a", "u/owner.json"] {
             put(&*objects, foreign).await.unwrap();
         }
-        vacant(&*objects, &prefix()).await.unwrap();
+        ensure_vacant(&*objects, &prefix()).await.unwrap();
         for block in [BLOCK, "t/blocks/a.parquet", "t/traces/a.index"] {
             put(&*objects, block).await.unwrap();
-            let refused = vacant(&*objects, &prefix()).await.unwrap_err().to_string();
+            let refused = ensure_vacant(&*objects, &prefix()).await.unwrap_err().to_string();
             assert!(
                 refused.contains(block) && refused.contains("storage.prefix"),
                 "{refused}"
@@ -577,7 +577,7 @@ mod tests {
             objects.delete(&Path::from(block)).await.unwrap();
         }
         owned(&objects, &prefix(), 7, "c").confirm().await.unwrap();
-        let refused = vacant(&*objects, &prefix()).await.unwrap_err().to_string();
+        let refused = ensure_vacant(&*objects, &prefix()).await.unwrap_err().to_string();
         assert!(refused.contains("belongs to cluster 0000"), "{refused}");
     }
 
@@ -585,13 +585,13 @@ mod tests {
     async fn a_cluster_keeps_its_name() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let named = |name: &str| owned(&objects, &prefix(), 7, name);
-        is_named(&*objects, &prefix(), "b").await.unwrap();
+        check_name(&*objects, &prefix(), "b").await.unwrap();
         named("a").confirm().await.unwrap();
         named("a").confirm().await.unwrap();
-        is_named(&*objects, &prefix(), "a").await.unwrap();
+        check_name(&*objects, &prefix(), "a").await.unwrap();
         let other = named("b");
         let refused = confirm_at_start(&other).await.unwrap_err();
-        let joining = is_named(&*objects, &prefix(), "b").await.unwrap_err();
+        let joining = check_name(&*objects, &prefix(), "b").await.unwrap_err();
         for said in [format!("{refused:#}"), format!("{joining:#}")] {
             let words = "belongs to the cluster named a, and node.cluster is b: set it to a";
             assert!(said.contains(words), "{said}");
@@ -601,7 +601,7 @@ mod tests {
         let text = format!("{{\"cluster\":\"{:032x}\"}}", 7);
         objects.put(&key(&prefix()), text.into()).await.unwrap();
         named("b").confirm().await.unwrap();
-        is_named(&*objects, &prefix(), "b").await.unwrap();
+        check_name(&*objects, &prefix(), "b").await.unwrap();
     }
 
     #[tokio::test]
@@ -613,7 +613,7 @@ mod tests {
             objects.put(&key(&prefix()), payload).await.unwrap();
             let store = Owned(owned(&objects, &prefix(), 7, "c"));
             assert!(put(&store, BLOCK).await.is_err(), "{text}");
-            assert!(vacant(&*objects, &prefix()).await.is_err(), "{text}");
+            assert!(ensure_vacant(&*objects, &prefix()).await.is_err(), "{text}");
         }
     }
 }

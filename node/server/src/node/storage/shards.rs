@@ -7,8 +7,8 @@
 //! |---|---|---|---|
 //! | lead | makes the shard live when its group is led here, lets go when it is not | open | replica closes |
 //! | flush | cut, upload, seal, purge ([`super::flusher`]) | open | replica closes |
-//! | keep | opens and closes replicas as the map changes | [`Shards::keep`] | stop token |
-//! | mend | replaces copies that are damaged here ([`repair`]) | [`Shards::mend`] | stop token |
+//! | keep | opens and closes replicas as the map changes | [`Shards::run`] | stop token |
+//! | mend | replaces copies that are damaged here ([`repair`]) | [`Shards::run_repair`] | stop token |
 //!
 //! Invariants: a generation is forgotten only if the ring's view names a newer one of the same shard and not this
 //! one; a view older than our disk forgets nothing.
@@ -46,7 +46,7 @@ use crate::node::write::proposal_batcher::ProposalBatcher;
 use crate::node::write::state_machine::ShardMachine;
 
 /// Interval of reconciliation when the ring does not change, so that failed steps are retried.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_secs(1);
 /// Stagger between attempts to initialize a generation: the preferred node goes first, then the others in order. The
 /// shard is unavailable meanwhile, but competing candidates would take longer.
 const FOUND_AFTER: Duration = Duration::from_secs(1);
@@ -244,7 +244,7 @@ impl Shards {
                 }
             });
         }
-        let room = FlushContext {
+        let flush = FlushContext {
             flusher: self.flusher(&shard),
             group: group.clone(),
             ring: Arc::clone(&context.ring),
@@ -252,10 +252,10 @@ impl Shards {
             wal: context.wal.clone(),
             damaged_log: Arc::clone(&context.damaged_log),
             // Half of the shard's share: the other half fills while this one is built.
-            heads_high: self.live_bytes_max() / 2,
+            cut_heap_bytes: self.live_bytes_max() / 2,
             builds: Arc::clone(&context.builds),
         };
-        tasks.spawn(flusher::run(room, stop.clone()));
+        tasks.spawn(flusher::run(flush, stop.clone()));
         tasks.spawn(lead(
             Arc::clone(&shard),
             group.clone(),
@@ -334,13 +334,13 @@ impl Shards {
     }
 
     /// Follows the map until stopped.
-    pub(crate) async fn keep(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut views = self.context.ring.views();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = views.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL) => {}
             }
             self.reconcile().await;
         }

@@ -23,7 +23,7 @@ use crate::process::cpu::CpuPool;
 /// Sub-batches waiting to be gathered. Their bytes are in the receiver's in-flight budget.
 const QUEUE: usize = 1024;
 /// Entries under way at once: enough to overlap compressing with syncing.
-const UNDER_WAY: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 
 /// Commit timeout. Without a majority an entry may never commit; the caller then retries elsewhere.
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ struct Task {
     batch_bytes: usize,
     clock: Arc<dyn Clock>,
     cpu: CpuPool,
-    under_way: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
     tasks: TaskTracker,
 }
 
@@ -90,7 +90,7 @@ impl ProposalBatcher {
             batch_bytes: settings.batch_bytes.as_usize(),
             clock,
             cpu,
-            under_way: Arc::new(Semaphore::new(UNDER_WAY)),
+            in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
             tasks: tasks.clone(),
         };
         tasks.spawn(task.run(submissions, stop.clone()));
@@ -136,7 +136,7 @@ impl Task {
             };
             let mut gathered = vec![first];
             left_over = self.gather(&mut gathered, &mut submissions).await;
-            let Ok(way) = Arc::clone(&self.under_way).acquire_owned().await else {
+            let Ok(permit) = Arc::clone(&self.in_flight).acquire_owned().await else {
                 return;
             };
             let (group, clock, cpu) = (self.group.clone(), Arc::clone(&self.clock), self.cpu.clone());
@@ -146,7 +146,7 @@ impl Task {
                     .map(|submission| (submission.sub_batch, submission.done))
                     .unzip();
                 let outcome = propose(&group, &*clock, &cpu, sub_batches).await;
-                drop(way);
+                drop(permit);
                 for done in waiting {
                     // The caller may have gone away.
                     let _ = done.send(outcome.clone());
@@ -169,7 +169,7 @@ impl Task {
         while bytes < self.batch_bytes {
             let next = match submissions.try_recv() {
                 Ok(next) => next,
-                Err(_) if self.under_way.available_permits() == UNDER_WAY => break,
+                Err(_) if self.in_flight.available_permits() == IN_FLIGHT_MAX => break,
                 Err(_) => match tokio::time::timeout_at(deadline, submissions.recv()).await {
                     Ok(Some(next)) => next,
                     Ok(None) | Err(_) => break,

@@ -45,11 +45,11 @@ const LEADERS_MAX: usize = 16_384;
 
 /// Which part of an answer the asking node understands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum ExcessSupport {
     /// The sender learns that some spans were dropped.
-    LeftOut,
+    Reported,
     /// The sender learns only whether all spans were stored.
-    Nothing,
+    Unreported,
 }
 
 /// See the module's documentation.
@@ -61,8 +61,8 @@ pub(crate) struct Router {
     limiter: TraceLimiter,
     heads_max: usize,
     /// Bytes stored for other nodes and not committed yet.
-    foreign: Arc<Semaphore>,
-    foreign_max: usize,
+    forwarded: Arc<Semaphore>,
+    forwarded_max: usize,
 }
 
 impl Router {
@@ -72,9 +72,9 @@ impl Router {
         peers: Option<PeerTransport>,
         limiter: TraceLimiter,
         heads_max: usize,
-        foreign_max: usize,
+        forwarded_max: usize,
     ) -> Self {
-        let foreign_max = foreign_max.min(Semaphore::MAX_PERMITS);
+        let forwarded_max = forwarded_max.min(Semaphore::MAX_PERMITS);
         Self {
             ring,
             shards,
@@ -82,8 +82,8 @@ impl Router {
             leaders: Mutex::default(),
             limiter,
             heads_max,
-            foreign: Arc::new(Semaphore::new(foreign_max)),
-            foreign_max,
+            forwarded: Arc::new(Semaphore::new(forwarded_max)),
+            forwarded_max,
         }
     }
 
@@ -115,7 +115,7 @@ impl Router {
                     self.store_here(key, sub_batch.clone()).await
                 } else {
                     tokio::select! {
-                        outcome = self.store_there(target, key, &sub_batch) => outcome,
+                        outcome = self.forward(target, key, &sub_batch) => outcome,
                         // The hanging node may still have stored the sub-batch.
                         leader = self.shards.other_leader(key, target) => Err(WriteError::NotLeader(Some(leader))),
                     }
@@ -209,7 +209,7 @@ impl Router {
         let Admitted {
             sub_batch,
             left_out,
-            passage,
+            guard,
         } = self
             .limiter
             .admit(&replica.shard, sub_batch)
@@ -218,11 +218,11 @@ impl Router {
         if let Some(sub_batch) = sub_batch {
             replica.batcher.submit(sub_batch).await?;
         }
-        drop(passage);
+        drop(guard);
         Ok(left_out)
     }
 
-    async fn store_there(&self, node: NodeId, key: GroupKey, sub_batch: &SubBatch) -> Result<TraceExcess, WriteError> {
+    async fn forward(&self, node: NodeId, key: GroupKey, sub_batch: &SubBatch) -> Result<TraceExcess, WriteError> {
         let Some(peers) = &self.peers else {
             return Err(WriteError::NotLeader(None));
         };
@@ -243,7 +243,7 @@ impl Router {
             Ok(PeerResponse::Stored(left_out)) => Ok(left_out),
             Ok(PeerResponse::NotLeader { leader, address }) => {
                 if let (Some(leader), Some(address)) = (leader, address) {
-                    peers.book().hear(leader, &address);
+                    peers.address_book().hear(leader, &address);
                 }
                 Err(WriteError::NotLeader(leader))
             }
@@ -254,25 +254,30 @@ impl Router {
                 | PeerResponse::Trace(_)
                 | PeerResponse::Tail { .. }
                 | PeerResponse::Behind(_)
-                | PeerResponse::ScanStats(_),
+                | PeerResponse::ScanResult(_),
             )
             | Err(_) => Err(WriteError::NotLeader(None)),
         }
     }
 
-    /// Stores a forwarded sub-batch. `told` says whether the forwarding node reports dropped spans to its client; an
+    /// Stores a forwarded sub-batch. `support` says whether the forwarding node reports dropped spans to its client; an
     /// older release does not, so nothing is dropped for it.
-    pub(crate) async fn store_for(&self, key: GroupKey, frame: Bytes, told: Told) -> Result<TraceExcess, WriteError> {
+    pub(crate) async fn store_forwarded(
+        &self,
+        key: GroupKey,
+        frame: Bytes,
+        support: ExcessSupport,
+    ) -> Result<TraceExcess, WriteError> {
         let refused = |refusal| Err(WriteError::Refused(refusal));
         if self.shards.heap_bytes() >= self.heads_max {
             return refused(heads_are_full(self.heads_max));
         }
-        let cost = u32::try_from(frame.len().clamp(1, self.foreign_max)).unwrap_or(u32::MAX);
-        let Ok(_permit) = Arc::clone(&self.foreign).try_acquire_many_owned(cost) else {
+        let cost = u32::try_from(frame.len().clamp(1, self.forwarded_max)).unwrap_or(u32::MAX);
+        let Ok(_permit) = Arc::clone(&self.forwarded).try_acquire_many_owned(cost) else {
             return refused(ApiError::over_limit(
                 Kind::Throttled,
                 "the leader of the shard has too much under way",
-                ("memory.in_flight", ByteSize(self.foreign_max as u64)),
+                ("memory.in_flight", ByteSize(self.forwarded_max as u64)),
                 "send it again",
             ));
         };
@@ -290,9 +295,9 @@ impl Router {
         match self.shards.get(key) {
             Some(replica) => match replica.group.leader() {
                 Some(leader) if leader != self.ring.node() => Err(WriteError::NotLeader(Some(leader))),
-                _ => match told {
-                    Told::LeftOut => self.store_limited(&replica, sub_batch).await,
-                    Told::Nothing => {
+                _ => match support {
+                    ExcessSupport::Reported => self.store_limited(&replica, sub_batch).await,
+                    ExcessSupport::Unreported => {
                         let checked = self
                             .limiter
                             .check_live_traces(&replica.shard, &sub_batch.header().tenant);

@@ -2,7 +2,7 @@
 //! each sub-batch that it is about to propose, from whichever node that came.
 //!
 //! Owns [`TraceLimiter`]. A large request comes in parts, and others are under way at the same time, so in-flight spans
-//! have to be counted as well ([`UnderWay`]):
+//! have to be counted as well ([`InFlightWrites`]):
 //!
 //! ```text
 //! unread   the largest trace and all that is under way leave room: nothing is looked into
@@ -40,12 +40,12 @@ const REMEMBERED_MAX: usize = 4096;
 /// See the module's documentation.
 pub(crate) struct TraceLimiter {
     common: NodeContext,
-    under_way: Mutex<HashMap<(GroupKey, TenantId), Arc<UnderWay>>>,
+    in_flight: Mutex<HashMap<(GroupKey, TenantId), Arc<InFlightWrites>>>,
 }
 
 /// One tenant's in-flight writes to one shard.
 #[derive(Default)]
-struct UnderWay {
+struct InFlightWrites {
     /// Held while a sub-batch is judged, so that one sees the other.
     tally: tokio::sync::Mutex<Tally>,
     /// Sub-batches.
@@ -65,36 +65,38 @@ struct Tally {
 }
 
 /// Counts a sub-batch as under way until it is in memory or given up.
-pub(crate) struct Passage {
-    under_way: Arc<UnderWay>,
+pub(crate) struct InFlightGuard {
+    in_flight: Arc<InFlightWrites>,
     /// The size of this write's uninspected part.
-    unread: TraceSize,
+    uninspected: TraceSize,
 }
 
-impl Drop for Passage {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        let under_way = &self.under_way;
-        under_way.bytes.fetch_sub(self.unread.bytes, Ordering::AcqRel);
-        under_way.spans.fetch_sub(self.unread.spans.into(), Ordering::AcqRel);
-        if under_way.count.fetch_sub(1, Ordering::AcqRel) == 1 {
-            under_way.is_idle.notify_one();
+        let in_flight = &self.in_flight;
+        in_flight.bytes.fetch_sub(self.uninspected.bytes, Ordering::AcqRel);
+        in_flight
+            .spans
+            .fetch_sub(self.uninspected.spans.into(), Ordering::AcqRel);
+        if in_flight.count.fetch_sub(1, Ordering::AcqRel) == 1 {
+            in_flight.is_idle.notify_one();
         }
     }
 }
 
-impl UnderWay {
-    fn begin(self: &Arc<Self>, unread: TraceSize) -> Passage {
+impl InFlightWrites {
+    fn begin(self: &Arc<Self>, uninspected: TraceSize) -> InFlightGuard {
         self.count.fetch_add(1, Ordering::AcqRel);
-        self.bytes.fetch_add(unread.bytes, Ordering::AcqRel);
-        self.spans.fetch_add(unread.spans.into(), Ordering::AcqRel);
-        Passage {
-            under_way: Arc::clone(self),
-            unread,
+        self.bytes.fetch_add(uninspected.bytes, Ordering::AcqRel);
+        self.spans.fetch_add(uninspected.spans.into(), Ordering::AcqRel);
+        InFlightGuard {
+            in_flight: Arc::clone(self),
+            uninspected,
         }
     }
 
     /// All that is under way and was not looked into.
-    fn unread(&self) -> TraceSize {
+    fn uninspected(&self) -> TraceSize {
         TraceSize {
             bytes: self.bytes.load(Ordering::Acquire),
             spans: u32::try_from(self.spans.load(Ordering::Acquire)).unwrap_or(u32::MAX),
@@ -114,14 +116,14 @@ impl UnderWay {
 pub(crate) struct Admitted {
     pub(crate) sub_batch: Option<SubBatch>,
     pub(crate) left_out: TraceExcess,
-    pub(crate) passage: Passage,
+    pub(crate) guard: InFlightGuard,
 }
 
 impl TraceLimiter {
     pub(crate) fn new(common: NodeContext) -> Self {
         Self {
             common,
-            under_way: Mutex::default(),
+            in_flight: Mutex::default(),
         }
     }
 
@@ -135,30 +137,30 @@ impl TraceLimiter {
             bytes_max: limits.trace_bytes_max.bytes(),
             spans_max: u64::from(limits.trace_spans_max),
         };
-        let under_way = self.of(shard.group(), &tenant);
-        let mut tally = under_way.tally.lock().await;
+        let in_flight = self.of(shard.group(), &tenant);
+        let mut tally = in_flight.tally.lock().await;
         let is_over = |counted: &(Instant, HashMap<_, _>)| counted.0.elapsed() >= COUNTED_FOR;
         if tally.is_lost || tally.counted.as_ref().is_some_and(is_over) {
-            under_way.idle().await;
+            in_flight.idle().await;
             *tally = Tally::default();
         }
         // In this order, a write stored between the two reads is counted twice rather than missed.
-        let unread = under_way.unread();
+        let uninspected = in_flight.uninspected();
         let largest = self.check_live_traces(shard, &tenant)?.largest;
         if tally.counted.is_none() {
-            if traces.let_pass(&sub_batch, sum(largest, unread)) {
+            if traces.let_pass(&sub_batch, sum(largest, uninspected)) {
                 let header = sub_batch.header();
-                let passage = under_way.begin(TraceSize {
+                let guard = in_flight.begin(TraceSize {
                     bytes: header.body_bytes.into(),
                     spans: header.span_count,
                 });
                 return Ok(Admitted {
                     sub_batch: Some(sub_batch),
                     left_out: TraceExcess::default(),
-                    passage,
+                    guard,
                 });
             }
-            under_way.idle().await;
+            in_flight.idle().await;
         }
         let (since, known) = tally.counted.take().unwrap_or_else(|| (Instant::now(), HashMap::new()));
         // Stays set if this future is dropped before the counts are put back.
@@ -195,16 +197,16 @@ impl TraceLimiter {
         Ok(Admitted {
             sub_batch,
             left_out: excess,
-            passage: under_way.begin(TraceSize::default()),
+            guard: in_flight.begin(TraceSize::default()),
         })
     }
 
-    fn of(&self, group: GroupKey, tenant: &TenantId) -> Arc<UnderWay> {
-        let mut under_way = self.under_way.lock();
-        if under_way.len() >= REMEMBERED_MAX {
-            under_way.retain(|_, known| Arc::strong_count(known) > 1);
+    fn of(&self, group: GroupKey, tenant: &TenantId) -> Arc<InFlightWrites> {
+        let mut in_flight = self.in_flight.lock();
+        if in_flight.len() >= REMEMBERED_MAX {
+            in_flight.retain(|_, known| Arc::strong_count(known) > 1);
         }
-        Arc::clone(under_way.entry((group, tenant.clone())).or_default())
+        Arc::clone(in_flight.entry((group, tenant.clone())).or_default())
     }
 
     /// Refuses when a shard has as many of the tenant's traces as it may. Gives the bounds of the largest one.

@@ -9,7 +9,7 @@ use wire::remote_write::Version;
 /// The longest that a receiver may ask us to wait.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// Characters of its body that are shown.
-const WORDS_MAX: usize = 300;
+const BODY_CHARS_MAX: usize = 300;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
@@ -39,7 +39,7 @@ pub(super) fn read(version: Version, status: StatusCode, headers: &HeaderMap, bo
         let words = words.split_whitespace().collect::<Vec<_>>().join(" ");
         match words.as_str() {
             "" => status.to_string(),
-            words => format!("{status}: {}", words.chars().take(WORDS_MAX).collect::<String>()),
+            words => format!("{status}: {}", words.chars().take(BODY_CHARS_MAX).collect::<String>()),
         }
     };
     // Receivers of 2.0 say how much they took, whatever the status.
@@ -122,7 +122,7 @@ mod tests {
         };
         assert_eq!(
             (after, why.len()),
-            (Some(RETRY_AFTER_MAX), "502 Bad Gateway: ".len() + WORDS_MAX)
+            (Some(RETRY_AFTER_MAX), "502 Bad Gateway: ".len() + BODY_CHARS_MAX)
         );
     }
 }

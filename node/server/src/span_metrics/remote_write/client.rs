@@ -111,7 +111,7 @@ impl Client {
         };
         let failed = |error: reqwest::Error| Answer::Again {
             after: None,
-            why: words(error),
+            why: describe(error),
         };
         let mut response = match request.send().await {
             Ok(response) => response,
@@ -187,7 +187,7 @@ impl Client {
 }
 
 /// The error with its causes, without the address: a query string may hold a key.
-fn words(error: reqwest::Error) -> String {
+fn describe(error: reqwest::Error) -> String {
     if error.is_timeout() {
         return "no answer in time".to_owned();
     }
@@ -207,7 +207,7 @@ fn read(file: &Path) -> Result<String, String> {
 }
 
 fn build(files: &TlsFiles, answer_within: Duration) -> Result<reqwest::Client, String> {
-    let unusable = |error: reqwest::Error| format!("certificates cannot be used: {}", words(error));
+    let unusable = |error: reqwest::Error| format!("certificates cannot be used: {}", describe(error));
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(Policy::none())

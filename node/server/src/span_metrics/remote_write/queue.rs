@@ -17,7 +17,7 @@ use wire::remote_write::Version;
 use super::answer::Answer;
 use super::rewrite;
 use super::round::{CONNECTIONS, Member, Plan, StreamKey, WriteBatch};
-use super::spoken_version::SpokenVersion;
+use super::spoken_version::NegotiatedVersion;
 
 /// Compressed requests that may wait for one receiver.
 const BYTES_MAX: usize = 64 << 20;
@@ -26,9 +26,9 @@ const AGE_MAX_MS: u64 = 55 * 60 * 1_000;
 const SAMPLES_MAX: usize = 2_000;
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(5));
 /// How long nothing is sent to a receiver that refuses everything.
-const REST: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_secs(60);
 /// How long a metric is left out that the receiver does not take.
-const MEMBER_REST: Duration = Duration::from_secs(3_600);
+const MEMBER_PAUSE: Duration = Duration::from_secs(3_600);
 /// Parts that a refused request is sent in.
 const PARTS: usize = 8;
 /// Groups that are sent apart at once. A receiver that refuses everything would else be sent each metric alone.
@@ -67,12 +67,12 @@ pub(super) struct Queue {
     bytes_max: usize,
     /// Counts requests, so that streams take turns.
     turn: u64,
-    spoken: SpokenVersion,
+    spoken: NegotiatedVersion,
     samples_max: usize,
     /// No request before this time.
-    rests_until: Duration,
+    paused_until: Duration,
     suspects: PossiblySplit,
-    trouble: Trouble,
+    trouble: Problems,
     counted: Counted,
     /// When the receiver last took anything, by the tenant that a header names.
     written_ms: BTreeMap<Option<TenantId>, u64>,
@@ -98,7 +98,7 @@ struct PossiblySplit {
 
 /// Problems to report until the receiver accepts a request again.
 #[derive(Debug, Default)]
-struct Trouble {
+struct Problems {
     /// The receiver refuses everything.
     rest: Option<String>,
     /// Since when requests fail that may succeed later.
@@ -114,11 +114,11 @@ impl Queue {
             bytes: 0,
             bytes_max: BYTES_MAX,
             turn: 0,
-            spoken: SpokenVersion::new(version),
+            spoken: NegotiatedVersion::new(version),
             samples_max: SAMPLES_MAX,
-            rests_until: Duration::ZERO,
+            paused_until: Duration::ZERO,
             suspects: PossiblySplit::default(),
-            trouble: Trouble::default(),
+            trouble: Problems::default(),
             counted: Counted::default(),
             written_ms: BTreeMap::new(),
         }
@@ -126,11 +126,11 @@ impl Queue {
 
     /// Resets the learned state after the receiver's settings have changed.
     pub(super) fn forget_receiver(&mut self, version: Version) {
-        self.spoken = SpokenVersion::new(version);
+        self.spoken = NegotiatedVersion::new(version);
         self.samples_max = SAMPLES_MAX;
-        self.rests_until = Duration::ZERO;
+        self.paused_until = Duration::ZERO;
         self.suspects = PossiblySplit::default();
-        self.trouble = Trouble::default();
+        self.trouble = Problems::default();
         for stream in self.streams.values_mut() {
             stream.due = Duration::ZERO;
         }
@@ -202,7 +202,7 @@ impl Queue {
     /// The next request that is due. [`Queue::answered`] must be called with its outcome.
     pub(super) fn take(&mut self, now: Now) -> Option<WriteBatch> {
         let under_way = self.streams.values().filter(|stream| stream.under_way.is_some());
-        if now.monotonic < self.rests_until || under_way.count() >= usize::from(CONNECTIONS) {
+        if now.monotonic < self.paused_until || under_way.count() >= usize::from(CONNECTIONS) {
             return None;
         }
         let due = self
@@ -261,12 +261,12 @@ impl Queue {
                 again.push(batch);
             }
             Answer::Rest(why) => {
-                self.rests_until = now.monotonic + REST;
+                self.paused_until = now.monotonic + PAUSE;
                 self.trouble.rest = Some(why);
                 again.push(batch);
             }
             Answer::OtherVersion => {
-                self.spoken = SpokenVersion::new(Version::V1);
+                self.spoken = NegotiatedVersion::new(Version::V1);
                 again.push(rewrite::to_v1(batch));
             }
             Answer::TooLarge => {
@@ -303,7 +303,7 @@ impl Queue {
     /// After how long a request will be due; `None`: none waits.
     pub(super) fn due_in(&self, now: Now) -> Option<Duration> {
         let waiting = self.streams.values().filter(|stream| !stream.waiting.is_empty());
-        let due = waiting.map(|stream| stream.due.max(self.rests_until)).min()?;
+        let due = waiting.map(|stream| stream.due.max(self.paused_until)).min()?;
         Some(due.saturating_sub(now.monotonic))
     }
 
@@ -327,7 +327,7 @@ impl Queue {
 
     /// The current problem, as a notice for operators.
     pub(super) fn notice(&self, now: Now) -> Option<String> {
-        let Trouble { rest, failing, member } = &self.trouble;
+        let Problems { rest, failing, member } = &self.trouble;
         if let Some(why) = rest {
             return Some(format!("nothing is taken, and asked again every minute: {why}"));
         }
@@ -375,7 +375,7 @@ impl PossiblySplit {
             }
         };
         if let [alone] = members.as_slice() {
-            self.resting.insert(*alone, now + MEMBER_REST);
+            self.resting.insert(*alone, now + MEMBER_PAUSE);
             return true;
         }
         if !members.is_empty() && self.groups.len() + PARTS <= GROUPS_MAX {

@@ -14,13 +14,13 @@ const REFUSALS_MAX: u32 = 16;
 
 /// See the module's documentation.
 #[derive(Debug)]
-pub(super) struct SpokenVersion {
+pub(super) struct NegotiatedVersion {
     pub(super) version: Version,
     /// Requests of 2.0 that were refused since one was understood; `None`: none ever was.
     refusals: Option<u32>,
 }
 
-impl SpokenVersion {
+impl NegotiatedVersion {
     pub(super) fn new(version: Version) -> Self {
         Self {
             version,

@@ -1,7 +1,7 @@
 //! Quorum loss: tracks groups that have lacked a majority for so long that queries stop waiting for one.
 //!
 //! Owns [`QuorumLosses`]. A query that waited in vain records its start time ([`QuorumLosses::note`]). Once that is
-//! [`PATIENCE`] ago, the next ones are answered at once with the available data, and say so, while
+//! [`QUORUM_WAIT`] ago, the next ones are answered at once with the available data, and say so, while
 //! [`LiveTails::resolve`] goes on looking for a majority and clears the record when there is one.
 
 use std::collections::BTreeMap;
@@ -20,10 +20,10 @@ use super::{CONFIRM_WITHIN, LiveTails, LogBound};
 use crate::peer::request::PeerResponse;
 
 /// An election begins after three seconds of silence, and is worth waiting for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const QUORUM_WAIT: Duration = Duration::from_secs(4);
 
 /// How often a majority is looked for that queries do without.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// The Raft group whose quorum is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,56 +36,56 @@ pub(super) enum QuorumOf {
 #[derive(Default)]
 pub(in crate::node) struct QuorumLosses {
     since: Mutex<BTreeMap<QuorumOf, Instant>>,
-    news: Notify,
+    changed: Notify,
 }
 
 impl QuorumLosses {
     /// Records that the group has had no quorum since `since` or earlier.
-    pub(super) fn note(&self, whose: QuorumOf, since: Instant) {
-        self.since.lock().entry(whose).or_insert(since);
-        self.news.notify_one();
+    pub(super) fn note(&self, group: QuorumOf, since: Instant) {
+        self.since.lock().entry(group).or_insert(since);
+        self.changed.notify_one();
     }
 
     /// A majority is there.
-    pub(super) fn clear(&self, whose: QuorumOf) {
-        self.since.lock().remove(&whose);
+    pub(super) fn clear(&self, group: QuorumOf) {
+        self.since.lock().remove(&group);
     }
 
     /// Whether waiting has been in vain for long enough.
-    pub(super) fn is_settled(&self, whose: QuorumOf) -> bool {
-        let since = self.since.lock().get(&whose).copied();
-        since.is_some_and(|since| since.elapsed() >= PATIENCE)
+    pub(super) fn is_settled(&self, group: QuorumOf) -> bool {
+        let since = self.since.lock().get(&group).copied();
+        since.is_some_and(|since| since.elapsed() >= QUORUM_WAIT)
     }
 
     /// Waits until some group lacks a quorum, then returns all that do.
     pub(super) async fn any(&self) -> Vec<QuorumOf> {
         loop {
-            let doubted: Vec<QuorumOf> = self.since.lock().keys().copied().collect();
-            if !doubted.is_empty() {
-                return doubted;
+            let lost: Vec<QuorumOf> = self.since.lock().keys().copied().collect();
+            if !lost.is_empty() {
+                return lost;
             }
-            self.news.notified().await;
+            self.changed.notified().await;
         }
     }
 }
 
 impl LiveTails {
     /// Whether the group has a quorum now. After a long outage, returns false without probing.
-    pub(super) async fn is_confirmed(&self, whose: QuorumOf) -> bool {
-        !self.losses.is_settled(whose) && self.look_for_majority(whose).await
+    pub(super) async fn is_confirmed(&self, group: QuorumOf) -> bool {
+        !self.losses.is_settled(group) && self.probe_quorum(group).await
     }
 
     /// Probes for a quorum and records the result. After a successful probe of the ring, its view is as new as this
     /// call.
-    async fn look_for_majority(&self, whose: QuorumOf) -> bool {
+    async fn probe_quorum(&self, group: QuorumOf) -> bool {
         let begun = Instant::now();
-        let is_there = match whose {
+        let is_there = match group {
             QuorumOf::Ring => self.ring.refresh(CONFIRM_WITHIN).await.is_ok(),
             QuorumOf::Shard(key) => self.has_leader(key).await,
         };
         match is_there {
-            true => self.losses.clear(whose),
-            false => self.losses.note(whose, begun),
+            true => self.losses.clear(group),
+            false => self.losses.note(group, begun),
         }
         is_there
     }
@@ -116,23 +116,23 @@ impl LiveTails {
     }
 
     /// Whether an answer for this placement that lacks something is as good as the next one will be, for want of a majority.
-    pub(in crate::node) async fn waits_in_vain(&self, hash: u64) -> bool {
+    pub(in crate::node) async fn has_lost_quorum(&self, hash: u64) -> bool {
         let generations = self.generations(Some(hash)).into_iter();
-        let whose = generations.map(|(key, _)| QuorumOf::Shard(key)).chain([QuorumOf::Ring]);
+        let group = generations.map(|(key, _)| QuorumOf::Shard(key)).chain([QuorumOf::Ring]);
         let looking =
-            whose.map(|whose| async move { !self.is_confirmed(whose).await && self.losses.is_settled(whose) });
+            group.map(|group| async move { !self.is_confirmed(group).await && self.losses.is_settled(group) });
         let found = futures::future::join_all(looking).await;
         found.contains(&true)
     }
 
     /// Probes in the background for the return of lost quorums.
-    pub(in crate::node) async fn resolve(self: Arc<Self>, stop: CancellationToken) {
+    pub(in crate::node) async fn probe_lost_quorums(self: Arc<Self>, stop: CancellationToken) {
         let resolving = async {
             loop {
-                let doubted = self.losses.any().await;
-                let looking = doubted.into_iter().map(|whose| self.look_for_majority(whose));
+                let lost = self.losses.any().await;
+                let looking = lost.into_iter().map(|group| self.probe_quorum(group));
                 futures::future::join_all(looking).await;
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(PROBE_EVERY).await;
             }
         };
         tokio::select! {
@@ -153,10 +153,10 @@ mod tests {
         let losses = QuorumLosses::default();
         let begun = Instant::now();
         assert!(losses.any().now_or_never().is_none() && !losses.is_settled(QuorumOf::Ring));
-        tokio::time::advance(PATIENCE / 2).await;
+        tokio::time::advance(QUORUM_WAIT / 2).await;
         losses.note(QuorumOf::Ring, begun);
         assert!(!losses.is_settled(QuorumOf::Ring), "an election may be on");
-        tokio::time::advance(PATIENCE / 2).await;
+        tokio::time::advance(QUORUM_WAIT / 2).await;
         losses.note(QuorumOf::Ring, Instant::now());
         assert!(losses.is_settled(QuorumOf::Ring), "it is the first that counts");
         assert_eq!(losses.any().await, [QuorumOf::Ring]);

@@ -14,14 +14,14 @@ use super::LiveTails;
 use super::quorum_loss::QuorumOf;
 
 /// Recovery advice, appended to messages that name the generation.
-pub(crate) const WAY_OUT: &str = "if it stays because the logs of more than half of its nodes are damaged: stop one of \
+pub(crate) const SALVAGE_ADVICE: &str = "if it stays because the logs of more than half of its nodes are damaged: stop one of \
     them after the other, run `vivace salvage` on its data directory, which sends what is intact to a node that runs, and start \
     it again; then `vivace admin abandon --salvaged` ends the wait";
 
 impl LiveTails {
-    /// Raises a notice for each locally damaged generation that has no leader. `said`: the generations already
+    /// Raises a notice for each locally damaged generation that has no leader. `reported`: the generations already
     /// reported.
-    pub(super) async fn say_what_is_stuck(&self, said: &mut BTreeSet<GroupKey>) {
+    pub(super) async fn report_stuck_generations(&self, reported: &mut BTreeSet<GroupKey>) {
         let mut stuck = BTreeSet::new();
         for key in self.shards.closed_by_damage() {
             let view = self.ring.ring_view();
@@ -41,10 +41,10 @@ impl LiveTails {
                 .set_of("shards", part_of(key), Some(notice(key, &sealed.members)));
             stuck.insert(key);
         }
-        for over in said.difference(&stuck) {
+        for over in reported.difference(&stuck) {
             self.notices.set_of("shards", part_of(*over), None);
         }
-        *said = stuck;
+        *reported = stuck;
     }
 }
 
@@ -56,7 +56,7 @@ fn notice(key: GroupKey, members: &BTreeSet<NodeId>) -> String {
     let members: Vec<String> = members.iter().map(ToString::to_string).collect();
     format!(
         "generation {} of shard {} has spans that are in no block yet and waits for more than half of the nodes {}: start \
-         those that are down; {WAY_OUT}",
+         those that are down; {SALVAGE_ADVICE}",
         key.generation,
         key.shard,
         members.join(", ")

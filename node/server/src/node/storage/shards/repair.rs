@@ -25,9 +25,9 @@ use tokio_util::sync::CancellationToken;
 use super::{FILL_BYTES, Shards};
 use crate::node::membership::placement;
 
-const LOOK: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_secs(1);
 /// After a failure, which is mostly the object store's.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 const STEP_ASIDE_WITHIN: Duration = Duration::from_secs(3);
 
 /// Whether the copy of a generation cannot be opened because it is damaged.
@@ -38,30 +38,30 @@ pub(super) fn is_damage(error: &anyhow::Error) -> bool {
 
 impl Shards {
     /// Replaces damaged copies until stopped.
-    pub(in crate::node) async fn mend(self: Arc<Self>, stop: CancellationToken) {
-        let mut pause = LOOK;
+    pub(in crate::node) async fn run_repair(self: Arc<Self>, stop: CancellationToken) {
+        let mut pause = POLL;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(pause) => {}
             }
-            let mending = async {
+            let repairing = async {
                 self.find_damage().await;
                 self.replace_damaged().await?;
-                self.save_what_nobody_has().await
+                self.salvage_sole_copies().await
             };
             // Cancellation leaves the log unchanged, and at worst an orphan object.
-            let mended = tokio::select! {
+            let repaired = tokio::select! {
                 () = stop.cancelled() => return,
-                mended = mending => mended,
+                repaired = repairing => repaired,
             };
-            pause = LOOK;
-            if let Err(error) = mended {
+            pause = POLL;
+            if let Err(error) = repaired {
                 tracing::warn!(
                     error = format!("{error:#}"),
                     "a damaged shard is not replaced yet; trying again"
                 );
-                pause = AGAIN;
+                pause = RETRY_AFTER;
             }
         }
     }
@@ -108,7 +108,7 @@ impl Shards {
         }
     }
 
-    async fn save_what_nobody_has(&self) -> anyhow::Result<()> {
+    async fn salvage_sole_copies(&self) -> anyhow::Result<()> {
         let damaged: Vec<GroupKey> = self.damaged.lock().iter().copied().collect();
         let me = BTreeSet::from([self.context.ring.node()]);
         for key in damaged {
