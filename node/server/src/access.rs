@@ -56,7 +56,7 @@ const WOULD_REFUSE: &str = "would_refuse";
 /// Names in one log line.
 const NAMES_MAX: usize = 20;
 
-/// A request, as far as it matters here.
+/// The parts of a request that authorization needs.
 #[derive(Clone, Copy)]
 pub struct AccessRequest<'a> {
     /// Any one of these roles permits the request.
@@ -129,7 +129,7 @@ impl Access {
         policy.as_ref().map_or(AccessMode::Open, |policy| policy.settings.mode)
     }
 
-    /// Whether nothing is judged.
+    /// Whether access control is off.
     pub(crate) fn is_open(&self) -> bool {
         self.mode() == AccessMode::Open
     }
@@ -164,7 +164,7 @@ impl Access {
         Ok(true)
     }
 
-    /// Says why the settings could not be followed, for as long as that is so; `None`: they are.
+    /// Reports why the settings could not be applied; `None` clears the report.
     pub fn set_stale(&self, problem: Option<&str>) {
         let problem = problem.filter(|_| !self.is_open());
         self.metrics.access_stale.set(i64::from(problem.is_some()));
@@ -490,7 +490,7 @@ fn note_use(grant: &ActiveGrant, subject: Option<&str>, asked: AccessRequest<'_>
     for other in &grant.others {
         other.last_used.store(now, Ordering::Relaxed);
     }
-    // Most requests find the second noted already, and leave the line alone that all threads share.
+    // Most requests find this second already stored, and so avoid writing to a cache line that all threads share.
     if last_used.load(Ordering::Relaxed) != now && last_used.swap(now, Ordering::Relaxed) == 0 {
         let (role, port, peer) = (asked.roles.first(), asked.port, asked.client.peer);
         let tenant = tenant_of(asked, grant.only_tenant());

@@ -1,7 +1,8 @@
 //! The query API on port 3200, as Grafana's Tempo data source and tempo-cli speak it.
 //!
-//! Owns [`Api`]. A request goes one way: [`route`] → [`crate::access`] → [`params`] → a query for the [`Querier`] behind a turn
-//! of the [`query_queue`] and a deadline → [`answer`] → bytes. gRPC requests on the same port go to [`streaming`].
+//! Owns [`Api`]. A request goes one way: [`route`] → [`crate::access`] → [`params`] → a query for the [`Querier`]
+//! behind a permit of the [`query_queue`] and a deadline → [`answer`] → bytes. gRPC requests on the same port go to
+//! [`streaming`].
 //!
 //! Invariants: errors are plain text that Grafana shows to its user; a dropped connection drops its query; an
 //! answer that is not complete says so.
@@ -70,10 +71,10 @@ use params::Shape;
 use queries::{FoundTrace, TraceApi, field_v2};
 use route::Route;
 
-/// Answers that hold more than this are spelled on a pool of their own.
+/// Answers that hold more than this are encoded on a separate thread pool.
 const ENCODE_INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// What an answer says is for whoever showed that credential, which proxies do not tell apart.
+/// A response depends on the caller's credential, so proxies must not cache it.
 const NO_STORE: HeaderValue = HeaderValue::from_static("private, no-store");
 
 /// Body of every answer on this port.
@@ -94,7 +95,7 @@ impl Readiness {
     }
 }
 
-/// What the API needs to know. One per node.
+/// The state of the query API. One per node.
 pub struct Api {
     pub(crate) querier: Arc<dyn Querier>,
     pub(crate) tenancy: Arc<Tenancy>,
@@ -106,7 +107,7 @@ pub struct Api {
     pub(crate) notices: Arc<Notices>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) cpu: CpuPool,
-    /// For large answers: what they take must not keep spans from being received.
+    /// Encodes large answers, so that they do not delay ingest.
     pub(crate) encoding_pool: CpuPool,
     pub(crate) gate: query_queue::QueryQueue,
     /// None in tests of other things.
@@ -157,7 +158,7 @@ impl Api {
         }
     }
 
-    /// The same, which shows what is counted of spans.
+    /// Adds the counters that `/metrics/spans` shows.
     pub fn with_span_counters(mut self, counters: Arc<SpanCounters>) -> Self {
         self.span_counters = Some(counters);
         self
@@ -284,7 +285,7 @@ impl From<EncodedAnswer> for Answer {
 }
 
 impl Api {
-    /// Lets a request pass that may do what it asks for, before its body is read. Without `roles` everybody may.
+    /// Authorizes a request before its body is read. Empty `roles` allow every caller.
     async fn enter(&self, roles: &[Role], head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
         self.enter_at("http", roles, head, client).await
     }
@@ -310,7 +311,7 @@ impl Api {
         Ok(())
     }
 
-    /// What is told to who sends spans to this port.
+    /// The error for an exporter that sends spans to this port.
     fn misdirected(&self, wanted: Option<Purpose>) -> Option<ApiError> {
         let wanted = wanted.filter(|wanted| *wanted != Purpose::Queries)?;
         Some(Ports::new(&self.settings.listen).refuse(Purpose::Queries, wanted))
@@ -460,8 +461,8 @@ impl Api {
         .await
     }
 
-    /// Runs `encoder` where it holds up nobody: a large answer takes hundreds of milliseconds, in which an IO thread
-    /// would serve none of the others.
+    /// Runs an encoder, on the encoding pool if the answer is large: that takes hundreds of milliseconds, during which
+    /// an I/O thread would serve no other request.
     async fn run_encoder(
         &self,
         weight: usize,
@@ -474,8 +475,8 @@ impl Api {
         }
     }
 
-    /// The same for an answer whose memory counts: `weight` bytes are found again in a message and in its text, and what is
-    /// written counts until it is sent.
+    /// Encodes an answer whose memory is charged to its query: `weight` bytes once for the message and once for its
+    /// text, and then the encoded body until it is sent.
     async fn encode_counted(
         &self,
         weight: usize,
@@ -515,7 +516,7 @@ impl Api {
         };
         let body = match held.bytes() {
             0 => body,
-            // Given back when the last of it is sent, or nobody reads it any more.
+            // The memory is released when the body has been sent or dropped.
             _ => body
                 .map_frame(move |frame| {
                     let _counted = &held;
@@ -530,7 +531,7 @@ impl Api {
     }
 }
 
-/// How this tenant wants trace ids.
+/// The tenant's format of trace ids.
 fn ids(limits: &settings::Limits) -> Ids {
     if limits.trim_trace_ids { Ids::Trimmed } else { Ids::Full }
 }
@@ -557,7 +558,7 @@ fn elsewhere(head: &request::Parts, mut path: String) -> Response<ApiBody> {
 fn failure(refusal: &ApiError) -> Response<ApiBody> {
     let mut response = Response::new(full(refusal.message.to_string().into_bytes()));
     *response.status_mut() = refusal.kind.http_status();
-    // For exporters; who asks queries reads the body.
+    // Exporters print the reason phrase; query clients read the body.
     if let Some(reason) = refusal.reason_phrase().filter(|_| refusal.kind == Kind::Misdirected) {
         response.extensions_mut().insert(reason);
     }

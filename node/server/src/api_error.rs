@@ -44,7 +44,7 @@ pub enum Kind {
     TimedOut,
     /// The client went away.
     Cancelled,
-    /// Report a bug of ours.
+    /// Report a bug.
     Internal,
 }
 
@@ -55,8 +55,7 @@ pub struct ApiError {
     pub kind: Kind,
     /// For the client to read. Names the field or the limit, never quotes a body.
     pub message: Cow<'static, str>,
-    /// When to come back: [`Kind::Throttled`] and [`Kind::Unavailable`] say a second unless they know better. `None`: not
-    /// said.
+    /// The retry delay; one second by default for [`Kind::Throttled`] and [`Kind::Unavailable`].
     pub retry_after: Option<Duration>,
     /// Values of `WWW-Authenticate`.
     pub challenges: &'static [&'static str],
@@ -77,7 +76,6 @@ pub(crate) mod grpc_code {
 }
 
 impl Kind {
-    /// All of them.
     pub const ALL: [Self; 16] = [
         Self::Rejected,
         Self::Protocol,

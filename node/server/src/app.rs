@@ -7,7 +7,7 @@
 //! The components behind the listeners come in as [`Backend`], which is built by the caller of [`App::bind`]: the node
 //! itself, or the fakes of the tests.
 //!
-//! | task | owns | born | dies |
+//! | task | owns | starts | ends |
 //! |---|---|---|---|
 //! | one accept loop per port | its listener | [`App::run`] | stop token |
 //! | one per connection | its socket | accept | request served after stop, or grace over |

@@ -34,7 +34,7 @@ pub struct NodeContext {
     pub metrics: Arc<Metrics>,
     pub notices: Arc<Notices>,
     pub cpu: CpuPool,
-    /// Threads for queries, which let those that receive go first; there are none of their own in tests.
+    /// The runtime of the query threads, which have a lower priority than ingest; `None` in tests.
     pub computing: Option<tokio::runtime::Handle>,
 }
 

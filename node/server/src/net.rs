@@ -64,9 +64,9 @@ use crate::telemetry::metrics::{Metrics, RequestLabels};
 /// How long an HTTP/1 connection may be idle between requests. Longer than the minute that load balancers keep theirs,
 /// so that we do not close while a request is on its way.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
-/// For how long a certificate counts that was checked when its client connected.
+/// How long a client certificate is trusted after the handshake that verified it.
 const CERTIFICATE_AGE: Duration = Duration::from_secs(3_600);
-/// How long a client that has shown a certificate may take to leave when it is asked to: longer than a request takes.
+/// How long a client with a certificate may take to close after a graceful shutdown; longer than any request.
 const CLOSE_WITHIN: Duration = Duration::from_secs(600);
 /// Peers of HTTP/2 that do not answer a ping sent after this much silence are gone.
 const PING_AFTER: Duration = Duration::from_secs(30);
@@ -82,7 +82,7 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 /// Larger than h2's 16 KiB so that a batch arrives in one or few frames, which saves copying it together.
 const FRAME_BYTES_MAX: u32 = 1 << 20;
-/// Streams that a peer may reset before we have taken them up.
+/// Streams that a client may reset before they are accepted.
 const RESETS_MAX: usize = 64;
 /// After `accept` failed (no file descriptors left) it fails again at once; give connections time to close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -200,7 +200,7 @@ pub async fn serve<S, F, B>(
     }
 }
 
-/// One connection to its end. Errors of the peer end it and are not ours to report.
+/// Serves one connection. A client's errors end it and are not logged.
 async fn connection<I, S, F, B>(
     http: auto::Builder<TokioExecutor>,
     accepted: Accepted<I>,
@@ -282,7 +282,7 @@ async fn connection<I, S, F, B>(
     }
     served.as_mut().graceful_shutdown();
     match counts_for {
-        // A client of HTTP/2 may begin requests until it answers the ping that comes with the farewell.
+        // A client of HTTP/2 may begin requests until it answers the ping that follows GOAWAY.
         Some(_) => drop(tokio::time::timeout(CLOSE_WITHIN, served).await),
         None => drop(served.await),
     }

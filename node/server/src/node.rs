@@ -15,12 +15,12 @@
 //! |---|---|---|---|
 //! | replicas of [`storage::shards`]: proposal batcher, lead, flush | their shard | map names them | map drops them, or close |
 //! | proposal | one entry under way | proposal batcher | outcome |
-//! | keep and mend of [`storage::shards`] | the replicas | open | stop token |
-//! | keep and hand-over of [`membership::members`] | nothing | open, with peers | stop token |
+//! | reconciliation and repair of [`storage::shards`] | the replicas | open | stop token |
+//! | ring duties and leader balancing of [`membership::members`] | nothing | open, with peers | stop token |
 //! | watch over silent leaders, and over the disk ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
 //! | admin port, one per connection | sockets | open | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
-//! | tidy and resolve of [`read::live_tails`] | nothing | open, with peers | stop token |
+//! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
 //! | watch over the process's memory ([`crate::process::memory`]) | nothing | open | stop token |
 //! | ring clock, catalog watch, watch over the ring's log | nothing | open | stop token |
 //! | rounds of metrics from spans ([`crate::span_metrics::remote_write`]), and one task per receiver | series, requests | open; settings name it | stop token; settings name it no more |
@@ -71,14 +71,14 @@ use write::WritePath;
 
 /// The newest feature level this program understands. Level 1 adds the catalog command `Adopt` and thinned blocks.
 pub const FEATURE_LEVEL: u32 = 1;
-/// How long leaderships may take to be taken over when the node stops.
+/// Timeout for transferring leaderships at shutdown.
 const RESIGN_WITHIN: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
 const APPLY_REST_WITHIN: Duration = Duration::from_secs(1);
-/// How long a log may take to be read back before the node gives up on starting.
+/// Startup fails if replaying a log takes longer.
 const RECOVERY_MAX: Duration = Duration::from_secs(600);
 
-/// A node that is open.
+/// A running node.
 pub struct Node {
     common: NodeContext,
     membership: Membership,
@@ -129,8 +129,8 @@ impl Node {
         Self::open_on(Platform::machine(), common, objects)
     }
 
-    /// The same on another platform than this machine. Boxed here, so that a node is compiled once and not in each program that
-    /// opens one.
+    /// As [`Node::open`], on a given platform. The future is boxed so that it is compiled once, not in every calling
+    /// crate.
     pub fn open_on(
         platform: Platform,
         common: NodeContext,
@@ -189,7 +189,7 @@ impl Node {
     /// Founds the cluster of `cluster` again in the empty data directory of these settings, from the contents of its
     /// object store ([`shard::rebuild`]). The next [`Node::open`] goes on with it.
     ///
-    /// Errors: in one sentence, why not. Repeating it goes on where it was.
+    /// Errors: the cause, in one sentence. A retry resumes at the failed step.
     pub async fn rebuild_from_store(common: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
         let platform = Platform::machine();
         let settings = &common.settings;
@@ -210,7 +210,7 @@ impl Node {
 
     /// Opens the log of a data directory on which no node runs, to salvage its entries.
     ///
-    /// Errors: there is none, or a node runs on it.
+    /// Errors: the directory has no log, or a node runs on it.
     pub fn log_of(common: &NodeContext) -> anyhow::Result<Wal> {
         let data_dir = common.settings.node.data_dir.as_path();
         let dir = data_dir.join("wal");
@@ -225,7 +225,7 @@ impl Node {
 
     /// The id of the cluster that owns the object store prefix.
     ///
-    /// Errors: it is nobody's, or that of a cluster by another name than these settings', or the store cannot be asked.
+    /// Errors: the prefix has no owner, the owner has another name than `node.cluster`, or the store is unreachable.
     pub async fn owner_of(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<u128> {
         storage::prefix_owner::of(
             objects,
@@ -240,13 +240,13 @@ impl Node {
         Arc::new(move || BlockId::from_parts(clock.unix_nanos() / 1_000_000, rand::random()))
     }
 
-    /// Whether the data directory of these settings belongs to a cluster already: then there may be spans in it that are
-    /// nowhere else, and it is opened whatever else is away.
+    /// Whether the data directory of these settings belongs to a cluster already: it may then hold the only copy of
+    /// some spans, so the node starts even if the object store is unreachable.
     pub fn is_known(settings: &NodeSettings) -> bool {
         !matches!(membership::identity::cluster(&settings.node.data_dir), Ok(0))
     }
 
-    /// Where the admin API is; `None` when there is none.
+    /// `None` without `listen.admin`.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin_address
     }
@@ -257,7 +257,7 @@ impl Node {
         Some(Arc::clone(&peers.transport.identity().address))
     }
 
-    /// A look at the cluster from here.
+    /// A read-only view of the cluster from this node.
     pub fn observer(&self) -> Observer {
         Observer {
             ring: Arc::clone(&self.membership.ring),
@@ -307,5 +307,5 @@ impl Node {
     }
 }
 
-/// The whole state of the ring at some moment.
+/// An immutable snapshot of the ring's state.
 type View = Arc<RingView>;

@@ -125,7 +125,7 @@ pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
 /// of a prefix. Then lists the prefix and asks for the object that is gone, as a node does that looks for an owner: S3
 /// refuses both without list permission.
 ///
-/// A store without room is only said: it may be read, and a node that waits for room takes up its work by itself.
+/// A full store is only logged: it can be read, and the node resumes flushing when there is space.
 ///
 /// Errors: which of the steps failed and the remedy, in one sentence for the operator.
 pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> anyhow::Result<()> {

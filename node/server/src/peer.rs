@@ -80,12 +80,12 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// How peers are known to be peers.
+/// How peers are authenticated.
 #[derive(Debug, Clone)]
 pub enum Security {
-    /// Not at all; one machine only.
+    /// No authentication; for nodes on one machine only.
     Plaintext,
-    /// By certificate.
+    /// Mutual TLS.
     Tls(Arc<PeerTls>),
 }
 
@@ -148,12 +148,12 @@ pub enum ConnectError {
 }
 
 impl PeerTransport {
-    /// No connection yet; they will be TCP.
+    /// A transport over TCP. Connections are opened on first use.
     pub fn new(identity: PeerIdentity, cluster: u128, security: Security, connect_timeout: Duration) -> Self {
         Self::over(Arc::new(Tcp), identity, cluster, security, connect_timeout)
     }
 
-    /// No connection yet.
+    /// A transport over the given network.
     pub fn over(
         network: Arc<dyn StreamNetwork>,
         identity: PeerIdentity,
@@ -175,7 +175,6 @@ impl PeerTransport {
         }
     }
 
-    /// Where nodes live.
     pub fn address_book(&self) -> &AddressBook {
         &self.inner.address_book
     }
@@ -197,7 +196,7 @@ impl PeerTransport {
         *self.inner.cluster.read()
     }
 
-    /// This node has founded or joined a cluster. It never changes to another one.
+    /// Records the cluster that this node has founded or joined. Panics if it is another one than before.
     pub fn set_cluster(&self, cluster: u128) {
         let mut known = self.inner.cluster.write();
         assert!(
@@ -318,7 +317,7 @@ impl PeerTransport {
 }
 
 fn endpoint() -> Endpoint {
-    // The connector knows where; the name only fills the header.
+    // The connector resolves the address; this name only fills the `:authority` header.
     Endpoint::from_static("http://peer")
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -1,8 +1,8 @@
 //! Receivers: from a request on the wire to [`Ingest::ingest`].
 //!
-//! Owns [`Receiver`], the steps that both transports share: whose, how large, how encoded, how fast. The transports
-//! differ in framing and in how they say no ([`otlp_grpc`], [`otlp_http`]). Nothing here looks into spans. Zipkin and Jaeger
-//! are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
+//! Owns [`Receiver`], the steps that both transports share: tenant, size limits, decompression, rate limit. The
+//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). Nothing here looks into
+//! spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
 //!
 //! Order of the checks: cheapest first, so that a refused request costs little. Credential and tenant, admission, size
 //! while it arrives, size while it inflates, rate.
@@ -208,7 +208,8 @@ impl Receiver {
             (rate, limits.ingest_burst.bytes())
         };
         if let Some(rate) = rate {
-            // The burst is whole everywhere: a request that one node would take is not refused because there are several.
+            // The burst is not divided among nodes, so a request that one node would accept is not refused in a
+            // cluster.
             let part = rate.bytes().div_ceil(self.ingest.gateways() as u64);
             self.rates.take(&tenant, bytes, part, burst, self.clock.monotonic())?;
         }
@@ -220,7 +221,7 @@ impl Receiver {
         Ok(outcome)
     }
 
-    /// Counts a request that is not acknowledged, and remembers why, for the tenant if it is known whose it was.
+    /// Counts a refused request, and records the reason in its tenant's statistics if the tenant is known.
     pub(crate) fn note_refused(&self, tenant: Option<&TenantId>, refusal: &ApiError) {
         self.metrics.count_refused(refusal.kind);
         if let Some(tenant) = tenant {

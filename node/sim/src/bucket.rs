@@ -28,7 +28,7 @@ use crate::world::World;
 /// they run.
 static STAGE: OnceLock<ThreadId> = OnceLock::new();
 
-/// This is the thread on which simulated time passes. Called once, first.
+/// Marks the calling thread as the one on which simulated time passes. Called once, first.
 pub(crate) fn mark_runtime_thread() {
     STAGE.get_or_init(|| std::thread::current().id());
 }
@@ -66,7 +66,7 @@ struct Inner {
     rng: Mutex<Rng>,
 }
 
-/// See the module's documentation. Clones share the bucket.
+/// Clones share the bucket.
 #[derive(Clone)]
 pub(crate) struct Bucket(Arc<Inner>);
 
@@ -180,8 +180,8 @@ impl ObjectStore for Bucket {
         self.0.objects.put_multipart_opts(location, options).await
     }
 
-    /// Never delayed: a thread that reads a range that the stage is reading already waits for that read, and while it
-    /// waits no time passes.
+    /// Never delayed: a thread that reads a range that the runtime thread is already reading waits for that read, and
+    /// while it waits no time passes.
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         self.arrive("get", location)?;
         self.0.objects.get_opts(location, options).await

@@ -1,4 +1,4 @@
-//! Planted bugs: switched on for a run, and looked for.
+//! Seeded bugs: switches one on for a run, and searches for a seed that finds it.
 //!
 //! A simulation that finds nothing proves nothing by itself. Each seeded bug is a plausible mistake, at the place where
 //! it would have been made; if no seed of a few hundred finds it, the scenario or the checker lacks something.
@@ -9,7 +9,7 @@ use seeded_bugs::SeededBug;
 
 use crate::series;
 
-/// Switches a mistake on.
+/// Switches a seeded bug on.
 ///
 /// Errors: there is none of that name, or this program was built without them.
 pub(crate) fn bug(name: &str) -> anyhow::Result<()> {
@@ -30,7 +30,7 @@ fn named(name: &str) -> anyhow::Result<SeededBug> {
     })
 }
 
-/// Looks for each plant, or for one, and says which seed finds it and how. Says whether all were found.
+/// Searches for each seeded bug, or for one, and prints the seed that finds it. Returns whether all were found.
 pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::Result<bool> {
     let wanted = match only {
         Some(name) => vec![named(name)?],

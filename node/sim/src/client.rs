@@ -82,7 +82,6 @@ pub(crate) struct Tally {
     pub(crate) failed_answers: u64,
 }
 
-/// See the module's documentation.
 pub(crate) struct Clients {
     world: Arc<World>,
     pub(crate) spans: Spans,

@@ -59,7 +59,8 @@ mod replaced {
 pub(crate) struct Rng(u64);
 
 impl Rng {
-    /// Dice of one purpose; another `purpose` gives others, so that a change of one scenario leaves the rest as it was.
+    /// An independent stream for each `purpose`, so that a change to one part of a scenario leaves the others
+    /// unchanged.
     pub(crate) fn of(seed: u64, purpose: &str) -> Self {
         Self(mix(seed ^ twox_hash::XxHash3_64::oneshot(purpose.as_bytes())))
     }

@@ -30,7 +30,6 @@ struct TokenState {
     was_stuck: bool,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 struct RunToken {
     turn: Mutex<TokenState>,
@@ -70,7 +69,6 @@ impl RunToken {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Host {
     runtime: Runtime,

@@ -103,7 +103,7 @@ struct Shown {
     is_over: AtomicBool,
 }
 
-/// A process.
+/// A node's process, from its start to its end.
 struct Process {
     host: Host,
     wal_driver: Arc<SimWalDriver>,
@@ -111,7 +111,6 @@ struct Process {
     door: mpsc::Sender<Request>,
 }
 
-/// See the module's documentation.
 pub(crate) struct Machine {
     pub(crate) place: Place,
     pub(crate) clock: Arc<MachineClock>,

@@ -26,10 +26,10 @@
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
 //! - no panic, no refusal of a good batch, no span rejected.
 //!
-//! **Out of scope**: TLS, HTTP and gRPC doors, limits of ingest (the client calls behind them); the spool, the caches and
-//! the node id are files of the real machine, which neither fail nor forget; a full disk (the log's own tests and the
-//! end-to-end chaos have it); I13, which takes days (retention's own tests have it); I12 (the chaos).
-//! Threads run in turn with their runtime, so races between threads are not explored, only orders of events.
+//! **Out of scope**: TLS, the HTTP and gRPC listeners, limits of ingest (the client calls the backend directly); the
+//! spool, the caches and the node id are files of the real machine, which neither fail nor forget; a full disk (the
+//! log's own tests and the end-to-end chaos have it); I13, which takes days (retention's own tests have it); I12 (the
+//! chaos). Threads run in turn with their runtime, so races between threads are not explored, only orders of events.
 //!
 //! **How a run repeats**: all runtimes on one thread, clocks that move only when told to, those of libraries among them
 //! ([`clock`]), threads of work in strict turn with their runtime, `getrandom` replaced, addresses not randomised ([`repeat`]),
@@ -70,10 +70,11 @@ struct Args {
     /// Runs each seed twice and compares.
     #[arg(long)]
     twice: bool,
-    /// Plants a bug (`--features plants`).
+    /// Switches a seeded bug on (`--features seeded-bugs`).
     #[arg(long)]
     plant: Option<String>,
-    /// Looks for each seeded bug, or for `--plant` alone, with at most this many seeds (`--features plants`).
+    /// Searches for each seeded bug, or for `--seeded-bug` alone, with at most this many seeds (`--features
+    /// seeded-bugs`).
     #[arg(long, num_args = 0..=1, default_missing_value = "200", value_name = "SEEDS")]
     plants: Option<u64>,
     /// Says everything that happens; given twice, also every message and write.

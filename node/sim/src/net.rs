@@ -98,7 +98,7 @@ struct State {
     machines: BTreeMap<SocketAddr, (Place, bool)>,
 }
 
-/// See the module's documentation. Clones share it.
+/// Clones share it.
 #[derive(Clone)]
 pub(crate) struct Net {
     world: Arc<World>,

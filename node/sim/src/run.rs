@@ -1,5 +1,5 @@
-//! One run: a cluster is founded and grows, things go wrong while clients are at it, everything is put right again, and then
-//! everything must be there.
+//! One run: a cluster is founded and grows, faults are injected under client load, all faults end, and then every
+//! acknowledged span must be found.
 
 mod night;
 mod rules;
@@ -204,7 +204,7 @@ impl Run {
         self.clients.tick(&self.machines);
     }
 
-    /// Lets time pass until it is so; broken if it does not come.
+    /// Advances time until the condition holds; a timeout fails the run.
     fn until(&mut self, what: &str, millis: u64, is_so: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         let end = self.world.now_millis() + millis;
         while !is_so(self) && !self.is_over() {
@@ -230,7 +230,7 @@ impl Run {
         Ok(())
     }
 
-    /// A process that ended is started again, as its keeper would.
+    /// Restarts a process that has ended, as a supervisor would.
     fn revive(&mut self) -> anyhow::Result<()> {
         if self.machines[0].join.is_empty() || !self.world.now_millis().is_multiple_of(1_000) {
             return Ok(());
@@ -333,7 +333,7 @@ impl Run {
         Ok(())
     }
 
-    /// Nothing is wrong any more.
+    /// Ends all faults.
     fn heal_all(&mut self) -> anyhow::Result<()> {
         self.world.note("story", "all is put right");
         self.clients.rate_per_mille = 0;
@@ -351,7 +351,7 @@ impl Run {
         })
     }
 
-    /// Everything must be there, wherever one asks, once from the tails and once from blocks alone.
+    /// Checks that every node returns every span, once from the live tails and once from blocks alone.
     fn verify(&mut self) -> anyhow::Result<()> {
         self.check_logs();
         self.check_ranges();
@@ -569,7 +569,7 @@ impl Run {
         }
     }
 
-    /// Members that have applied the same have the same (I11).
+    /// Members that have applied the same ring entry have the same state (I11).
     fn check_replicas(&self) {
         let views = self
             .machines

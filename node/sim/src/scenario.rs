@@ -4,7 +4,7 @@ use crate::bucket::FaultRates;
 use crate::entropy::Rng;
 use crate::net::Place;
 
-/// Something that goes wrong, or is put right.
+/// A fault, or the end of one.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Event {
     /// The process is killed; the machine keeps its writes.
@@ -74,7 +74,7 @@ pub(crate) struct Scenario {
     pub(crate) replicas: u32,
     /// Whether nodes ask for twice as many shards once the scenario has begun, each from its next start on.
     pub(crate) splits: bool,
-    /// Whether clients are at it already while the cluster grows.
+    /// Whether clients already send while the cluster grows.
     pub(crate) grows_under_load: bool,
     /// Whether half a day passes at the end.
     pub(crate) has_night: bool,

@@ -35,7 +35,7 @@ impl FromStr for Seeds {
     }
 }
 
-/// One run in a process of its own: its last words, and whether all was well.
+/// Runs one seed in its own process; returns its last output and whether it passed.
 pub(crate) fn one(seed: u64, more: &[&str]) -> std::io::Result<(String, bool)> {
     let output = Command::new(std::env::current_exe()?)
         .args(["--seed", &seed.to_string()])
@@ -45,7 +45,7 @@ pub(crate) fn one(seed: u64, more: &[&str]) -> std::io::Result<(String, bool)> {
     Ok((said.trim_end().to_owned(), output.status.success()))
 }
 
-/// Runs them all; says whether all was well.
+/// Runs all seeds; returns whether all passed.
 pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<bool> {
     let (next, is_good) = (AtomicU64::new(seeds.from), AtomicBool::new(true));
     let work = || -> std::io::Result<()> {

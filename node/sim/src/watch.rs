@@ -45,7 +45,7 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 }
 
-/// From now on.
+/// Starts recording log lines.
 pub(crate) fn watch(world: &Arc<World>) -> anyhow::Result<()> {
     let registry = tracing_subscriber::registry().with(Log(Arc::clone(world)));
     tracing::subscriber::set_global_default(registry)?;

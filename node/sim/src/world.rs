@@ -17,7 +17,6 @@ pub(crate) const FOLDER: &str = "vivace-sim-";
 /// When the simulated world begins.
 pub(crate) const START_UNIX_MILLIS: u64 = 1_767_225_600_000;
 
-/// See the module's documentation.
 pub(crate) struct World {
     now_millis: AtomicU64,
     record: Mutex<Record>,
@@ -27,7 +26,7 @@ pub(crate) struct World {
 struct Record {
     hash: XxHash3_64,
     events: u64,
-    /// The first thing that must never happen.
+    /// The first violation of an invariant.
     broken: Option<String>,
 }
 
@@ -71,7 +70,7 @@ impl World {
         (START_UNIX_MILLIS + self.now_millis()) * 1_000_000
     }
 
-    /// Something happened that is too frequent to be read.
+    /// Adds a frequent event to the fingerprint; it is printed only with `-vv`.
     pub(crate) fn count(&self, what: u8, a: u64, b: u64) {
         let mut record = self.record.lock();
         record.hash.write_u64(self.now_millis());
@@ -89,7 +88,7 @@ impl World {
         }
     }
 
-    /// Something happened.
+    /// Records an event.
     pub(crate) fn note(&self, who: &str, what: &str) {
         self.note_as(who, what, what);
     }
@@ -114,7 +113,7 @@ impl World {
         }
     }
 
-    /// Something happened that must never happen. The first one counts.
+    /// Records a violated invariant; only the first is kept.
     pub(crate) fn broken(&self, what: impl Into<String>) {
         let what = what.into();
         self.note("BROKEN", &what);

@@ -29,7 +29,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The logged reason for an unknown token.
 pub(super) const UNKNOWN: &str = "unknown credential";
 
-/// Why a request is not covered.
+/// Why a request is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Denial {
     /// The request has no credential.

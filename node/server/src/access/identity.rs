@@ -13,7 +13,6 @@ use super::policy::ActiveGrant;
 
 const ROLES: [Role; 4] = [Role::Write, Role::Read, Role::Metrics, Role::Admin];
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Identity {
     /// As the JWT or the certificate has it, for logs.
@@ -21,7 +20,7 @@ pub(super) struct Identity {
     /// For each of [`ROLES`], the tenants of all grants that have it.
     by_role: [Option<Arc<ActiveGrant>>; 4],
     first: Arc<ActiveGrant>,
-    /// From then on it has to be proven again.
+    /// When the identity expires and must be verified again.
     until: Timestamp,
 }
 

@@ -144,7 +144,7 @@ impl Key {
 }
 
 impl PublicKey {
-    /// `None`: it is none.
+    /// `None` if a component is zero.
     fn rsa(n: &[u8], e: &[u8]) -> Option<Self> {
         // Some issuers write a number with zeros before it.
         let number = |bytes: &[u8]| {

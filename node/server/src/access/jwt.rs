@@ -17,9 +17,9 @@ use super::jwks::{Algorithm, KeySet, PublicKey, algorithm};
 
 /// The tolerated clock skew.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(60);
-/// A genuine token that begins later than this from now is not one of a clock that is a little wrong.
+/// A token that becomes valid later than this from now cannot be explained by clock skew.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_mins(10);
-/// From its beginning to its end.
+/// The longest accepted lifetime of a token.
 const LIFE_MAX: SignedDuration = SignedDuration::from_hours(24);
 
 pub(crate) type Claims = Map<String, Value>;
@@ -55,7 +55,7 @@ pub(super) enum Signature {
     UnknownKey,
 }
 
-/// Why a genuine token does not count.
+/// Why a correctly signed token is not valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Audience,

@@ -30,7 +30,7 @@ use super::Access;
 use super::jwks::{BYTES_MAX, KeySet};
 use super::jwt::GRACE;
 
-/// How often an issuer's keys are fetched, and a file is looked at.
+/// How often an issuer's keys are fetched; a key file is polled every [`POLL`].
 const FETCH_EVERY: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_secs(10);
 /// The least time between two requests to an issuer.
@@ -282,7 +282,7 @@ pub async fn keep(access: Arc<Access>, stop: CancellationToken) {
 }
 
 impl Access {
-    /// Says at `/status` whose keys cannot be had.
+    /// Reports at `/status` the issuers whose keys cannot be fetched.
     fn note_issuers(&self) {
         let problems: Vec<_> = self.issuers().iter().filter_map(|issuer| issuer.problem()).collect();
         self.notices
@@ -290,7 +290,7 @@ impl Access {
     }
 }
 
-/// The keys that a former process has kept.
+/// The keys that an earlier process stored in the data directory.
 fn load_stored(file: &Path) -> Option<FetchedKeys> {
     let text = std::fs::read(file).ok()?;
     let kept: StoredKeys<'_> = serde_json::from_slice(&text).ok()?;

@@ -1,7 +1,7 @@
 //! Multi-tenancy: the header `X-Scope-OrgID`, checked once, and the cap on unconfigured tenants.
 //!
-//! Owns [`Tenancy`]. Invariant: a [`TenantId`] that leaves this room was checked; with multitenancy off the header
-//! is not even looked at. Reads may name several tenants (`a|b`), writes exactly one.
+//! Owns [`Tenancy`]. Invariant: a [`TenantId`] that leaves this module is valid; with multitenancy off the header is
+//! ignored. Reads may name several tenants (`a|b`), writes exactly one.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -25,14 +25,13 @@ pub struct Tenancy {
     multitenancy: bool,
     auto: bool,
     auto_max: usize,
-    /// Tenants that settings name; they are always welcome.
+    /// Tenants that the settings name; they are always admitted.
     configured: RwLock<HashSet<TenantId>>,
-    /// Tenants that came into being by sending. At most `auto_max`.
+    /// Tenants that were created by their first write. At most `auto_max`.
     seen: RwLock<HashSet<TenantId>>,
 }
 
 impl Tenancy {
-    /// Whether requests say whose they are.
     pub fn is_multitenant(&self) -> bool {
         self.multitenancy
     }
@@ -52,7 +51,8 @@ impl Tenancy {
         *self.configured.write() = configured(limits);
     }
 
-    /// Tells which tenants already have data, so that they count against the cap and stay welcome after a restart.
+    /// Registers the tenants that already have data, so that they count against the cap and stay admitted after a
+    /// restart.
     pub fn know(&self, tenants: impl IntoIterator<Item = TenantId>) {
         self.seen.write().extend(tenants);
     }
@@ -94,7 +94,7 @@ impl Tenancy {
         Ok(tenants.into())
     }
 
-    /// Lets a tenant write that is configured, already known, or may come into being.
+    /// Admits a write of a tenant that is configured, already known, or may be created.
     pub fn admit(&self, tenant: &TenantId) -> Result<(), ApiError> {
         if !self.multitenancy || self.configured.read().contains(tenant) || self.seen.read().contains(tenant) {
             return Ok(());

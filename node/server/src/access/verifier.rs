@@ -20,7 +20,6 @@ use super::policy::ActiveGrant;
 /// Tokens that are remembered.
 const REMEMBERED_MAX: usize = 4_096;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) issuers: Vec<Arc<IssuerKeys>>,
@@ -31,7 +30,7 @@ pub(super) struct Verifier {
 struct VerifiedJwt {
     identity: Arc<Identity>,
     issuer: Arc<IssuerKeys>,
-    /// With which it was checked.
+    /// The keys that verified the token.
     keys: Arc<KeySet>,
 }
 
@@ -89,8 +88,8 @@ impl Verifier {
     }
 }
 
-/// The keys that say that the issuer has signed it. A key that is not known may be a new one, so they are fetched again, unless
-/// the token is older than those that are here.
+/// Verifies the signature and returns the key set used. An unknown key may be a new one, so the keys are fetched again,
+/// unless the token is older than the known ones.
 async fn verify_signature(
     token: &UnverifiedJwt<'_>,
     issuer: &IssuerKeys,

@@ -1,8 +1,8 @@
-//! Answers in Tempo's words: plain data into tempopb messages, and those into JSON or protobuf.
+//! Response encoding: converts answers into Tempo's messages (tempopb), and those into JSON or protobuf.
 //!
-//! Invariant: a JSON body has only fields that Tempo's had in 2025, because Grafana's data source and tempo-cli refuse the
-//! whole answer for one that they do not know; whoever wants all fields says so ([`FIELDS_HEADER`]), and protobuf always has
-//! them. What we have to say beyond them is in headers.
+//! Invariant: a JSON body has only fields that Tempo's had in 2025, because Grafana's data source and tempo-cli refuse
+//! the whole answer for one that they do not know; a client gets all fields with [`FIELDS_HEADER`], and protobuf always
+//! has them. Other information goes into headers.
 
 pub(crate) mod columns;
 pub(crate) mod llm;
@@ -110,13 +110,13 @@ fn json(table: &'static schema::Message, message: &[u8], form: ResponseFormat) -
     Ok(out)
 }
 
-/// What a client is told who asks for too much.
+/// The error for an answer above `query.response_bytes_max`.
 pub(crate) fn too_large(bytes_max: ByteSize) -> ApiError {
     let message = format!("answer exceeds query.response_bytes_max: {bytes_max}; ask for less");
     ApiError::new(Kind::AnswerTooLarge, message)
 }
 
-/// Refuses what is too large before it is written: as JSON nothing gets shorter.
+/// Refuses an oversized answer before encoding it: its JSON is never shorter than its protobuf.
 fn within(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, ApiError> {
     if message.encoded_len() as u64 > bytes_max.bytes() {
         return Err(too_large(bytes_max));
@@ -133,7 +133,7 @@ fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[String]) -
     encoded
 }
 
-/// Nothing was found; what was not looked at is said all the same.
+/// The response for a trace that was not found; it still names the data that could not be read.
 pub(super) fn no_trace(missing: &[String]) -> EncodedAnswer {
     EncodedAnswer {
         headers: partial(missing),
@@ -141,7 +141,7 @@ pub(super) fn no_trace(missing: &[String]) -> EncodedAnswer {
     }
 }
 
-/// What an answer says of itself that its body has no place for: headers, or trailers of a call.
+/// The headers, or gRPC trailers, that mark an answer as partial.
 pub(super) fn partial(missing: &[String]) -> HeaderMap {
     let is_whole = missing.is_empty();
     (!is_whole)
@@ -349,7 +349,7 @@ fn attributes(pairs: &[(String, Static)]) -> Vec<KeyValue> {
         .collect()
 }
 
-/// What is absent is the text `nil`, so that a client has something to show.
+/// An absent value becomes the text `nil`, so that a client has something to show.
 pub(crate) fn any_value(value: &Static) -> AnyValue {
     let value = match value {
         Static::Int(int) => Value::IntValue(*int),
@@ -437,7 +437,7 @@ pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tem
     }
 }
 
-/// What the names lack.
+/// The reasons why a list of names is incomplete.
 pub(super) fn cut(answer: &TagsAnswer) -> Vec<String> {
     let more = answer.is_cut.then(|| "there are more names than fit".to_owned());
     answer.stats.missing.iter().cloned().chain(more).collect()
@@ -536,13 +536,13 @@ fn values_json<V>(
     Ok(out)
 }
 
-/// What the values lack.
+/// The reasons why a list of values is incomplete.
 pub(super) fn cut_values(answer: &ValuesAnswer) -> Vec<String> {
     let more = answer.is_cut.then(|| "there are more values than fit".to_owned());
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
 
-/// Values of an intrinsic that nobody needs to look up: the words of enumerations, and nothing for what is unbounded.
+/// Values of an intrinsic that need no lookup: the members of an enumeration, or none for an unbounded field.
 pub(crate) fn fixed_values(which: Intrinsic) -> Option<ValueList> {
     use query::value::{SpanKind, Status};
     match which {

@@ -23,7 +23,7 @@ impl Api {
             let spans = arrived.spans.get(transport).copied().unwrap_or(0);
             json!({"transport": transport, "address": address.to_string(), "spans": spans})
         });
-        // They are about the node, and may name buckets and other tenants: `/status` has them for whoever runs it.
+        // Notices are about the node and may name buckets and other tenants; administrators find them at `/status`.
         let notices = (!self.tenancy.is_multitenant()).then(|| self.notices.lines());
         let mut page = json!({
             "node": self.settings.cluster.name.as_deref().unwrap_or(&self.settings.node.cluster),

@@ -72,7 +72,7 @@ again while the node runs), shards and replication (how spans are spread and bat
 of queries), memory (budgets), log.";
 
 impl Api {
-    /// Refuses a request that a browser sends for a page that has no business here.
+    /// Refuses a browser's request from an origin that is not allowed.
     pub(super) fn check_mcp_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         // With MCP disabled, every origin gets the same answer.
         let query = &self.settings.query;

@@ -29,7 +29,7 @@ use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
 
 const NANOS: u64 = 1_000_000_000;
-/// Parameters of one request, and bytes of one value beyond which nothing sensible is meant.
+/// The maximum number of parameters in one request.
 const PARAMS_MAX: usize = 64;
 /// Largest `limit` of tags and values answers; 0 means this.
 pub(crate) const NAMES_UNLIMITED: usize = usize::MAX;
@@ -38,7 +38,7 @@ pub(crate) const NAMES_UNLIMITED: usize = usize::MAX;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Params {
     pairs: Vec<(String, String)>,
-    /// Tags that came apart, and not as the parameter `tags`.
+    /// Tags of a gRPC request, which come as a map and not as the parameter `tags`.
     tags: Option<Vec<(String, String)>>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct ValuesParams {
     pub(crate) values_max: usize,
 }
 
-/// What parsing needs to know besides the request.
+/// The settings and limits that parsing depends on.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules<'a> {
     pub(crate) query: &'a QuerySettings,
@@ -234,7 +234,7 @@ impl Params {
     /// The same for one trace, which may also be looked for from a time on, or up to one.
     fn open_window(&self, now_unix_nanos: u64) -> Result<Option<TimeRange>, ApiError> {
         Ok(match (instant(self, "start")?, instant(self, "end")?) {
-            // As for both.
+            // As in [`Self::window`].
             (Some(0), None) | (None, Some(0)) => None,
             (Some(start_unix_nanos), None) => Some(TimeRange {
                 start_unix_nanos,
@@ -249,7 +249,7 @@ impl Params {
     }
 }
 
-/// A bounded piece of what the client sent, so that an answer is never as large as the request.
+/// Truncates client input for an error message.
 fn shown(text: &str) -> String {
     text.chars().take(64).collect()
 }

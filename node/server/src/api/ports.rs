@@ -1,8 +1,7 @@
 //! The purpose of each port, and the error for a request to the wrong one.
 //!
-//! Exporters are set to `http://host:4317` or speak gRPC to 4318 every day. One sentence with the right port ends the
-//! search, if it comes in the form that the sender shows: that is up to the port's handler ([`crate::receiver`],
-//! [`crate::api`]).
+//! Exporters are set to `http://host:4317` or speak gRPC to 4318 every day. The error names the right port. Encoding it
+//! in a form that the sender displays is up to the port's handler ([`crate::receiver`], [`crate::api`]).
 
 use settings::listen::ListenSettings;
 

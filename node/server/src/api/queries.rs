@@ -1,4 +1,4 @@
-//! From parameters to a query, and from its answer back: tenants, plans, turns and deadlines.
+//! From parameters to a query, and from its answer back: tenants, plans, queueing and deadlines.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -132,7 +132,7 @@ impl Api {
             let pruned = pruning.apply(&mut trace);
             let bytes = match pruned {
                 Pruned::Here => trace.encode_to_vec().into(),
-                // As it is stored, with fields that nobody here knows.
+                // The stored bytes are kept, which preserves unknown fields.
                 Pruned::Unchanged | Pruned::BeforeItCame => bytes,
             };
             Ok::<_, ApiError>((bytes, pruned))
@@ -265,7 +265,7 @@ impl Api {
         watching: OnProgress<TagsAnswer>,
     ) -> Result<TagsAnswer, ApiError> {
         let scope = match params.scope {
-            // Intrinsics are the same everywhere: nobody needs to be asked.
+            // Intrinsics are fixed, so no data is read.
             TagScope::Intrinsic => return Ok(TagsAnswer::default()),
             TagScope::All => None,
             TagScope::Only(scope) => Some(scope),
@@ -364,7 +364,7 @@ impl Api {
         }
     }
 
-    /// Waits for a turn and then for the answer, both within the time.
+    /// Waits for a permit and then for the answer; the timeout covers both.
     pub(super) async fn run_queued<T>(
         &self,
         caller: &Caller,

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::api_error::{ApiError, Kind};
 
-/// Turns for queries. Cheap to clone.
+/// Grants permits to run queries. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct QueryQueue {
     state: Arc<Mutex<State>>,
@@ -76,7 +76,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl State {
-    /// The tenant whose turn is next.
+    /// The tenant that gets the next permit.
     fn next(&self) -> Option<TenantId> {
         if self.running >= self.concurrent_max {
             return None;

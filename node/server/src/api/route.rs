@@ -4,7 +4,7 @@ use settings::Role;
 
 use super::params::percent_decode;
 
-/// A place of the API. The strings are decoded.
+/// An endpoint of the API. The strings are decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Route {
     /// The document for browsers.
@@ -152,12 +152,13 @@ impl Route {
         matches!(self, Self::TraceDiff | Self::Mcp | Self::RetentionTrial)
     }
 
-    /// What a caller must be allowed to do, one of these. None: load balancers and browsers come without a credential.
+    /// The roles of which a caller needs one. Empty for routes that load balancers and browsers request without a
+    /// credential.
     pub(crate) fn roles(&self) -> &'static [Role] {
         match self {
             Self::Page | Self::PageFile(..) | Self::Ready | Self::StatusVersion => &[],
             Self::Metrics => &[Role::Metrics],
-            // It names services and spans of a tenant: whoever reads those may, and a scraper that is for the tenant.
+            // The page names a tenant's services and spans, so the tenant's readers and scrapers may see it.
             Self::SpanMetrics => &[Role::Read, Role::Metrics],
             Self::Status
             | Self::StatusConfig
@@ -189,7 +190,7 @@ impl Route {
         }
     }
 
-    /// The pattern, for metrics: never what a client wrote.
+    /// The route's pattern, a metric label; it never contains client input.
     pub(crate) fn pattern(&self) -> &'static str {
         match self {
             Self::Page => "/",

@@ -25,7 +25,7 @@ fn page(body: impl Into<Vec<u8>>, content_type: &'static str) -> EncodedAnswer {
     }
 }
 
-/// Such a page for programs.
+/// A status page as JSON.
 pub(super) fn json_page(body: &serde_json::Value) -> EncodedAnswer {
     page(body.to_string(), "application/json")
 }
@@ -51,7 +51,7 @@ pub(super) fn build_info() -> EncodedAnswer {
     json_page(&body)
 }
 
-/// Strangers do not learn which version it is.
+/// Unauthenticated callers are not told the version.
 pub(super) fn version(is_known: bool) -> EncodedAnswer {
     if is_known {
         text(&format!("vivace {} ({})\n", crate::VERSION, crate::REVISION))

@@ -1,9 +1,9 @@
 //! `tempopb.StreamingQuerier`: the same queries over gRPC, for Grafana with streaming switched on and tempo-cli.
 //!
-//! Each call is a stream of differences: while the query is worked on, every [`PREVIEW_EVERY`] what is new since the
-//! last message, with the numbers of how far it is; at the end what is left. What is answered sooner is one message.
-//! Messages larger than [`PIECE_BYTES`] are cut into several, because gRPC clients refuse those above 4 MiB. What an answer
-//! over HTTP says in headers, because bodies have no place for it, a call says in [`Trailers`].
+//! Each call is a stream of differences: every [`PREVIEW_EVERY`] the results that are new since the last message, with
+//! progress counts, and at the end the rest. A query that finishes sooner has one message. Messages larger than
+//! [`PIECE_BYTES`] are cut into several, because gRPC clients refuse those above 4 MiB. The headers of an HTTP response
+//! become [`Trailers`].
 //!
 //! Invariants: the work belongs to the stream; a client that goes away drops the stream and with it the work.
 
@@ -31,12 +31,12 @@ use crate::backend::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
 
 /// Bytes of one message, about; Tempo cuts there too.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
-/// How often something is shown of what takes longer.
+/// Interval between previews of a running query.
 const PREVIEW_EVERY: Duration = Duration::from_millis(500);
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
 
-/// What a call says after its last message; set before that message is sent.
+/// The trailers of a call; set before its last message is sent.
 pub(super) type Trailers = Arc<OnceLock<HeaderMap>>;
 
 /// The service; one per call.
@@ -93,9 +93,9 @@ fn search_params(request: tempopb::SearchRequest) -> Params {
     Params::from_pairs(pairs)
 }
 
-/// A query at work.
+/// A running query.
 type Work<A> = BoxFuture<'static, Result<A, ApiError>>;
-/// The work, and what it shows.
+/// A running query and its previews.
 type Asking<A> = (Work<A>, Arc<Progress<A>>);
 
 /// A call under way.

@@ -5,9 +5,9 @@
 //!                                      ├─► pairs ─► changes ─► patch, summary
 //! Trace ─► spans in order of the tree ─┘
 //! ```
-//! Pure: traces in, plain data out that spells itself as the JSON of Tempo's `trace-patch-v0` and
-//! `trace-summary-v0-native`. A span is matched with one of the same service, name and kind, preferably one whose parent
-//! is alike too; the first that is left, in order of the tree.
+//! Pure: traces in, plain data out that serializes as the JSON of Tempo's `trace-patch-v0` and
+//! `trace-summary-v0-native`. A span is matched with one of the same service, name and kind, preferably one whose
+//! parent is alike too; the first that is left, in order of the tree.
 
 mod flatten;
 mod patch;
@@ -54,7 +54,7 @@ struct Composed {
     patch_omitted: Option<Omitted>,
 }
 
-/// A patch that is left out rather than cut: half a list of changes would be a lie.
+/// A patch that is left out rather than cut: a truncated list of changes would mislead.
 #[derive(Debug, Serialize)]
 struct Omitted {
     bytes: usize,

@@ -25,12 +25,11 @@ use crate::span_metrics::counters::SpanCounters;
 
 /// The operator gives a node 300 s to stop, and requests in flight and the log need some of it.
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// How often it is looked whether the pages were read.
+/// Polling interval for whether the pages were scraped.
 const POLL: Duration = Duration::from_millis(20);
 /// How long the last answer may take to arrive.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct LastScrape {
     counters: Arc<SpanCounters>,

@@ -23,7 +23,7 @@ pub struct IngestOutcome {
 }
 
 impl IngestOutcome {
-    /// Says something more to the client; empty says nothing.
+    /// Appends a note for the client, unless it is empty.
     #[must_use]
     pub fn with_note(mut self, note: String) -> Self {
         if self.message.is_empty() {
@@ -35,11 +35,10 @@ impl IngestOutcome {
     }
 }
 
-/// Takes spans in. Boxed future because it is called through `dyn`: by receivers on one side, and there are two
-/// implementations, the node and the recorder of the tests.
+/// Stores spans. The futures are boxed because receivers call the trait through `dyn`; tests substitute a recorder.
 pub trait Ingest: Send + Sync + 'static {
-    /// Stores an `ExportTraceServiceRequest`, decompressed protobuf that nobody has looked into yet. Resolves when
-    /// it is durable.
+    /// Stores an `ExportTraceServiceRequest`, decompressed protobuf that is not validated yet. Resolves when it is
+    /// durable.
     ///
     /// Errors: a [`ApiError`] says that nothing of the request may be counted on; a retry is recognised and stored once.
     /// Cancel: a dropped future leaves the request stored or not, as a crash would.
@@ -51,6 +50,6 @@ pub trait Ingest: Send + Sync + 'static {
         Box::pin(async { Err(ApiError::new(Kind::NotFound, "this server stores no blocks")) })
     }
 
-    /// Nodes that take requests in, this one among them: each allows a tenant its part of what the cluster does. At least 1.
+    /// The number of nodes that accept writes, at least 1. Each enforces that fraction of a tenant's rate limit.
     fn gateways(&self) -> usize;
 }

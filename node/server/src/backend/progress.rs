@@ -12,7 +12,6 @@ use tokio::sync::Notify;
 /// The channel for previews, if the client streams.
 pub type OnProgress<T> = Option<Arc<Progress<T>>>;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct Progress<T> {
     is_wanted: AtomicBool,
@@ -42,7 +41,7 @@ impl<T> Progress<T> {
         self.news.notify_one();
     }
 
-    /// The next that is shown. Pending for ever when nothing more is.
+    /// The next preview. Never resolves if no more are published.
     ///
     /// Cancel: a preview published later waits for the next call.
     pub async fn next(&self) -> T {

@@ -1,7 +1,7 @@
-//! The seam between the query API and what answers queries.
+//! The interface between the query API and the node's reader.
 //!
-//! Queries are checked and planned before they come here; answers are plain data that [`crate::api`] spells out.
-//! Every answer says in [`ScanStats::missing`] what could not be read: an answer with an empty list is complete.
+//! Queries are checked and planned before they come here; answers are plain data that [`crate::api`] encodes. Every
+//! answer says in [`ScanStats::missing`] what could not be read: an answer with an empty list is complete.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use settings::retention_rules::RetentionRules;
 use crate::api_error::ApiError;
 use crate::backend::progress::OnProgress;
 
-/// Whose spans are asked about: sorted, without doubles, never empty.
+/// The tenants of a query: sorted, distinct, never empty.
 pub type Tenants = Arc<[TenantId]>;
 
 /// Where to look for a trace.
@@ -39,16 +39,16 @@ pub enum TraceSources {
     Blocks,
 }
 
-/// How much an answer may lack that was acknowledged before the query.
+/// The consistency level of a read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// Nothing: majorities confirm the map, the catalog and every leader. What cannot be confirmed is answered all the same,
-    /// and named as missing.
+    /// Majorities confirm the map, the catalog and every leader. Unconfirmed data is still returned, and the answer is
+    /// marked as partial.
     #[default]
     Strict,
-    /// What the ring agreed on in the last moment: this node's view of it is taken as it is. Leaders are confirmed.
+    /// This node's view of the ring is used unconfirmed, so its latest changes may be missing. Leaders are confirmed.
     Recent,
-    /// Whatever has not reached the next copy yet: nobody is asked to confirm anything.
+    /// Nothing is confirmed, so spans that have not reached the nearest replica may be missing.
     Stale,
 }
 
@@ -80,7 +80,7 @@ pub struct TraceAnswer {
     pub held: HeldMemory,
 }
 
-/// What one query of a tenant may cost. How much memory all of its queries may hold is a limit of the tenant.
+/// The per-query limits of a tenant. The memory of all its queries together is limited by the reader.
 pub fn budget_limits(limits: &settings::Limits) -> Limits {
     Limits {
         bytes_max: limits.query_bytes_max.bytes(),
@@ -97,19 +97,19 @@ pub fn budget_limits(limits: &settings::Limits) -> Limits {
 pub struct HeldMemory(Option<Budget>);
 
 impl HeldMemory {
-    /// What the query held when it was answered.
+    /// The bytes that the query's budget holds.
     pub fn bytes(&self) -> u64 {
         self.0.as_ref().map_or(0, Budget::held)
     }
 
-    /// Counts what is made of the answer: messages and texts.
+    /// Charges the memory for encoding the answer.
     ///
     /// Errors: there is no room for it; the limit is named.
     pub fn grow(&self, bytes: usize) -> query::Result<()> {
         self.0.as_ref().map_or(Ok(()), |budget| budget.hold(bytes))
     }
 
-    /// Gives back a part of what [`HeldMemory::grow`] counted.
+    /// Releases bytes that [`HeldMemory::grow`] charged.
     pub fn shrink(&self, bytes: usize) {
         if let Some(budget) = &self.0 {
             budget.release(bytes);
@@ -123,7 +123,7 @@ impl From<Budget> for HeldMemory {
     }
 }
 
-/// Answers are compared by what they say.
+/// Held memory does not count when answers are compared.
 impl PartialEq for HeldMemory {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -200,7 +200,7 @@ pub struct TagsQuery {
     pub scope: Option<Scope>,
     /// Only attributes of spans that satisfy this.
     pub filter: Option<Expr>,
-    /// `None`: live spans and what blocks are recent.
+    /// `None`: all times.
     pub window: Option<TimeRange>,
     /// Names per scope.
     pub names_max: usize,
@@ -244,12 +244,12 @@ pub struct ValuesAnswer {
 /// Answers queries. Boxed futures because it is called through `dyn`: the node behind it, or the script of the tests.
 ///
 /// Cancel: dropping the future stops the work soon after; deadlines are the caller's, who drops it.
-/// Errors: a refused query, or a failure that leaves nothing worth answering with. What is only partly readable is an
-/// answer with `missing`.
+/// Errors: a refused query, or a failure that leaves nothing worth answering with. Partly readable data gives an answer
+/// with `missing`.
 pub trait Querier: Send + Sync + 'static {
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
-    /// Traces shown to who watches stay in the answer, at their place.
+    /// A trace that appears in a preview stays in the final answer, at the same position.
     fn search(
         &self,
         query: SearchQuery,
@@ -260,9 +260,9 @@ pub trait Querier: Send + Sync + 'static {
         query: MetricsQuery,
         watching: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
-    /// Who watches is shown the names found so far.
+    /// Previews have the names found so far.
     fn tags(&self, query: TagsQuery, watching: OnProgress<TagsAnswer>) -> BoxFuture<'_, Result<TagsAnswer, ApiError>>;
-    /// Who watches is shown the values found so far.
+    /// Previews have the values found so far.
     fn tag_values(
         &self,
         query: ValuesQuery,

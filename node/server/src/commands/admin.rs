@@ -21,10 +21,10 @@ pub struct AdminArgs {
     /// Address of the admin API
     #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
     pub url: String,
-    /// PEM: the authority that signs nodes
+    /// PEM: the certificate authority of the nodes
     #[arg(long, env = "VIVACE_ADMIN_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// PEM: our certificate and its key
+    /// PEM: the client certificate and its key
     #[arg(long, env = "VIVACE_ADMIN_IDENTITY", value_name = "FILE")]
     pub identity: Option<PathBuf>,
     #[command(subcommand)]
@@ -33,7 +33,7 @@ pub struct AdminArgs {
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub enum Action {
-    /// All the node says, as JSON
+    /// The node's full status, as JSON
     Status,
     /// Members of the ring
     Members,
@@ -41,39 +41,39 @@ pub enum Action {
     Join,
     /// Shards and their copies
     Shards,
-    /// Let a node hand over, to be restarted or removed
+    /// Drain a node before it is restarted or removed
     Drain {
         /// Id of the member, or its name
         node: String,
         #[arg(value_enum)]
         mode: Mode,
     },
-    /// Let a node stop handing over
+    /// Cancel the drain of a node
     Undrain { node: String },
-    /// Take a drained node out for good
+    /// Remove a drained node permanently
     Remove {
         node: String,
-        /// Its disk is gone for good: replace its copies with those of others
+        /// The node's disk is permanently lost: restore its replicas from the other nodes
         #[arg(long)]
         lost: bool,
     },
-    /// Let another voter lead the ring
+    /// Transfer the ring's leadership to another voter
     Transfer { to: String },
-    /// Take snapshots, and let go of the log they cover
+    /// Take Raft snapshots, and purge the log that they cover
     Snapshot,
-    /// Put the cluster's time right, once the clocks of its nodes are: the ring's leader knows what they show
+    /// Reset the cluster's time to its nodes' clocks, after those were corrected; run it against the ring's leader
     ResetClock,
-    /// Switch on a level of formats
+    /// Raise the cluster's feature level; older releases cannot join afterwards
     Finalize { format: u32 },
-    /// Give up what a sealed generation still has in no block: its nodes are lost, or most of their logs are damaged
+    /// Give up the unflushed spans of a sealed generation: its nodes are lost, or most of their logs are damaged
     Abandon {
         shard: u32,
         generation: u64,
-        /// What the damaged logs still had was sent with `vivace salvage`
+        /// Confirm that the intact spans of the damaged logs were recovered with `vivace salvage`
         #[arg(long)]
         salvaged: bool,
     },
-    /// What to do when the ring has lost its majority
+    /// Print how to recover when the ring has lost its majority
     Recover,
 }
 
@@ -83,7 +83,7 @@ pub enum Mode {
     Remove,
 }
 
-/// The command as it is sent; `None` asks for the status.
+/// The command to post; `None` for subcommands that only read.
 fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> anyhow::Result<Option<Value>> {
     Ok(Some(match action {
         Action::Status | Action::Members | Action::Shards | Action::Join => return Ok(None),
@@ -111,7 +111,7 @@ fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> any
     }))
 }
 
-/// A member by its id, in decimal or as its disk is named, or by its name.
+/// Resolves a member by its id, in decimal or hex, or by its name.
 fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
     let members = status["view"]["members"]
         .as_array()

@@ -27,28 +27,28 @@ pub enum Command {
     Standalone(StandaloneArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
-    /// Ask a node for traces, spans or metrics, and print the answer.
+    /// Query a node for traces, spans or metrics, and print the answer.
     Query(super::query::QueryArgs),
     /// Judge the newest version of a service by its traces.
     Compare(super::compare::CompareArgs),
-    /// Ask or tell a node's admin API: members, drains, shard health.
+    /// Administer a cluster through a node's admin API: members, drains, shard health.
     Admin(super::admin::AdminArgs),
-    /// The catalog of blocks as the object store knows it.
+    /// Rebuild a cluster from the catalog in its object store.
     Catalog(super::rebuild::CatalogArgs),
-    /// Check that the object store holds what the catalog in it says; writes nothing.
+    /// Check the object store against its catalog; writes nothing.
     Fsck(super::fsck::FsckArgs),
-    /// Send the spans that only the log in a data directory has to a cluster that runs.
+    /// Recover the unflushed spans of a data directory into a running cluster.
     Salvage(super::salvage::SalvageArgs),
     /// Copy the history of another tracing system into a running cluster.
     #[command(subcommand)]
     Import(super::import_export::ImportCommand),
     /// Write the traces of a time range to files in OTLP format.
     Export(super::import_export::ExportArgs),
-    /// Delete everything under the bucket's prefix, after the last node has ended for good.
+    /// Delete everything under the bucket's prefix, after the last node was stopped permanently.
     Purge(super::purge::PurgeArgs),
     /// Try rules of keep and erase before they are switched on, or print the rule that keeps a trace.
     Retention(super::retention::RetentionArgs),
-    /// Make a token, and the settings by which a node asks for it.
+    /// Generate a token, and the access settings that require it.
     Token(super::token::TokenArgs),
     /// Print the version.
     Version,
@@ -77,13 +77,13 @@ pub struct StandaloneArgs {
     /// Address where other nodes reach this one; needs cluster.tls, or cluster.plaintext on loopback
     #[arg(long, env = "VIVACE_PEER_LISTEN", value_name = "IP:PORT")]
     pub peer_listen: Option<SocketAddr>,
-    /// Peer addresses of nodes that let this one in when its disk is empty
+    /// Peer addresses of the cluster to join when the data directory is empty
     #[arg(long, env = "VIVACE_JOIN", value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub join: Option<Vec<String>>,
     /// Where peers reach this node [default: the peer address]
     #[arg(long, env = "VIVACE_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// What people call this node [default: its id]
+    /// Name of this node [default: its id]
     #[arg(long, env = "VIVACE_NODE_NAME", value_name = "NAME")]
     pub node_name: Option<String>,
     /// Zone of this node; copies are spread over zones
@@ -92,7 +92,7 @@ pub struct StandaloneArgs {
     /// Check the settings, print one line per problem, start nothing
     #[arg(long)]
     pub check_config: bool,
-    /// Form of the log lines [default: text]
+    /// Format of the log lines [default: text]
     #[arg(long, env = "VIVACE_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogForm>,
     /// error, warn, info, debug, trace, or directives such as info,shard=debug [default: info]
@@ -153,7 +153,7 @@ impl StandaloneArgs {
     }
 }
 
-/// All rules of the settings, of the one field whose language the subscriber owns, and of the certificate of clients.
+/// Validates the settings, the syntax of `log.level`, and the TLS files of the client ports.
 fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
     let mut problems = match settings.validate() {
         Ok(()) => Vec::new(),

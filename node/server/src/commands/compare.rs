@@ -26,7 +26,7 @@ pub struct CompareArgs {
     /// Ask again for up to this time while the verdict is inconclusive
     #[arg(long)]
     pub wait: Option<Period>,
-    /// Look for the new pods in this much time before now [default: 70m]
+    /// How far back to look for the new pods [default: 70m]
     #[arg(long)]
     pub since: Option<Period>,
     /// Compare with the same service this much earlier, such as 7d
@@ -52,7 +52,7 @@ pub struct CompareArgs {
     /// Tenant, sent as X-Scope-OrgID
     #[arg(long, env = "VIVACE_TENANT")]
     pub tenant: Option<String>,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     pub output: Output,
 }
@@ -82,7 +82,7 @@ async fn run(args: &CompareArgs, out: &mut dyn Write) -> anyhow::Result<Verdict>
         Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&answer)?)?,
         Output::Text => {
             for line in lines(&answer, &node.url) {
-                // Names and messages come from spans, and must not steer the terminal.
+                // Names and messages come from spans, so control characters must not reach the terminal.
                 writeln!(out, "{}", line.replace(char::is_control, " "))?;
             }
         }

@@ -15,10 +15,10 @@ use crate::net::certificates::{certificates, read_file};
 
 const FILE_BYTES_MAX: u64 = 8 << 10;
 
-/// The words about it, which every such command has.
+/// The flags for credentials and TLS, shared by these commands.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConnectArgs {
-    /// File with the token, for nodes that ask for one
+    /// File with the token, for nodes that require one
     #[arg(long, env = "VIVACE_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
     /// PEM: the authority that has signed the node's certificate, or the certificate if it has signed itself, for https [default: those of this machine]
@@ -26,7 +26,7 @@ pub struct ConnectArgs {
     pub ca_file: Option<PathBuf>,
 }
 
-/// How a connection is encrypted that no client library makes.
+/// The TLS configuration of a connection that is opened without a client library.
 #[derive(Debug, Clone)]
 pub struct Encryption {
     pub config: Arc<ClientConfig>,

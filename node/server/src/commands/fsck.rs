@@ -15,19 +15,19 @@ use super::query::time::instant;
 use crate::node::Node;
 use crate::telemetry::error_chain;
 
-/// What to check.
 #[derive(Debug, Clone, Args)]
 pub struct FsckArgs {
-    /// Settings file (YAML) of the nodes whose bucket it is
+    /// Settings file (YAML) of the cluster that owns the bucket
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     config: PathBuf,
     /// Read every byte: checksums, indexes and pages. Otherwise only names and lengths
     #[arg(long)]
     deep: bool,
-    /// Instead, prove that a secret is gone: read every object, decompressed, and end with 1 if one holds a line of this file
+    /// Instead, prove that a secret is gone: read every object, decompressed, and exit with 1 if one holds a line of
+    /// this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["deep", "output"])]
     absent: Option<PathBuf>,
-    /// Form of the answer
+    /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
 }
@@ -131,7 +131,7 @@ async fn prove_absent(store: &Store, file: &Path, out: &mut (dyn Write + Send)) 
     }
 }
 
-/// Of uploads a listing says nothing, though the store bills what is there of them.
+/// Unfinished uploads are invisible in a listing, but the store bills for them.
 fn show_unfinished(
     unfinished: &shard::Result<Vec<(String, IncompleteUpload)>>,
     out: &mut (dyn Write + Send),

@@ -1,8 +1,7 @@
 //! `vivace load`: sends generated traces to an OTLP receiver and measures how it takes them.
 //!
-//! Owns [`LoadArgs`] (the words), [`Plan`] (what they mean) and [`run`], which benches and tests call too. What is sent
-//! comes from [`template`]: the traffic of a web shop. How it is sent and retried is
-//! [`send`]; what is said at the end is [`report`].
+//! Owns [`LoadArgs`], [`Plan`] (the validated arguments) and [`run`], which benches and tests call too. The traffic,
+//! that of a web shop, comes from [`template`]; [`send`] sends and retries it, and [`report`] prints the result.
 //!
 //! A generator must cost far less than what it measures: requests are encoded once and copied with new ids and times
 //! (`--dry-run` measures that part alone).
@@ -66,7 +65,7 @@ pub struct LoadArgs {
     /// Print the report as one JSON object
     #[arg(long)]
     pub json: bool,
-    /// Make the requests and send nothing: what the generator itself costs
+    /// Build the requests and send nothing, to measure the generator's own cost
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
@@ -86,7 +85,7 @@ pub enum LoadEnd {
     Elapsed(Duration),
 }
 
-/// What to send where.
+/// The validated arguments of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub endpoint: std::net::SocketAddr,
@@ -245,14 +244,14 @@ pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> 
     tally.report(begun.elapsed(), cpu)
 }
 
-/// What making requests costs, on one thread.
+/// Measures the cost of building requests, on one thread.
 fn dry_run(templates: &Templates, spans: u64) -> String {
     let begun = Instant::now();
     let (mut made, mut bytes, mut request) = (0, 0, 0);
     while made < spans {
         let copy = (request / templates.len()) as u64;
         let body = templates.copy(copy, request % templates.len(), 1_700_000_000_000_000_000);
-        // Without looking at it the compiler might leave the copy out.
+        // Keeps the compiler from optimizing the copy away.
         bytes += std::hint::black_box(body).len() as u64;
         made += u64::from(templates.spans_of(request));
         request += 1;

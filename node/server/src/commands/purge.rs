@@ -18,7 +18,7 @@ const AT_ONCE: usize = 16;
 
 #[derive(Debug, Clone, Args)]
 pub struct PurgeArgs {
-    /// Settings file (YAML) of the nodes whose bucket it is
+    /// Settings file (YAML) of the cluster that owns the bucket
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     pub config: PathBuf,
 }

@@ -1,7 +1,7 @@
 //! `vivace query`: asks a node over its HTTP API and prints the answer for people.
 //!
-//! Owns [`QueryArgs`] (the words) and [`command`]. What is asked is decided from the words alone ([`Operation::of`]); fetching
-//! is the one thing here that waits; printing is pure and has its own files: [`tree`] for traces, [`table`] for searches,
+//! Owns [`QueryArgs`] and [`command`]. The request follows from the arguments alone ([`Operation::of`]); fetching is
+//! the one thing here that waits; printing is pure and has its own files: [`tree`] for traces, [`table`] for searches,
 //! names and values, [`chart`] for series. With `-o json` the node's own answer is printed, indented.
 
 mod chart;
@@ -41,22 +41,22 @@ pub struct QueryArgs {
     /// Tenant, sent as X-Scope-OrgID; `a|b` reads both
     #[arg(long, env = "VIVACE_TENANT")]
     pub tenant: Option<String>,
-    /// Look at this much time before now
+    /// Query this much time before now
     #[arg(long, default_value = "1h", conflicts_with_all = ["start", "end"])]
     pub since: Period,
-    /// From here, in unix seconds
+    /// Start of the range, in unix seconds
     #[arg(long, requires = "end", value_name = "SECONDS")]
     pub start: Option<u64>,
-    /// To here, in unix seconds
+    /// End of the range, in unix seconds
     #[arg(long, requires = "start", value_name = "SECONDS")]
     pub end: Option<u64>,
-    /// Most traces, names or values
+    /// Maximum number of traces, names or values
     #[arg(long, default_value_t = 20)]
     pub limit: u32,
     /// List the slowest traces of the whole range instead of the newest
     #[arg(long)]
     pub slowest: bool,
-    /// Most spans per trace of a search
+    /// Maximum number of spans per trace of a search
     #[arg(long, default_value_t = 3)]
     pub spss: u32,
     /// Time between samples of a metrics query; without it, what fits the range
@@ -65,7 +65,7 @@ pub struct QueryArgs {
     /// One value per series over the whole range instead of samples
     #[arg(long)]
     pub instant: bool,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     pub output: Output,
 }
@@ -78,7 +78,7 @@ pub enum Output {
     Json,
 }
 
-/// What the words ask for.
+/// The request that the arguments describe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Operation {
     Trace(TraceId),
@@ -135,7 +135,7 @@ impl Operation {
     }
 }
 
-/// What does not parse is sent as a search: the node says what is wrong with it, and so do we.
+/// An invalid query is sent as a search, so that the node reports the error.
 fn is_metrics(query: &str) -> bool {
     query::parse(query).is_ok_and(|query| matches!(query.body, Body::Metrics(_)))
 }
@@ -154,7 +154,7 @@ fn slowest_first(text: &str) -> String {
 
 /// Asks and prints.
 ///
-/// Errors: what the node said, or why it could not be asked.
+/// Errors: the node's error message, or why it is unreachable.
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let operation = Operation::of(&args.words, args.instant)?;
     let node = ApiClient {
@@ -284,7 +284,7 @@ pub(super) fn counted(n: usize, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
-/// What is printed on.
+/// The terminal's width and colour support.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Screen {
     /// Columns.

@@ -27,24 +27,24 @@ pub struct CatalogArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum CatalogCommand {
-    /// When the disks of all nodes are lost: make a data directory from what the object store holds. Spans that were never
-    /// flushed are lost with the disks. Start one node on the directory, then others with cluster.join and empty ones
+    /// When the disks of all nodes are lost: make a data directory from the object store. Spans that were never flushed
+    /// are lost with the disks. Start one node on the directory, then others with cluster.join and empty ones
     Rebuild(RebuildArgs),
 }
 
 #[derive(Debug, Clone, Args)]
 struct RebuildArgs {
-    /// Settings file (YAML) of the nodes whose bucket it is
+    /// Settings file (YAML) of the cluster that owns the bucket
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     config: PathBuf,
     /// Folder to make, in place of the settings' node.data_dir; must not belong to a cluster
     #[arg(long, env = "VIVACE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Say what would be found, write nothing
+    /// Report what would be rebuilt, write nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do without the copy of the catalog in the object store, if it is damaged or gone: spans of blocks that were merged
-    /// shortly before the end are counted twice
+    /// Rebuild without the catalog checkpoint in the object store, if it is damaged or missing: spans of blocks that
+    /// were merged shortly before the end are counted twice
     #[arg(long)]
     without_root: bool,
 }

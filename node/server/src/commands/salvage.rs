@@ -1,11 +1,11 @@
-//! `vivace salvage`: sends the spans that only a log on disk has to a cluster that runs.
+//! `vivace salvage`: recovers the unflushed spans of a log on disk into a running cluster.
 //!
 //! For when the ring can never have a majority again, or a lone node's own log of it is damaged:
 //! `vivace catalog rebuild` makes a new cluster from the object store; data acknowledged after the last flush is on the
 //! disks that are left, and this brings it over, from one of them after the other.
 //!
-//! **Invariant:** nothing on the disk is deleted; it may be repeated, and the same spans may come from several disks: a span
-//! that is stored twice is answered once. Out of scope: a damaged shard of a node that runs, which mends itself
+//! **Invariant:** nothing on the disk is deleted; it may be repeated, and the same spans may come from several disks: a
+//! span that is stored twice is answered once. Out of scope: a damaged shard of a running node, which repairs it itself
 //! ([`crate::node`]).
 
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Args)]
 pub struct SalvageArgs {
-    /// Settings file (YAML) of the node whose disk it was
+    /// Settings file (YAML) of the node that used the data directory
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Its data directory, in place of the settings' node.data_dir. No node may run on it
@@ -55,10 +55,10 @@ pub struct SalvageArgs {
     to: String,
     #[command(flatten)]
     connect: ConnectArgs,
-    /// Go on asking a receiver that is busy or away for this long
+    /// Retry a busy or unreachable receiver for this long
     #[arg(long, default_value = "5m")]
     retry_for: Period,
-    /// Say what there is, send nothing
+    /// Count the spans, send nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -137,7 +137,7 @@ async fn send_shard_log(wal: &Wal, group: GroupId, sender: &Sender, found: &mut 
     Ok(())
 }
 
-/// Up to where the log itself says that blocks have it.
+/// The last flush point that the log records.
 fn flushed(wal: &Wal, group: GroupId) -> anyhow::Result<LogIndex> {
     let (mut after, mut flushed) = (LogIndex(0), LogIndex(0));
     loop {
@@ -188,7 +188,7 @@ struct Sender {
 impl Sender {
     /// Sends spans of one tenant until they are stored; gives how many there were.
     async fn send(&self, tenant: &TenantId, spans: TraceAssembler) -> anyhow::Result<u64> {
-        // One after the other, the message of a trace is that of a request to store it.
+        // A `Trace` message has the same encoding as an export request.
         let request = spans.finish();
         if self.is_dry || request.span_count == 0 {
             return Ok(request.span_count as u64);

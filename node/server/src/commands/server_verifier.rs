@@ -15,7 +15,6 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCer
 
 use crate::net::certificates::TlsError;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     signed: Arc<WebPkiServerVerifier>,

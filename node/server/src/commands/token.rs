@@ -1,4 +1,4 @@
-//! `vivace token`: makes a token, and the grant by which a node asks for it.
+//! `vivace token`: generates a token, and the grant that accepts it.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -16,13 +16,13 @@ const RANDOM_CHARS: usize = 43;
 
 #[derive(Debug, Clone, Args)]
 pub struct TokenArgs {
-    /// Name of the grant: who will have the token
+    /// Name of the grant, usually that of the client
     #[arg(long, default_value = "app")]
     pub name: String,
-    /// What it may do; several with commas between them
+    /// Roles of the token, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_value = "write")]
     pub role: Vec<RoleName>,
-    /// Tenant that it is for, with multitenancy; several with commas between them, `*` for all
+    /// Tenants of the token, with multitenancy, separated by commas; `*` for all
     #[arg(long, value_delimiter = ',')]
     pub tenant: Vec<String>,
 }
@@ -31,7 +31,7 @@ pub struct TokenArgs {
 pub enum RoleName {
     /// Send spans
     Write,
-    /// Ask queries
+    /// Run queries
     Read,
     /// See /metrics
     Metrics,

@@ -40,8 +40,8 @@ impl Reload {
 
 /// Reads the file and puts the sections in effect that may change.
 pub fn reload(path: &Path, common: &NodeContext) -> Reload {
-    // What takes effect here names no secret files. A certificate that only the next start needs, since it is mounted with that,
-    // must not keep limits and tokens from changing.
+    // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
+    // next start must not block changes of limits and tokens.
     let settings = match settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings)) {
         Ok(settings) => settings,
         Err(error) => {
@@ -86,7 +86,7 @@ pub(crate) fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> 
     }
 }
 
-/// Names what was taken over from a file of Tempo and does nothing here.
+/// Warns of settings that are accepted for compatibility with Tempo and have no effect.
 pub fn warn_without_effect(settings: &SpanMetricsSettings) {
     let fields = settings.without_effect();
     if !fields.is_empty() {
@@ -98,7 +98,7 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
     }
 }
 
-/// Looks at the file until stopped.
+/// Polls the file until stopped.
 pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) {
     let mut last_problems = String::new();
     loop {
@@ -112,7 +112,7 @@ pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) 
                 last_problems.clear();
                 tracing::info!(path = %path.display(), "settings were read again: limits, access and span_metrics are in effect");
             }
-            // Once per kind of wrong, not every ten seconds.
+            // Logged once per problem, not on every poll.
             Reload::Refused(problems) if problems != last_problems => {
                 tracing::error!(path = %path.display(), %problems, "settings are wrong; what was in effect before them stays");
                 last_problems = problems;

@@ -39,7 +39,7 @@ impl InFlight {
         })
     }
 
-    /// A permit over nothing, to be grown.
+    /// An empty permit, to be grown.
     pub fn permit(self: &Arc<Self>) -> Permit {
         Permit {
             from: Arc::clone(self),
@@ -101,7 +101,7 @@ impl Drop for Permit {
     }
 }
 
-/// Token buckets by tenant. A bucket that is full again says nothing and may be forgotten.
+/// Token buckets by tenant. A full bucket equals a new one and may be dropped.
 #[derive(Debug, Default)]
 pub struct RateLimiter {
     buckets: Mutex<HashMap<TenantId, Bucket>>,
@@ -114,7 +114,7 @@ struct Bucket {
     at: Duration,
 }
 
-/// Buckets beyond this many are tidied; more tenants than this cannot be active at once.
+/// Full buckets are dropped when there are this many; more tenants than this cannot be active at once.
 const BUCKETS_MAX: usize = 10_000;
 
 impl RateLimiter {

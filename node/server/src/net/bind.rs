@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, UdpSocket};
 
 /// Binds an address.
 ///
-/// Errors: those of the address that was written.
+/// Errors: those of the configured address, not of the fallback.
 pub(crate) async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     or_ipv4(address, TcpListener::bind(address).await, TcpListener::bind).await
 }
@@ -17,7 +17,7 @@ pub(crate) async fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     or_ipv4(address, UdpSocket::bind(address).await, UdpSocket::bind).await
 }
 
-/// What was bound, or the same port of IPv4 where `[::]` could not be. A port that is taken is taken in both.
+/// Falls back to `0.0.0.0` if `[::]` cannot be bound, unless the port is in use or forbidden.
 async fn or_ipv4<L>(
     address: SocketAddr,
     bound: io::Result<L>,

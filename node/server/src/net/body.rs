@@ -20,7 +20,7 @@ use crate::net::admission::Permit;
 #[derive(Debug, Clone, Copy)]
 pub struct BodyLimits {
     pub wire_bytes_max: usize,
-    /// The setting that says so.
+    /// The setting that `wire_bytes_max` comes from, for messages.
     pub wire_setting: &'static str,
     /// Bytes per second.
     pub rate_min: u64,

@@ -2,7 +2,7 @@
 //!
 //! Owns [`FromFiles`], a value built from such files, and [`watch`], which polls them. Files are compared by content,
 //! since mounted Secrets swap links. Files that cannot be used leave the previous value in effect, and [`report`] says
-//! so: the former certificate ends one day, and then nobody connects any more.
+//! so: the former certificate will expire, and then no client can connect.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,11 +18,10 @@ use crate::telemetry::error_chain;
 use crate::telemetry::metrics::{CertificateLabels, Metrics};
 use crate::telemetry::notice::Notices;
 
-/// How often the files are looked at.
 const POLL: Duration = Duration::from_secs(10);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Why there are no certificates, or another's was not taken.
+/// Why certificates cannot be loaded, or the other side's was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("cannot read {path}")]
@@ -86,7 +85,7 @@ impl<T, const N: usize> FromFiles<T, N> {
     }
 }
 
-/// Looks at the files that a setting names until stopped.
+/// Polls the files that a setting names until stopped.
 pub(crate) async fn watch(
     setting: &'static str,
     reload: impl Fn() -> Result<bool, TlsError> + Send,

@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use aws_lc_rs::digest;
 use settings::CertificateProof;
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Client {
     pub peer: Option<SocketAddr>,
@@ -18,7 +17,7 @@ pub struct Client {
 /// The names in a verified client certificate.
 #[derive(Debug)]
 pub struct ClientCertificate {
-    /// SHA-256 of the whole.
+    /// SHA-256 of the DER encoding.
     pub(crate) digest: [u8; 32],
     dns: Vec<String>,
     uris: Vec<String>,

@@ -19,7 +19,7 @@ pub(crate) enum BodyFormat {
     Json,
 }
 
-/// How the body is written, and with it the answer.
+/// The format of the request's body, which is also that of the response.
 pub(crate) fn form(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
     let refuse = || {
         ApiError::new(

@@ -13,11 +13,11 @@ use wire::inflate::{InflateLimits, inflate};
 use super::grpc::framing;
 use crate::api_error::{ApiError, Kind};
 
-/// Bytes of a query in a body, and how long it may take to arrive.
+/// The limits of a body: its size, and the time it may take to arrive.
 const POSTED_BYTES_MAX: usize = 1 << 20;
 const POSTED_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Reads a query that is in a body.
+/// Reads the body of a POST.
 pub(crate) async fn read_posted<B>(body: B) -> Result<Bytes, ApiError>
 where
     B: Body<Data = Bytes> + Send,

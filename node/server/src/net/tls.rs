@@ -40,7 +40,7 @@ const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// A connection of a client, encrypted or not.
 pub(super) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-/// A client that has shaken hands, or needs not.
+/// An accepted connection, after its TLS handshake if it has one.
 pub(super) struct Accepted<S> {
     pub(super) socket: S,
     /// The connection's requests are refused, because they are plain text.
@@ -100,9 +100,9 @@ impl ClientTls {
         Ok(is_new)
     }
 
-    /// Shakes hands with a client that begins to, within `time_max`.
+    /// Performs the TLS handshake, if the client begins one, within `time_max`.
     ///
-    /// Errors: the client's; it is gone.
+    /// Errors: the handshake failed or timed out; the connection is closed.
     pub(super) async fn accept(&self, stream: TcpStream, time_max: Duration) -> io::Result<Accepted<Socket>> {
         let handshake = async {
             let mut first = [0];

@@ -10,10 +10,10 @@
 //! | answer | means |
 //! |---|---|
 //! | 200 | done, or it was done before |
-//! | 400 | not understood |
+//! | 400 | the request is malformed |
 //! | 409, and why | refused |
 //! | 421, with the leader | send the command to the ring's leader |
-//! | 503, and why | not known whether it happened; ask again |
+//! | 503, and why | the outcome is unknown; retry |
 
 mod command;
 pub(crate) mod gauges;
@@ -57,7 +57,7 @@ pub(super) struct Admin {
     pub(super) reader: Arc<Reader>,
     pub(super) reads: Arc<WatchedReader>,
     pub(super) wal: Wal,
-    /// Whether this node is handing over to be restarted.
+    /// Whether this node is transferring its leaderships before a restart.
     pub(super) is_restarting: AtomicBool,
     pub(super) peers: Option<PeerTransport>,
     pub(super) scheduler: Arc<FairScheduler>,

@@ -94,7 +94,7 @@ impl Membership {
         self.peers.as_ref().map(|peers| peers.transport.clone())
     }
 
-    /// Answers other nodes about the shards that are open here, and gives leaderships away when this node is unwell.
+    /// Starts serving peers' requests for local shards, and the tasks that transfer leaderships.
     pub(crate) fn serve_shards(&self, storage: &Storage, write: &WritePath, read: &ReadPath, background: &Background) {
         let Some(peers) = &self.peers else { return };
         peers.service.open(PeerServiceParts {
@@ -133,7 +133,7 @@ fn open_groups(
     let (settings, budgets) = (&common.settings, &common.budgets);
     let snapshot_dir = snapshot_dir(&settings.node.data_dir);
     let mut options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
-    // One entry always fits, or its request would be sent again for ever.
+    // The largest entry must fit, or its request would be retried forever.
     let budget = |size: ByteSize| size.as_usize().max(consensus::ENTRY_BYTES_MAX + (64 << 10));
     options.group_in_flight_bytes_max = budget(budgets.in_flight_per_shard);
     options.node_in_flight_bytes_max = budget(budgets.in_flight);

@@ -1,7 +1,7 @@
 //! The I/O that a simulation replaces: the log's disk, the peer network, and the log's writer.
 //!
-//! A process stands on its machine ([`Platform::machine`]); a simulation puts its nodes on a platform of its own and takes
-//! it away. The node id, the spool and the caches are files of the machine in both.
+//! A process uses [`Platform::machine`]; a simulation supplies its own platform and injects faults through it. The node
+//! id, the spool and the caches are files of the machine in both.
 
 use std::sync::Arc;
 
@@ -10,12 +10,11 @@ use wal::{RealVfs, Vfs, Wal, WalError};
 
 use crate::peer::stream_network::{StreamNetwork, Tcp};
 
-/// See the module's documentation.
 #[derive(Clone)]
 pub struct Platform {
-    /// Has the log and the snapshots.
+    /// The file system of the log and the snapshots.
     pub vfs: Arc<dyn Vfs>,
-    /// To the other nodes.
+    /// The network to the other nodes.
     pub network: Arc<dyn StreamNetwork>,
     /// Drives the log's writes. `None`: threads of its own, and a log that cannot be written ends the process.
     pub wal_driver: Option<Arc<dyn WalDriver>>,

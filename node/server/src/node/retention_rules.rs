@@ -1,4 +1,4 @@
-//! The tasks that carry out `keep` and `erase` ([`lifecycle`]). Without such rules they only look at the settings.
+//! The tasks that carry out `keep` and `erase` ([`lifecycle`]). Without such rules they only poll the settings.
 //!
 //! | task | where | when |
 //! |---|---|---|
@@ -25,9 +25,9 @@ use super::storage::shards::Shards;
 
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(1);
-/// The longest pause between two steps of a wipe that does not get on.
+/// The longest pause between two steps of a wipe that makes no progress.
 const WIPE_PAUSE_MAX: Duration = Duration::from_secs(300);
-/// Traces of a tenant that are hidden at once: 64 MB, and no more than a quarter of `memory.queries`.
+/// Maximum of hidden traces per tenant: 64 MB, and no more than a quarter of `memory.queries`.
 const HIDDEN_MAX: usize = 4_000_000;
 /// From this feature level on every node keeps `is_thinned` and summaries when it merges.
 const THINNING_LEVEL: u32 = 1;

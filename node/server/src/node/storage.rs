@@ -36,7 +36,7 @@ pub(crate) struct Storage {
     pub(crate) damaged_log: Arc<DamagedLog>,
     pub(crate) stored: StoredBlocks,
     pub(crate) shards: Arc<Shards>,
-    /// Bytes that live spans may take.
+    /// The memory limit of all heads, in bytes.
     pub(crate) heads_max: usize,
     pub(crate) spool_dir: PathBuf,
     pub(crate) safeguards: Arc<Safeguards>,

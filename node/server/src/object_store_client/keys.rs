@@ -1,7 +1,7 @@
 //! Rotation of S3 credentials: keys are read from files and reloaded while the node runs.
 //!
-//! A mounted Secret changes under the node's feet, and temporary keys end: keys that were read once would have to be
-//! followed by a restart. Invariant: files that cannot be read leave the keys that were; a key is in no log line.
+//! A mounted Secret changes while the node runs, and temporary keys expire, so reading them once would require
+//! restarts. Invariant: files that cannot be read leave the keys that were; a key is in no log line.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -22,7 +22,7 @@ const SUBJECT: &str = "storage";
 const READS: u64 = 0;
 /// The probe interval. Administrators should learn of a failure within a minute.
 const EVERY: Duration = Duration::from_secs(10);
-/// Looks without an answer, one after the other, that make a store count as away; a refusal counts at once.
+/// Consecutive unanswered probes after which the store counts as unreachable; a refusal counts at once.
 const SILENT_MAX: u32 = 2;
 /// Timeout of one probe, including its retries.
 const WITHIN: Duration = Duration::from_secs(8);
@@ -86,7 +86,7 @@ fn set_notice(notices: &Notices, part: u64, step: Step, key: &ObjectPath, error:
     }
 }
 
-/// Says that the store has not taken a block of this part; `None`: all blocks are where they belong.
+/// Reports that the store refused a block of this `part`; `None` clears the report.
 pub(crate) fn refused(notices: &Notices, part: u64, error: Option<&anyhow::Error>) {
     let part = part.saturating_add(1);
     let by_store = error.and_then(|error| error.chain().find_map(|cause| cause.downcast_ref::<StoreError>()));

@@ -1,6 +1,6 @@
 //! The listener for peers: accepts, authenticates and serves connections.
 //!
-//! | task | owns | born | dies |
+//! | task | owns | starts | ends |
 //! |---|---|---|---|
 //! | accept loop | the listener | [`PeerListener::serve`] | stop token |
 //! | one per connection | its socket | accept | peer closes; after stop, when its calls have ended |
@@ -40,7 +40,7 @@ use super::{
 };
 use crate::net::certificates::TlsError;
 
-/// Two from each of a thousand nodes, twice over for those that reconnect.
+/// Two connections from each of a thousand nodes, doubled to allow for reconnects.
 pub const CONNECTIONS_MAX: usize = 4_000;
 /// Calls of one connection at once: every group of a node may stream, and requests come on top.
 const STREAMS_MAX: u32 = 4_096;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::NodeId;
 use parking_lot::RwLock;
 
-/// As many nodes as a ring may have, and as many that were there before.
+/// The ring's maximum of nodes, and as many former members.
 const ENTRIES_MAX: usize = 2_000;
 
 #[derive(Debug, Default)]
@@ -19,19 +19,17 @@ struct Entry {
     recorded: Option<Arc<str>>,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct AddressBook {
     entries: RwLock<HashMap<NodeId, Entry>>,
 }
 
 impl AddressBook {
-    /// Where the node is.
     pub fn address_of(&self, node: NodeId) -> Option<Arc<str>> {
         self.entries.read().get(&node).map(|entry| Arc::clone(&entry.address))
     }
 
-    /// The ring records that it is there.
+    /// Records the address that the ring has for a node.
     pub fn record(&self, node: NodeId, address: &Arc<str>) {
         let is_known = |entries: &HashMap<NodeId, Entry>| {
             entries
@@ -68,7 +66,7 @@ impl AddressBook {
         }
     }
 
-    /// Forgets nodes that the ring has let go.
+    /// Drops the nodes that were removed from the ring.
     pub fn retain(&self, keep: impl Fn(NodeId) -> bool) {
         self.entries
             .write()

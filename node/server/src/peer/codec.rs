@@ -21,14 +21,14 @@ const CRC_BYTES: usize = 4;
 /// openraft sends at most 300 entries at once.
 const PARTS_MAX: usize = 4_096;
 
-/// One message of a group, on its way.
+/// A Raft message with the group that it is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Envelope {
     pub(super) group: GroupId,
     pub(super) message: PeerMessage,
 }
 
-/// Why bytes are no envelope.
+/// Why an envelope cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EnvelopeError {
     #[error("message has format {0}, this program reads {FORMAT}")]
@@ -138,7 +138,7 @@ impl From<EnvelopeError> for Status {
     }
 }
 
-/// Envelopes both ways.
+/// The gRPC codec of Raft messages.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EnvelopeCodec(pub(super) PartLimit);
 
@@ -185,7 +185,7 @@ impl Decoder for EnvelopeDecoder {
     }
 }
 
-/// Bytes both ways, for requests whose form is not the transport's business.
+/// A gRPC codec that passes bytes through, for requests that the transport does not interpret.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Raw;
 

@@ -157,13 +157,13 @@ impl Hello {
     }
 }
 
-/// Whether `us` takes a call; pure.
+/// Whether `us` accepts the caller; pure.
 pub(super) fn judge(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusal> {
     if hello.to.0 != 0 && hello.to != us.node {
         return Err(HelloRefusal::OtherNode { node: us.node });
     }
     match (hello.cluster, us.cluster) {
-        // Two empty disks have nothing to say to each other, nor may a cluster take one that did not ask.
+        // A node without a cluster accepts no caller: it must not be drawn into a cluster that it did not ask to join.
         (_, 0) => return Err(HelloRefusal::NotJoined),
         (0, _) => {}
         (theirs, ours) if theirs != ours => return Err(HelloRefusal::OtherCluster { cluster: ours }),
@@ -177,7 +177,7 @@ pub(super) fn judge(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusa
     Ok(())
 }
 
-/// Takes a call: reads the caller's hello and answers. After a refusal nothing more must be read.
+/// The callee's side of the handshake: reads the caller's hello and answers. After a refusal nothing more must be read.
 pub(super) async fn answer(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     us: HelloResponder,
@@ -207,7 +207,7 @@ pub(super) async fn answer(
     }
 }
 
-/// Makes a call; the answer must be of the cluster and the node that were meant.
+/// The caller's side of the handshake. The answer must come from the intended cluster and node.
 pub(super) async fn call(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     hello: &Hello,

@@ -1,7 +1,7 @@
 //! Peer requests and responses other than Raft's, with their encoding.
 //!
-//! Every message opens with a format byte and a kind byte; numbers are little-endian, texts have a 16-bit length in front.
-//! Like all that comes over the wire it is decoded completely or refused.
+//! Every message opens with a format byte and a kind byte; numbers are little-endian, texts have a 16-bit length in
+//! front. A message is decoded completely or refused.
 //!
 //! Out of scope: handling them (`crate::node`).
 
@@ -33,7 +33,7 @@ pub enum PeerRequest {
     },
     /// To the ring's leader: propose this command.
     Propose(Bytes),
-    /// To the ring's leader: how far must the ring be applied to show all that was agreed before this request?
+    /// To the ring's leader: the index up to which the caller must apply the ring for a linearizable read (ReadIndex).
     RingIndex,
     /// To the leader of the trace's shard: all that is known of one tenant's trace. Which spans are picked stays with the caller.
     Trace(TraceQuery),
@@ -46,11 +46,12 @@ pub enum PeerRequest {
     },
     /// To any member of a generation without a leader: entries above `after` that it knows to be committed.
     Copy { group: GroupKey, after: LogIndex },
-    /// To any member: which copies of shards are not complete, as far as it knows.
+    /// To any member: the lagging shard replicas that it knows of.
     Behind,
-    /// To any member: look at these row groups ([`search::remote_scan::RemoteScanRequest`]).
+    /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
     RemoteScan(Bytes),
-    /// To the leader of a generation: make this sub-batch durable, whole. Of nodes that do not know [`Self::StoreLimited`].
+    /// To the leader of a generation: store this whole sub-batch. Sent by releases that do not know
+    /// [`Self::StoreLimited`].
     Store { group: GroupKey, frame: Bytes },
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
     StoreLimited { group: GroupKey, frame: Bytes },
@@ -75,16 +76,16 @@ pub enum PeerResponse {
     },
     /// The result of a remote scan ([`search::remote_scan::RemoteScanResponse`]).
     ScanResult(Bytes),
-    /// How many copies of shards are not complete, by node.
+    /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
     /// The callee is not the leader; `leader` and `address` are hints.
     NotLeader {
         leader: Option<NodeId>,
         address: Option<Arc<str>>,
     },
-    /// The generation takes nothing more; ask the current one. `epoch` is that of the shard map that says so.
+    /// The generation is sealed; retry with the current one. `epoch` is that of the shard map that says so.
     Sealed { epoch: u64 },
-    /// No, and why.
+    /// The request failed.
     Refused(ApiError),
 }
 
@@ -98,7 +99,7 @@ pub struct TailEntry {
     pub command: Bytes,
 }
 
-/// Bytes that are no message, or one of a newer program.
+/// A message is malformed, or comes from a newer release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("message between nodes is malformed or of a newer program")]
 pub struct Malformed;

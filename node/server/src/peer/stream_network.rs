@@ -17,19 +17,18 @@ pub trait StreamNetwork: Send + Sync + 'static {
     /// Opens a stream to `address`.
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;
 
-    /// From now on streams to `address` are taken.
+    /// Listens for streams on `address`.
     fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>>;
 }
 
 /// A stream and its remote address, if known.
 pub type IncomingStream = (Box<dyn Duplex>, Option<SocketAddr>);
 
-/// Where streams of others arrive. Two implementations: a TCP listener and the one of the simulation.
+/// Accepts streams from peers: a TCP listener, or the simulation's.
 pub trait StreamListener: Send + Sync + 'static {
-    /// Where that is.
+    /// The bound address.
     fn address(&self) -> io::Result<SocketAddr>;
 
-    /// The next stream.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<IncomingStream>>;
 }
 

@@ -16,7 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::Duplex;
 use crate::net::certificates::{FromFiles, TlsError, authorities, identity};
 
-/// Refuses to talk to anything else that happens to speak TLS here.
+/// The ALPN protocol id, which keeps other TLS clients out.
 const ALPN: &[u8] = b"vivace-peer/1";
 
 /// The certificates in effect.

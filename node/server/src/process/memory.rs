@@ -1,8 +1,9 @@
 //! The process's memory limit (cgroup or machine), and protection from out-of-memory (OOM) kills.
 //!
-//! [`available`] is the base for the shares of [`settings::memory`]. Counting is not measuring: allocators keep pages,
-//! and some memory has no budget. So [`keep_queries_within`] watches the process's actual usage, and gives queries less
-//! when it comes near the limit: they are refused before the kernel ends the process. Spans are taken all the while.
+//! [`available`] is the base for the shares of [`settings::memory`]. The budgets do not cover all memory: allocators
+//! keep pages, and some memory has no budget. So [`keep_queries_within`] watches the process's actual usage, and gives
+//! queries less when it comes near the limit: they are refused before the kernel ends the process. Ingest continues
+//! meanwhile.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Polling interval; in this time two cores decode some tens of megabytes.
 const POLL: Duration = Duration::from_millis(50);
-/// Per cent of the memory from which on queries get less than their budget …
+/// Percentage of the memory limit above which the queries' budget shrinks linearly.
 const PRESSURE_PERCENT: u64 = 75;
-/// … and at which they get next to nothing.
+/// Percentage at which it reaches [`QUERY_BYTES_MIN`].
 const FULL_PERCENT: u64 = 90;
 /// Queries may always hold this much, so that a small one is answered.
 const QUERY_BYTES_MIN: u64 = 1 << 20;

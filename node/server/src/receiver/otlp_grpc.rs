@@ -59,7 +59,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     answer
 }
 
-/// Leaves in `authorized_tenant` the tenant that the request is judged to be of.
+/// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn export(
     receiver: &Receiver,
     request: Request<Received>,

@@ -48,7 +48,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     let mut answer = result.unwrap_or_else(|refusal| {
         receiver.note_refused(tenant.as_ref(), &refusal);
         if is_call {
-            // All of it is in the head.
+            // A gRPC error has no body.
             return grpc::failure(&refusal).map(|_| Full::default());
         }
         failure(&refusal, form.unwrap_or(BodyFormat::Json))
@@ -67,7 +67,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     answer
 }
 
-/// Leaves in `authorized_tenant` the tenant that the request is judged to be of.
+/// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn export(
     receiver: &Receiver,
     request: Request<Received>,

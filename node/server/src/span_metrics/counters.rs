@@ -1,8 +1,7 @@
 //! The node's span metrics counters, by tenant, for the spans that it proposed.
 //!
 //! Owns [`SpanCounters`]. Rows come from the shards ([`shard::span_counter`]): when the series are read, when spans
-//! become a block, and when another node takes over. Settings are looked at each time, so a change is in effect at
-//! once.
+//! become a block, and when another node takes over. Settings are read each time, so a change is in effect at once.
 //!
 //! Locks are taken in one order: a shard's, a table's, a tenant's counters.
 
@@ -27,7 +26,6 @@ use span_metrics::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCou
 /// Rows that are counted at once. Appends to the table and readers of the counters wait for so many: below a millisecond.
 const SLICE: u32 = 8192;
 
-/// See the module's documentation.
 pub struct SpanCounters {
     settings: Arc<ArcSwap<SpanMetricsSettings>>,
     switches: ArcSwap<Switches>,
@@ -151,7 +149,7 @@ impl SpanCounters {
         shards.push(Arc::downgrade(shard));
     }
 
-    /// All series of all tenants, as they are now. Takes a while: for threads that may.
+    /// All series of all tenants, as they are now. CPU-bound: call it off the I/O threads.
     pub fn collect(&self) -> Vec<(TenantId, Vec<Series>)> {
         self.count_all();
         let mut all: Vec<_> = self.all().into_iter().map(|(tenant, _)| tenant).collect();
@@ -325,7 +323,7 @@ impl SpanCounter for ShardCounter {
     }
 }
 
-/// The node's own metrics of it.
+/// The node's own metrics about the counters.
 #[derive(Debug)]
 pub(crate) struct OwnMetrics(pub(crate) Arc<SpanCounters>);
 

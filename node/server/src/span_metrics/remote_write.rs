@@ -63,7 +63,6 @@ pub type Collect = Arc<dyn Fn() -> Vec<(TenantId, Vec<Series>)> + Send + Sync>;
 /// A receiver: the tenant whose own it is, or none, and its name.
 type TargetKey = (Option<TenantId>, String);
 
-/// See the module's documentation.
 pub struct RemoteWrite {
     common: NodeContext,
     collect: Collect,

@@ -14,7 +14,6 @@ use crate::backend::ingest::IngestOutcome;
 /// Beyond this, the longest-idle tenant is evicted: senders can invent names.
 const TENANTS_MAX: usize = 1024;
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct IngestStats {
     tenants: Mutex<HashMap<TenantId, ServiceIngest>>,

@@ -20,7 +20,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 
 /// Installs the subscriber of this process. Once per process; tests do without.
 ///
-/// Errors: a level that is none, or a second call.
+/// Errors: an invalid level, or a second call.
 pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
     let levels = levels(settings).map_err(|error| anyhow::anyhow!("log.level: {error}"))?;
     let guard = Arc::new(RepeatGuard::new(settings.repeats_per_minute));
@@ -44,8 +44,8 @@ pub(crate) fn levels(settings: &LogSettings) -> Result<EnvFilter, String> {
         .map_err(|error| format!("{:?} is neither a level nor directives: {error}", settings.level))
 }
 
-/// A level alone is about our own crates: libraries speak only when something is wrong, and openraft takes every
-/// election of a group of one for worth telling.
+/// A bare level applies to the workspace's crates. Libraries log only problems, and openraft would otherwise log every
+/// election of a single-member group.
 fn directives(level: &str) -> String {
     if level.contains(['=', ',']) {
         level.to_owned()

@@ -91,9 +91,9 @@ pub struct Metrics {
     pub received_bytes: Family<ReceiverLabels, Count>,
     /// Spans of acknowledged requests, refused ones not counted.
     pub received_spans: Family<ReceiverLabels, Count>,
-    /// Spans that an acknowledged request had to give up.
+    /// Spans of acknowledged requests that were rejected.
     pub discarded_spans: Family<DiscardLabels, Count>,
-    /// Attributes, events, links, keys and values that accepted spans had to give up, wholly or in part.
+    /// Attributes, events, links, keys and values that were dropped or truncated in accepted spans.
     pub cut: Family<DiscardLabels, Count>,
     /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests,
     /// from which the admin API derives rates.
@@ -116,7 +116,7 @@ pub struct Metrics {
     pub dropped_log_lines: Count,
     /// Rounds of a shard's flush that ended in an error; each is tried again.
     pub failed_flushes: Count,
-    /// Row groups looked at for requests that other nodes were asked.
+    /// Row groups scanned for queries that other nodes coordinate.
     pub row_groups_for_others: Count,
 }
 
@@ -244,7 +244,7 @@ impl Metrics {
         Arc::new(metrics)
     }
 
-    /// Lets another room add its metrics, under `vivace_`.
+    /// Lets another component add its metrics, under `vivace_`.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
         add(&mut self.registry.lock());
     }
@@ -252,7 +252,7 @@ impl Metrics {
     /// The registry as OpenMetrics text.
     pub fn encode(&self) -> String {
         let mut text = String::new();
-        // Writing into a String cannot fail; a metric of another room that fails to encode leaves the text short.
+        // Writing into a String cannot fail; another component's metric that fails to encode leaves the text short.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry.lock());
         text
     }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Notices {
     /// By subject and part of it.

@@ -49,7 +49,6 @@ pub(crate) fn key_set(keys: &[&SigningKey]) -> String {
     json!({"keys": keys.collect::<Vec<_>>()}).to_string()
 }
 
-/// See the module's documentation.
 #[derive(Clone)]
 pub(crate) struct Issuer {
     pub(crate) url: String,

@@ -56,7 +56,7 @@ impl Run {
         })
     }
 
-    /// Everybody dies when an upload has arrived and the catalog has not heard of its block yet.
+    /// Kills all nodes after an upload has arrived and before the catalog names its block.
     fn leave_an_orphan(&mut self) -> anyhow::Result<()> {
         self.bucket.set_fault_rates(FaultRates {
             delay_millis: (300, 600),

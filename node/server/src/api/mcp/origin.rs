@@ -1,4 +1,4 @@
-//! Which web pages may speak to the tools.
+//! Origin checks of the MCP endpoint, against DNS rebinding.
 //!
 //! A browser says in `Origin` which page a request comes from; other programs send none and are let in. A page's name can be
 //! made to point here after the page was loaded (DNS rebinding), and then its requests are to the same host as far as the
@@ -24,7 +24,7 @@ pub(in crate::api) fn is_own_or_named(uri: &Uri, headers: &HeaderMap, allowed: &
     }
 }
 
-/// Whether a request may come from where its browser says it does.
+/// Whether the request's `Origin` is allowed.
 pub(super) fn is_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = match (origins.next(), origins.next()) {

@@ -19,7 +19,7 @@ fn unit_of(number: u64) -> u64 {
     unit.map_or(1, |(_, nanos)| *nanos)
 }
 
-/// A time that came as a number, in nanoseconds. `None`: it is no time of ours.
+/// A time that came as a number, in nanoseconds. `None`: the time is out of range.
 pub(crate) fn unix_nanos(number: u64) -> Option<u64> {
     number.checked_mul(unit_of(number))
 }
@@ -27,8 +27,8 @@ pub(crate) fn unix_nanos(number: u64) -> Option<u64> {
 /// Seconds of the years 2000 to 2200.
 const PLAUSIBLE_SECONDS: std::ops::Range<u64> = 946_684_800..7_258_118_400;
 
-/// A time of a gRPC message as [`instant`] reads it; empty for 0, which says nothing. The message has nanoseconds, so another
-/// unit is only taken for meant where it gives a time of our days.
+/// A time of a gRPC message as [`instant`] reads it; empty for 0, which says nothing. The message has nanoseconds, so
+/// another unit is only taken for meant where it gives a time within [`PLAUSIBLE_SECONDS`].
 pub(crate) fn text_of_nanos(unix_nanos: u64) -> String {
     let units = [1, 1_000, 1_000_000, NANOS];
     match unix_nanos {

@@ -1,7 +1,7 @@
-//! What is new in an answer since the last message about it.
+//! Incremental messages of a streaming query: the results that are new since the last message.
 //!
-//! Each kind of answer remembers what it has said. What was said is never taken back: searches and series show only what
-//! is certain ([`crate::backend::querier::Querier`]), names and values only come to be more.
+//! Each kind of answer tracks the results already sent, which are never retracted: searches and series preview only
+//! certain results ([`crate::backend::querier::Querier`]), and names and values only grow.
 
 use std::collections::HashSet;
 
@@ -15,14 +15,14 @@ use super::PIECE_BYTES;
 use crate::api::answer::{self, Ids, series};
 use crate::backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
 
-/// Turns answers in the making into messages.
+/// Turns previews and the final answer into messages.
 pub(super) trait Difference<A> {
     type Message;
-    /// Something was shown.
+    /// The messages for a preview.
     fn next(&mut self, so_far: A) -> Vec<Self::Message>;
-    /// It is answered.
+    /// The messages for the final answer.
     fn last(&mut self, answer: A) -> Vec<Self::Message>;
-    /// What the headers of the same answer say over HTTP.
+    /// The trailers: the headers that the same answer has over HTTP.
     fn trailers(&self, answer: &A) -> HeaderMap;
 }
 
@@ -44,7 +44,7 @@ fn pieces<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
     pieces
 }
 
-/// Traces of a search, of which the first so many were said.
+/// Traces of a search, with the number already sent.
 pub(super) struct Traces {
     ids: Ids,
     said: usize,
@@ -82,12 +82,12 @@ impl Difference<SearchAnswer> for Traces {
     }
 }
 
-/// Samples of series. They become certain from the newest to the oldest; the last message says everything once more,
-/// because a series that is found late has samples where others were said to be complete.
+/// Samples of series. They become certain from the newest to the oldest; the last message repeats all of them, because
+/// a series that is found late has samples in intervals that were already sent.
 pub(super) struct RangeSeries {
     intervals: Intervals,
     series_max: u32,
-    /// Samples from here on were said.
+    /// Samples from this time on were sent.
     sent_from: u64,
 }
 
@@ -173,7 +173,7 @@ impl Difference<MetricsAnswer> for Instant {
     }
 }
 
-/// Names of attributes, spelled as `S` does.
+/// Attribute names, encoded by `S`.
 pub(super) struct Names<S> {
     said: HashSet<(Scope, String)>,
     encoder: S,

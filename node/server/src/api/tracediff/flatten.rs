@@ -34,7 +34,6 @@ pub(super) struct FlatSpan {
     pub(super) attributes: BTreeMap<String, Value>,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct FlatTrace {
     pub(super) trace_id: String,

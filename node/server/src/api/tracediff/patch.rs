@@ -1,4 +1,4 @@
-//! The changes themselves: `trace-patch-v0`.
+//! The list of changes of a trace diff: `trace-patch-v0`.
 //!
 //! Durations differ from run to run, so only a change of more than a fifth and a millisecond counts; attributes that
 //! measure sizes and tokens may differ by a twentieth. Everything else counts as soon as it differs.
@@ -27,7 +27,6 @@ const SIZES: [&str; 9] = [
     "time_to_first_token",
 ];
 
-/// See the module's documentation.
 #[derive(Debug, Serialize)]
 pub(crate) struct Patch {
     version: &'static str,

@@ -1,4 +1,4 @@
-//! Where to look first: `trace-summary-v0-native`.
+//! The summary of a trace diff: `trace-summary-v0-native`.
 //!
 //! Counts come from the patch; times from whole traces, so that many small changes which no single span shows still add
 //! up here. Directions are named without saying which is good.
@@ -16,7 +16,6 @@ const DRIFT_NANOS: i64 = 1_000_000;
 const DRIFT_PART: i64 = 20;
 const UNKNOWN_SERVICE: &str = "unknown";
 
-/// See the module's documentation.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Summary {

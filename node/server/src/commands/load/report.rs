@@ -1,4 +1,4 @@
-//! What came back, counted while it comes and summed up at the end.
+//! Counts the receiver's responses during a run, and reports the totals.
 //!
 //! Owns [`Tally`] (shared by all senders) and [`Report`].
 
@@ -27,11 +27,11 @@ pub struct Tally {
     latency_max_micros: AtomicU64,
     latencies: Box<[AtomicU64]>,
     last_failure: parking_lot::Mutex<Option<String>>,
-    /// Why the first request was sent again that nobody had asked to.
+    /// The reason for the first retry that was not caused by throttling.
     first_retry_reason: watch::Sender<Option<String>>,
 }
 
-/// The final word; durations in milliseconds in JSON.
+/// The result of a run; durations in milliseconds in JSON.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
     /// Spans in requests that were acknowledged, without those that were refused by name.

@@ -1,4 +1,4 @@
-//! Sending: which request is next, when it is due, and what to do with the answer.
+//! Schedules, sends and retries the requests of `vivace load`.
 //!
 //! Owns [`Schedule`], shared by all connections, and [`connection`], one of them with its requests in flight. A request
 //! keeps its bytes through all retries, so that the receiver can recognise it.
@@ -90,7 +90,8 @@ impl Schedule {
             tokio::time::sleep_until(due.into()).await;
         }
         let body = self.templates.copy(copy, request, self.base_of(copy)).into();
-        // Flat out, a request is due when somebody is free to send it: making it is not the receiver's time.
+        // Without a rate, a request is due when a sender is free, so that building it does not count as the receiver's
+        // latency.
         let due = if self.rate.is_some() { due } else { Instant::now() };
         Some(Job { body, spans, due })
     }
@@ -124,7 +125,7 @@ pub(super) fn unix_nanos() -> u64 {
     u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// What the receiver said.
+/// The receiver's response.
 enum Answer {
     Acknowledged {
         rejected: u64,

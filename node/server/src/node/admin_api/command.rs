@@ -28,7 +28,7 @@ const RECOVER_ADVICE: &str = "a node that goes on alone forgets what only the ot
     and others with empty ones, then run `vivace salvage` on each old data directory that is left: it brings over what was \
     not in the object store yet";
 
-/// A command as it comes over the wire.
+/// The JSON body of `POST /admin/v1/command`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum AdminCommand {
@@ -38,17 +38,17 @@ pub enum AdminCommand {
         #[serde(default)]
         lost: bool,
     },
-    /// Lead the ring instead.
+    /// Make another voter the ring's leader.
     TransferLeadership { to: u64 },
     /// Drain a member, for a restart or for removal.
     Drain { member: u64, mode: DrainMode },
-    /// Stop handing over.
+    /// Cancel a drain.
     Undrain { member: u64 },
     /// Continue as a single node from this node's log.
     Recover { member: u64, cluster: String },
-    /// Switch on a level of formats.
+    /// Raise the cluster's feature level.
     Finalize { format: u32 },
-    /// Put limits and retention of tenants in effect here.
+    /// Replace the tenants' limits and retention on this node.
     SetLimits { limits: Box<LimitSettings> },
     /// Give up the unflushed spans of a sealed generation: all nodes that had copies of it are lost, or their copies
     /// are damaged and the intact part was `salvaged`.
@@ -64,7 +64,7 @@ pub enum AdminCommand {
     ResetClock,
 }
 
-/// How a node hands over.
+/// The purpose of a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DrainMode {
@@ -73,7 +73,6 @@ pub enum DrainMode {
 }
 
 impl Admin {
-    /// Carries a command out, or says why not.
     pub(super) async fn execute(&self, command: AdminCommand) -> Result<(), CommandError> {
         match command {
             AdminCommand::Remove { member, lost } => self.remove(NodeId(member), lost).await,
@@ -96,7 +95,7 @@ impl Admin {
         }
     }
 
-    /// As when the settings file is read again: limits that a file may not have are not taken here either.
+    /// Validates the limits as a reload of the settings file does.
     fn set_limits(&self, limits: LimitSettings) -> Result<(), CommandError> {
         let mut settings = (*self.common.settings).clone();
         settings.limits = limits;

@@ -19,7 +19,6 @@ use wal::Wal;
 use crate::node::storage::scrub::DamagedLog;
 use crate::node::storage::shards::Shards;
 
-/// See the module's documentation.
 pub(crate) struct Gauges {
     pub(crate) shards: Arc<Shards>,
     pub(crate) catalog: Arc<dyn CatalogClient>,

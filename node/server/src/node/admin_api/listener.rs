@@ -1,7 +1,7 @@
-//! The admin port: connections, paths, codes.
+//! The admin port's HTTP server.
 //!
-//! With `cluster.tls` a caller shows a certificate of a node: signed by one of the cluster's authorities, for the name
-//! `cluster.tls.peer_name`. Without it the port is for loopback addresses alone.
+//! With `cluster.tls` a caller must present a node's certificate: signed by one of the cluster's authorities, for the
+//! name `cluster.tls.peer_name`. Without it the port is for loopback addresses alone.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -133,7 +133,6 @@ fn clipped(text: &str) -> String {
     text.chars().take(ECHO_CHARS_MAX).collect()
 }
 
-/// A plain-text response.
 fn text_response(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(text.into()));
     *response.status_mut() = code;

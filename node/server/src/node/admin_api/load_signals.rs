@@ -1,7 +1,7 @@
 //! The node's load signals for autoscaling.
 //!
-//! Counters become rates over the time since an earlier look, at least [`INTERVAL_MIN`] ago, so that two readers do not take
-//! each other's time away. Invariant: [`rates`] is pure, and a counter that did not move is a rate of zero.
+//! Rates are computed against a sample that is at least [`INTERVAL_MIN`] old, so that two pollers do not shorten each
+//! other's interval. Invariant: [`rates`] is pure, and a counter that did not move is a rate of zero.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Admin;
 
-/// Rates over less are noise.
+/// Rates over a shorter interval are noise.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const MILLIS_PER_CPU: u64 = 1_000;
 

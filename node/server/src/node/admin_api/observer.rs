@@ -13,7 +13,7 @@ use twox_hash::XxHash3_64;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::Shards;
 
-/// See the module's documentation. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Observer {
     pub(crate) ring: Arc<RingClient>,
@@ -78,7 +78,7 @@ impl Observer {
         (reached == upto).then(|| hash.finish())
     }
 
-    /// Whether every shard has `replicas` members and nothing is on its way out.
+    /// Whether every shard has `replicas` members and no generation is sealed.
     pub fn is_settled(&self, replicas: usize) -> bool {
         let view = self.ring();
         let map = &view.state.map;

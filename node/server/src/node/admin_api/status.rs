@@ -24,7 +24,7 @@ pub(super) const SILENT_MAX: Duration = Duration::from_secs(3);
 /// Most unhealthy shards to list.
 const WORST_MAX: usize = 10;
 
-/// How people and the operator name a disk.
+/// The node id in hex, which identifies a disk to administrators and the operator.
 pub(super) fn incarnation(node: NodeId) -> String {
     format!("{:016x}", node.0)
 }
@@ -36,13 +36,13 @@ struct ReplicaCounts {
     behind: u32,
 }
 
-/// The operator computes the same.
+/// The operator computes the same hash.
 fn text_hash(bytes: &[u8]) -> String {
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes))
 }
 
 impl Admin {
-    /// The whole document.
+    /// The body of `GET /admin/v1/status`.
     pub(super) async fn status(&self) -> Value {
         let view = self.ring.ring_view();
         let group = self.ring.group().status();
@@ -69,7 +69,7 @@ impl Admin {
             "signals": self.signals(),
             "spanMetrics": self.common.span_counters.is_used().then(|| self.remote_write.status()),
             "limits": self.limits_hash(),
-            // After the hash, so that it is never about older limits than those.
+            // Computed after the hash, so that it never describes older limits than the hash does.
             "erasure": self.reader.erasure(),
             "access": self.common.access.hash(),
             "trust": hashes.as_ref().map(|hashes| &hashes.authorities),
@@ -219,9 +219,8 @@ impl Admin {
     }
 }
 
-/// Shards by how they are. One that has all the copies it was given lacks one all the same where more are wanted: a ring that
-/// has just
-/// been founded has one node.
+/// Counts shards by health. A shard with fewer members than `copies` is under-replicated even if all of them are
+/// reachable, as in a newly founded cluster of one node.
 fn shards(view: &RingView, copies: usize, is_reachable: impl Fn(NodeId) -> bool) -> Value {
     let map = &view.state.map;
     let (mut healthy, mut under, mut unavailable) = (0, 0, 0);

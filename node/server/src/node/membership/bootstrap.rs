@@ -24,7 +24,7 @@ use super::ring::{self, RingClient};
 use crate::context::NodeContext;
 use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
 
-/// The address of a node that no other one can reach; the node says where it is when it is opened with peers.
+/// The address recorded for a node without `listen.peer`; it is replaced when the node starts with peers.
 const STANDALONE_ADDRESS: &str = "alone";
 /// Recovery advice for when this node cannot take part in the ring any more.
 pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not vote any more. If other \
@@ -55,7 +55,7 @@ pub(crate) async fn open_ring(
     let clock = Arc::clone(&common.clock);
     let ring = Arc::new(RingClient::new(group.clone(), view, answers, clock, transport.clone()));
     if let Some(peers) = peers {
-        // The ring is answered for before there are shards: a majority may need this node's vote.
+        // Ring requests are served before the shards are open: a majority may need this node's vote.
         peers.service.open(PeerServiceParts {
             ring: Arc::clone(&ring),
             peers: peers.transport.clone(),
@@ -160,7 +160,7 @@ pub(crate) async fn rebuild_from_store(
     identity::store_cluster_id(&settings.node.data_dir, cluster)
 }
 
-/// Makes a cluster of this node alone, all shards here, with the catalog of its earlier life if it had one.
+/// Founds a cluster of this node alone, with all shards here and with the rebuilt catalog, if any.
 async fn found_cluster(
     common: &NodeContext,
     ring: &RingClient,
@@ -176,7 +176,7 @@ async fn found_cluster(
         ring.propose(Body::Restore(Catalog::of(part))).await?;
     }
     let id = ring.node();
-    // None of an earlier life under the same id.
+    // A rebuilt cluster must not reuse a generation number.
     let generation = rebuilt.map_or(Generation(1), |rebuilt| rebuilt.next_generation);
     let count = common.settings.shards.count;
     let shard = |index| ShardRecord {

@@ -2,8 +2,8 @@
 //! cluster that has lost all its disks.
 //!
 //! Invariants:
-//! - The last needs an explicit setting (`cluster.rebuild`), a prefix that has an owner, and no node of that owner at
-//!   any of the addresses to join. Nothing is written to the object store for it.
+//! - The last mode needs an explicit setting (`cluster.rebuild`), a prefix that has an owner, and no node of that owner
+//!   at any of the addresses to join. Nothing is written to the object store for it.
 //! - A new cluster may begin with the blocks of another one (`cluster.restore_from`). It becomes the owner of its own prefix
 //!   first, and only then copies; below the other prefix it writes nothing.
 
@@ -24,7 +24,7 @@ use crate::node::Node;
 use crate::node::storage::prefix_owner;
 use crate::peer::PeerTransport;
 
-/// How long the owner's nodes are looked for before they count as gone. All may just be starting.
+/// How long to wait for a node of the prefix's owner before the owner counts as lost: all its nodes may be starting.
 const DISCOVER_FOR: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 
@@ -136,7 +136,7 @@ fn options(common: &NodeContext) -> RebuildOptions {
     }
 }
 
-/// A new cluster, or one that was never founded to its end, with copies of the blocks below `source`.
+/// A new cluster, or one whose founding was interrupted, with copies of the blocks below `source`.
 ///
 /// Errors: one sentence with the cause. A retry resumes the restore.
 async fn restored(

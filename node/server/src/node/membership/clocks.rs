@@ -3,9 +3,9 @@
 //! Owns [`Clocks`]. Every voter sends the leader a command now and then, stamped with its own wall clock. The leader
 //! does not pass that stamp on; it remembers it, and stamps each proposal itself.
 //!
-//! Invariants: the ring's time goes on with the leader's clock while the two are close. Further than that it moves only
-//! where the clocks of a majority of the voters have been already, so at least one that is right; until enough of them are
-//! known it stands still.
+//! Invariants: the ring's time goes on with the leader's clock while the two are close. Beyond that it advances only to
+//! a time that the clocks of a majority of the voters have reached, so to one that a correct clock has reached. While
+//! too few clocks are known it stands still.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use parking_lot::Mutex;
 /// How long a voter's clock report stays valid. Voters report twice a minute.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(300);
 
-/// See the module's documentation.
 pub(crate) struct Clocks {
     own: Arc<dyn Clock>,
     /// Each node's reported wall time, and its arrival on our monotonic clock.
@@ -33,12 +32,12 @@ impl Clocks {
         }
     }
 
-    /// This node's.
+    /// This node's clock.
     pub(crate) fn own(&self) -> &dyn Clock {
         &*self.own
     }
 
-    /// Another node's clock shows this now.
+    /// Records another node's current wall time.
     pub(crate) fn hear(&self, node: NodeId, unix_nanos: u64) {
         let now = self.own.monotonic();
         let mut heard = self.heard.lock();

@@ -23,8 +23,7 @@ pub(crate) fn new_cluster() -> u128 {
     rand::random::<u128>() | 1
 }
 
-/// The id of the cluster that this disk is to found: the one of an attempt that did not come to its end, or a new one, which
-/// is kept durably.
+/// The id of the cluster that this disk is to found: that of an interrupted attempt, or a new one, stored durably.
 pub(crate) fn founding(data_dir: &Path) -> anyhow::Result<u128> {
     let path = data_dir.join(FOUNDING_FILE);
     match cluster_in(&path)? {
@@ -52,7 +51,7 @@ fn cluster_in(path: &Path) -> anyhow::Result<u128> {
     }
 }
 
-/// Keeps the cluster's id, durably. A disk belongs to one cluster for life.
+/// Stores the cluster's id durably. A disk belongs to one cluster for life.
 pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> {
     match cluster(data_dir)? {
         0 => {
@@ -65,7 +64,7 @@ pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> 
     }
 }
 
-/// Reads the id, or makes one and keeps it: durable before it is used.
+/// Reads the node id, or generates one, which is durable before it is used.
 pub(crate) fn load_or_make(data_dir: &Path) -> anyhow::Result<NodeId> {
     let path = data_dir.join(FILE);
     match fs::read_to_string(&path) {

@@ -31,14 +31,14 @@ const ASK_WITHIN: Duration = Duration::from_secs(10);
 const LEARN_WITHIN: Duration = Duration::from_secs(5);
 /// A member whose log lacks at most this many entries of the ring may vote.
 const READY_ENTRIES: u64 = 100;
-/// How long a leader that is not preferred looks on before it hands over; so long must the preferred one have kept up.
+/// How long a leader waits before it transfers leadership to the preferred node.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) const KEPT_UP_ENTRIES: u64 = 16;
 /// How long the disk may be full before leaderships move away: a flush or a merge may free space sooner.
 const FULL_FOR: Duration = Duration::from_secs(2);
 
-/// How long a node may be away for a restart before the others stop sparing it.
+/// How long a node may be away for a restart before it is given leaderships again.
 pub(crate) const RESTART_NANOS: u64 = 600 * 1_000_000_000;
 const RESTART_LEASE_PREFIX: &str = "restart/";
 /// A node that is about to be restarted transfers its leaderships as fast as others accept them.
@@ -63,7 +63,7 @@ impl Restarts {
     }
 }
 
-/// The nodes in the names of leases that begin like this and are held.
+/// The nodes named by unexpired leases of the form `<prefix><node id>`.
 pub(crate) fn nodes_with_lease(view: &RingView, prefix: &str) -> BTreeSet<NodeId> {
     let now = view.state.clock.unix_nanos;
     let leases = view.state.leases.iter();
@@ -72,7 +72,7 @@ pub(crate) fn nodes_with_lease(view: &RingView, prefix: &str) -> BTreeSet<NodeId
     nodes.map(NodeId).collect()
 }
 
-/// How this node presents itself.
+/// This node's name and zone, as the ring records them.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeInfo {
     pub(crate) name: Arc<str>,
@@ -91,7 +91,7 @@ impl NodeInfo {
     }
 }
 
-/// Asks the nodes at `addresses` in turn until one of them, or the leader they name, takes this node in.
+/// Asks the nodes at `addresses` in turn until one of them, or the leader they name, admits this node.
 ///
 /// Errors: the join was refused permanently.
 pub(crate) async fn join(
@@ -206,7 +206,7 @@ pub(crate) struct DesiredSettings {
     pub(crate) replicas: u32,
     /// Members that vote; `None`: by the number of nodes.
     pub(crate) voters: Option<u32>,
-    /// Shards at least.
+    /// The minimum number of shards.
     pub(crate) shards: u32,
 }
 
@@ -237,12 +237,12 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
     }
 }
 
-/// The next step that is due, if any.
+/// Takes the next membership or placement step, if one is due.
 async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> {
     let view = ring.ring_view();
     let status = ring.group().status();
     if !status.voters.contains(&ring.node()) {
-        // Deposed already, only not told yet.
+        // This node is no voter any more and is about to lose leadership.
         return Ok(());
     }
     let nodes: BTreeSet<NodeId> = view.state.nodes.keys().copied().collect();
@@ -300,8 +300,8 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
     Ok(())
 }
 
-/// Hands generations that are led here to their preferred leader, once that one has kept up for a while; one at a time.
-/// A node whose disk is full gives everything away: it can neither take nor flush spans, and others may.
+/// Transfers leaderships to their preferred nodes once those have caught up, one at a time. A node whose disk is full
+/// transfers all of them, because it can neither accept nor flush spans.
 pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let (mut idle_rounds, mut full) = (0, 0);
     loop {

@@ -46,7 +46,7 @@ pub(crate) struct ShardServices {
 }
 
 impl PeerService {
-    /// From now on queries are answered.
+    /// Starts serving requests.
     pub(crate) fn open(&self, parts: PeerServiceParts) {
         *self.parts.write() = Some(Arc::new(parts));
     }

@@ -20,7 +20,7 @@ use crate::peer::stream_network::StreamListener;
 use crate::peer::tls::PeerTls;
 use crate::peer::{PeerIdentity, PeerTransport, Security};
 
-/// The way to the other nodes.
+/// The transport to the other nodes, and the listener for their connections.
 pub(crate) struct Peers {
     pub(crate) transport: PeerTransport,
     pub(crate) service: Arc<PeerService>,

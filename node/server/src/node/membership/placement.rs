@@ -2,13 +2,14 @@
 //!
 //! Invariants:
 //! - the same state gives the same plan, so a new leader of the ring goes on where the old one stopped;
-//! - a plan that is carried out is empty afterwards: nothing moves to and fro;
+//! - once a plan is carried out the next one is empty, so replicas never oscillate;
 //! - a node that is draining, lost or gone gets nothing, and its replicas move elsewhere;
 //! - copies of a shard are in as many zones as there are;
 //! - where there are too few nodes for as many copies as are asked for, a group that has lost a member is left alone
 //!   for as long as it has a majority, unless fewer copies could bear more: two that are both needed are safer than
 //!   one;
-//! - at most [`MOVES_MAX`] generations are on their way out at once; those that have lost their majority for good are on no way.
+//! - at most [`MOVES_MAX`] generations are being retired at once, not counting those that have permanently lost their
+//!   majority.
 //!
 //! Out of scope: carrying it out ([`super::members`]).
 
@@ -31,8 +32,8 @@ fn odd_replica_count(wanted: usize, nodes: usize) -> usize {
         .unwrap_or(0)
 }
 
-/// Whether `members`, of which `left` are, are better left alone than replaced by `count` new ones: they would bear no fewer
-/// losses from now on, and have more copies.
+/// Whether a group of `members`, of which `left` remain, is safer than a new one of `count`: it has more copies and
+/// tolerates at least as many further losses.
 fn is_safer_to_keep(members: usize, left: usize, count: usize) -> bool {
     let majority = members / 2 + 1;
     left > count
@@ -77,7 +78,7 @@ pub(crate) enum VotersStep {
     HandOverTo(BTreeSet<NodeId>),
 }
 
-/// The step from the voters there are to the `wanted` ones. A leader never takes its own vote.
+/// The next step from the current voters to the `wanted` ones. A leader never demotes itself.
 pub(crate) fn voters_step(now: &BTreeSet<NodeId>, wanted: &BTreeSet<NodeId>, leader: NodeId) -> VotersStep {
     if wanted.contains(&leader) {
         return VotersStep::Set(wanted.clone());
@@ -138,8 +139,8 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
     has_changed.then(|| next.into_values().collect())
 }
 
-/// The map with one shard more, as long as there are fewer than `count`: the one that owns most gives half of that away, and
-/// both halves begin generations with the members it had. `None` when there are enough, or while something else moves.
+/// The map after one split, while there are fewer than `count` shards: the widest range is halved, and both halves
+/// begin generations with its members. `None` if there are enough shards or another one is moving.
 pub(crate) fn split(state: &RingState, count: u32) -> Option<Vec<ShardRecord>> {
     let (map, width) = (&state.map, |range: HashRange| range.last - range.first);
     if map.shards.len() >= count as usize || !map.sealed.is_empty() {
@@ -152,7 +153,7 @@ pub(crate) fn split(state: &RingState, count: u32) -> Option<Vec<ShardRecord>> {
     let half = |id, first, last| ShardRecord {
         id,
         range: HashRange { first, last },
-        // Above that of the whole for both: see [`GroupKey::may_follow`].
+        // Both halves get a generation above the split shard's: see [`GroupKey::may_follow`].
         generation: Generation(widest.generation.0 + 1),
         inherits: false,
         ..widest.clone()
@@ -227,7 +228,7 @@ fn place(record: &ShardRecord, active: &[&NodeRecord], count: usize, load: &Load
     })
 }
 
-/// Takes `count` nodes in the order of `rank`, but first from zones that have given fewest.
+/// Takes `count` nodes in the order of `rank`, preferring the zones with the fewest chosen nodes.
 fn spread<K: Ord>(nodes: &[&NodeRecord], count: usize, rank: impl Fn(&NodeRecord) -> K) -> BTreeSet<NodeId> {
     let mut left: Vec<&NodeRecord> = nodes.to_vec();
     let mut given: BTreeMap<&str, usize> = BTreeMap::new();
@@ -334,7 +335,7 @@ fn balance_preferred_leaders(next: &mut BTreeMap<ShardId, ShardRecord>, is_activ
     has_changed
 }
 
-/// A number per shard and node that looks random and never changes.
+/// The rendezvous hashing weight of a node for a shard.
 fn rendezvous(shard: ShardId, node: NodeId) -> u64 {
     // The finaliser of splitmix64.
     let mut mixed = node.0 ^ (u64::from(shard.0).wrapping_add(1)).wrapping_mul(0x9e37_79b9_7f4a_7c15);

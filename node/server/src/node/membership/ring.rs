@@ -1,9 +1,9 @@
-//! The ring as the rest of the node sees it: its newest view here, changes of it wherever its leader is, and the catalog
+//! The client of the ring: the newest local view, proposals that are forwarded to the leader, and the catalog
 //! ([`CatalogClient`]).
 //!
 //! Invariants: when a proposal returns, the local view includes it, even if it was forwarded. A change whose fate is
 //! unknown is an error; the caller checks the view before retrying. The ring's time is set by its leader alone
-//! ([`super::clocks`]); as a [`Clock`] this port shows the node's wall time, or the ring's where that is another.
+//! ([`super::clocks`]); as a [`Clock`] the client gives the node's wall time, or the ring's if the two are far apart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,14 +32,13 @@ const TICK: Duration = Duration::from_secs(30);
 /// Entries of the ring's log after which its state is kept as a snapshot instead: a few megabytes to read at a start.
 const LOG_ENTRIES_MAX: u64 = 10_000;
 const SHORTEN_WITHIN: Duration = Duration::from_secs(30);
-/// For a change to be agreed on and to be seen here, over a change of the leader.
+/// Timeout for a command to be committed and applied locally; it allows for an election.
 const CHANGE_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout of one attempt.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 const DAMAGE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// See the module's documentation.
 pub(crate) struct RingClient {
     group: Group<RingMachine>,
     view: watch::Receiver<View>,
@@ -50,7 +49,7 @@ pub(crate) struct RingClient {
     peers: Option<PeerTransport>,
 }
 
-/// Why the ring did not change, or may have.
+/// Why a ring command failed, or its outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RingError {
     #[error(transparent)]
@@ -95,7 +94,7 @@ impl RingClient {
         Arc::clone(&self.view.borrow())
     }
 
-    /// To be told of newer views.
+    /// Subscribes to the ring's views.
     pub(crate) fn views(&self) -> watch::Receiver<View> {
         self.view.clone()
     }
@@ -196,7 +195,7 @@ impl RingClient {
         refreshed.map_err(|_| RingError::NoLeader)?
     }
 
-    /// Proposes a command that another node asked for; it finds the answer by applying it.
+    /// Proposes a forwarded command. The sender learns the result when it applies the entry.
     pub(crate) async fn propose_for(&self, node: NodeId, mut command: RingCommand) -> Result<LogIndex, ConsensusError> {
         self.clocks.hear(node, command.stamp_unix_nanos);
         Ok(self.stamp_and_propose(&mut command).await?.0)
@@ -214,7 +213,7 @@ impl RingClient {
     }
 }
 
-/// Wall time for names and the like: a clock that is far from the ring's time does not count.
+/// Wall time for block names; the ring's time replaces a local clock that is far from it.
 impl Clock for RingClient {
     fn unix_nanos(&self) -> u64 {
         let (own, ring) = (self.clocks.own().unix_nanos(), self.now().unix_nanos);
@@ -282,9 +281,9 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
     }
 }
 
-/// Ends the process when the ring's log turns out to be damaged here so that its group has stopped: a node that hears
-/// nothing of the ring any more flushes nothing and answers from an old view. Its next start prints recovery advice.
-/// While others can lead, a copy that is damaged merely does not.
+/// Exits the process if damage to the local ring log has stopped the group: without ring updates a node flushes nothing
+/// and answers from a stale view. The next start prints recovery advice. While the group still runs, a damaged copy
+/// only gives up leadership.
 pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
     let mut has_stepped_aside = false;
     loop {

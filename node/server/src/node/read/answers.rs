@@ -11,7 +11,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::Progress;
 use crate::backend::querier::{HeldMemory, MetricsAnswer, SearchAnswer};
 
-/// Makes series of the sums, at most `series_max`.
+/// Turns partial aggregates into at most `series_max` series.
 pub(super) fn finish(
     sums: &MetricsPartial,
     plan: &MetricsPlan,
@@ -46,13 +46,13 @@ impl ProgressObserver<search::search::SearchAnswer> for Progress<SearchAnswer> {
     }
 }
 
-/// Makes series of the sums so far.
+/// Publishes previews of a running metrics query.
 pub(super) struct MetricsWatcher {
     pub(super) preview: Arc<Progress<MetricsAnswer>>,
     pub(super) plan: Arc<MetricsPlan>,
     /// Limits for one preview, which is dropped before the next is built.
     pub(super) limits: Limits,
-    /// Series of an answer.
+    /// Maximum number of series in an answer.
     pub(super) series_max: usize,
 }
 

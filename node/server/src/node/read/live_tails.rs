@@ -1,17 +1,17 @@
 //! The live spans a query reads, wherever their generations are led.
 //!
 //! Owns [`LiveTails`]. A locally led generation is read in place, once a majority has confirmed the leadership. For a
-//! generation led elsewhere this node keeps a *mirror* for as long as queries come: the leader hands out the committed
-//! entries of its log that the mirror lacks, as they stand in the log, and the mirror takes them in as a leader takes
-//! its own tail back. So a query joins traces across blocks and all tails here, in one place, and a second one costs
-//! only the entries added since the first.
+//! generation led elsewhere this node keeps a *mirror* for as long as queries come: the leader sends the committed log
+//! entries that the mirror lacks, and the mirror replays them as a new leader replays its own tail. So a query joins
+//! traces across blocks and all tails here, in one place, and a second one costs only the entries added since the
+//! first.
 //!
 //! Invariants:
 //! - a mirror has exactly the committed entries above a watermark, up to a position that a majority confirmed after the
 //!   query began;
 //! - where no majority can confirm anything, an answer has the entries that one member knows to be committed, and says
-//!   that there may be more; it waits for a majority only while there is hope ([`quorum_loss`]), and for nobody once
-//!   the generation has ended ([`ended`]);
+//!   that there may be more; it stops waiting for a majority after a long outage ([`quorum_loss`]) or when the
+//!   generation has ended ([`ended`]);
 //! - mirrors together stay within a budget of bytes; a tail that does not fit, or cannot be asked for in time, is named
 //!   as missing;
 //! - a mirror unused for [`IDLE_MAX`] is dropped.
@@ -45,22 +45,21 @@ use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse, TailEntry};
 use crate::telemetry::notice::Notices;
 
-/// A round to a majority, for a query.
+/// Timeout for a majority to confirm a leader (ReadIndex).
 const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
-/// One try at another node.
+/// Timeout of one request to a peer.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Any member's copy is worth a little waiting too.
+/// Timeout for reading the tail from any member, unconfirmed.
 const UNCONFIRMED_WITHIN: Duration = Duration::from_secs(3);
 /// Timeout per member, short enough that two hanging members leave time for the third.
 const ASK_COPY_WITHIN: Duration = Duration::from_secs(1);
-/// Log bytes handed out at once.
+/// Log bytes in one response.
 const PAGE_BYTES: usize = 2 << 20;
 /// Mirrors are dropped after this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const EVICT_EVERY: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
 pub(crate) struct LiveTails {
     pub(crate) ring: Arc<RingClient>,
     pub(crate) shards: Arc<Shards>,
@@ -110,21 +109,21 @@ impl ReadableShards {
     }
 }
 
-/// How far a member hands its log out.
+/// The upper bound of the log entries that a member sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogBound {
     /// As far as a majority confirms now.
     Confirmed,
-    /// As far as was confirmed when the first part was handed out.
+    /// As far as was confirmed for the first page.
     Known(LogIndex),
     /// Up to the member's own commit index, leader or not.
     Unconfirmed,
 }
 
 enum TailError {
-    /// Worth another try.
+    /// A retry may succeed.
     Transient(String),
-    /// Not in this query's time.
+    /// No retry within this query can succeed.
     Permanent(String),
 }
 
@@ -167,7 +166,6 @@ impl LiveTails {
             .collect()
     }
 
-    /// Whether there is no other node.
     pub(crate) fn is_alone(&self) -> bool {
         self.peers.is_none()
     }
@@ -383,7 +381,7 @@ impl LiveTails {
                 ));
             }
             if mirror.reached >= applied {
-                // A mirror has one life.
+                // A mirror never drops and reloads its spans, so its `life` is constant.
                 return Ok((Arc::clone(&mirror.shard), mirror.shard.life().unwrap_or_default()));
             }
         }
@@ -392,7 +390,7 @@ impl LiveTails {
     fn options(&self) -> ShardOptions {
         ShardOptions {
             spool_dir: self.spool_dir.clone(),
-            // The budget of all mirrors is scanned after each page.
+            // The budget of all mirrors is checked after each page.
             live_bytes_max: usize::MAX,
             wait_for_disk: Arc::new(|| ()),
             clock: Arc::clone(&self.clock),
@@ -430,7 +428,7 @@ impl LiveTails {
 
     /// Serves a peer's request for the committed entries above `after` in a local log.
     ///
-    /// Errors: the actual leader; or why there is nothing to hand out.
+    /// Errors: the actual leader, or why the entries cannot be sent.
     pub(crate) async fn serve_tail(
         &self,
         key: GroupKey,

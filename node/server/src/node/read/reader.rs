@@ -47,12 +47,11 @@ use crate::peer::PeerTransport;
 
 /// Threads of one query per CPU: most of them wait for the object store, whose answers take tens of milliseconds.
 const THREADS_PER_CPU: usize = 4;
-/// Threads of one query at most.
 const THREADS_MAX: usize = 32;
-/// Tenants whose memory is remembered although none of their queries runs.
+/// Unused memory pools of tenants are dropped when there are this many.
 const TENANT_POOLS_MAX: usize = 1_000;
 
-/// How often a tail may have been flushed between being read and being named by the catalog; a flush takes seconds.
+/// Retries of a snapshot whose tail was flushed before the local catalog named the block; a flush takes seconds.
 const STALE_MAX: u32 = 40;
 const STALE_PAUSE: Duration = Duration::from_millis(50);
 /// Largest response to a remote scan. Beyond it, the coordinating node scans the row groups itself, within the query's
@@ -162,7 +161,7 @@ impl Reader {
         Ok(Arc::new(snapshot))
     }
 
-    /// The same with the traces that are being erased; never for an answer.
+    /// A snapshot that includes the traces being erased. It must never be used for an answer.
     pub(super) async fn snapshot_with_erased(
         &self,
         tenant: &TenantId,
@@ -184,7 +183,7 @@ impl Reader {
                 Snapshot::take_now(&*self.ring, &readable.shards, tenant)
             };
             match snapshot {
-                // A shard that is led elsewhere from now on has forgotten its spans, perhaps before it was scanned.
+                // A shard that has lost leadership has dropped its spans, perhaps before the snapshot was taken.
                 Ok(mut snapshot) if readable.is_whole() => {
                     if let Some(view) = older {
                         snapshot.view = view;
@@ -247,7 +246,7 @@ impl Reader {
             .metrics
             .row_groups_for_others
             .inc_by(response.stats.jobs_done.into());
-        // Until it is written nobody knows how much it is.
+        // The response's size is known only after encoding.
         let writing = self.scheduler.spawn(move || response.encode());
         let response = writing
             .await
@@ -341,7 +340,7 @@ impl Reader {
                 }
             }
         }
-        // Thousands of series make this up to seconds of work, which is done in turns with others as all of it.
+        // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
         let slot = query.tenants.first().map(|tenant| self.scheduler.of(tenant));
         let budget = context.budget.clone();
         let finishing = self.scheduler.spawn(move || {
@@ -420,7 +419,7 @@ impl Querier for Reader {
         let view = self.ring.ring_view();
         let in_blocks = view.state.catalog.view().tenants().map(|(tenant, _)| tenant);
         let is_wanted = |tenant: &TenantId| tenant.as_str() > after;
-        // The catalog is in order, too.
+        // The catalog's tenants are sorted, so the first `count_max` suffice.
         tenants.extend(in_blocks.filter(|tenant| is_wanted(tenant)).take(count_max).cloned());
         tenants.into_iter().filter(is_wanted).take(count_max).collect()
     }

@@ -1,4 +1,4 @@
-//! The reader as the rules of `keep` and `erase` use it: snapshots with hidden traces, budgets without limits, dry runs.
+//! The reader's interface for thinning and erasure: snapshots with hidden traces, budgets without limits, dry runs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

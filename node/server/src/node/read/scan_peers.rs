@@ -22,11 +22,11 @@ use crate::node::membership::members::Restarts;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-/// For one remote scan, which takes a second at most where nothing is wrong.
+/// Timeout of one remote scan, which normally takes under a second.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// The timeout once the query has no other work: scanning locally is then faster than waiting.
 const WAIT_WITHIN: Duration = Duration::from_secs(1);
-/// Backoff after a peer has failed.
+/// How long a failed peer gets no remote scans.
 const BACKOFF: Duration = Duration::from_secs(30);
 
 /// The peers that failed, and when their backoff ends.
@@ -49,7 +49,7 @@ impl PeerBackoff {
 /// The nodes that share the work on one query.
 pub(crate) struct ScanPeers {
     me: NodeId,
-    /// With this one.
+    /// Includes this node.
     nodes: Vec<NodeId>,
     peers: PeerTransport,
     clock: Arc<dyn Clock>,
@@ -100,7 +100,7 @@ fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
 impl RemoteScanners for ScanPeers {
     fn share_delay(&self) -> BoxFuture<'static, ()> {
         match self.share_delay.is_zero() {
-            // Not a moment: the clock of the runtime has none that is over at once.
+            // Even a sleep of zero waits for the runtime's next timer tick.
             true => std::future::ready(()).boxed(),
             false => tokio::time::sleep(self.share_delay).boxed(),
         }

@@ -86,7 +86,7 @@ impl Reader {
             let show = move |parts: Vec<TagValues>| {
                 let mut values = values.lock();
                 parts.into_iter().for_each(|part| values.merge(part));
-                // Sorted here, once, and not in each copy.
+                // `is_cut` sorts the values: once here, instead of in each copy.
                 values.is_cut();
                 values_answer(values.clone(), bytes_max)
             };

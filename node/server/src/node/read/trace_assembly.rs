@@ -31,7 +31,7 @@ pub(super) fn assemble(
     Ok((assembler.finish(), is_picked))
 }
 
-/// For a trace that was put together of several tenants' answers: client and server may be of different ones.
+/// Gives distinct ids to client and server spans that share one, in a trace merged from several tenants.
 pub(super) fn separate_shared_ids(trace: Bytes) -> Result<Bytes, ApiError> {
     let mut spans = Trace::decode(trace.clone())
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;

@@ -18,12 +18,12 @@ use crate::backend::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, T
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
-/// One try at another node.
+/// Timeout of one request to a peer.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
-/// While an election is on, an answer is worth waiting for.
+/// How long an incomplete answer is retried; long enough for an election.
 const COMPLETE_WITHIN: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
-/// An answer has the bytes of its trace, a message around a copy of them, and twice as much text.
+/// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
 const RESPONSE_SIZE_FACTOR: usize = 4;
 
 impl Reader {
@@ -44,7 +44,7 @@ impl Reader {
             let answer = self.trace_of(peers, tenant, one).await?;
             whole.is_cut |= answer.is_cut;
             whole.stats.add(answer.stats);
-            // Protobuf of two messages one after the other is that of both.
+            // Concatenated protobuf messages decode as their merge.
             whole.trace = match whole.trace.is_empty() {
                 true => answer.trace,
                 false => [&whole.trace[..], &answer.trace[..]].concat().into(),
@@ -57,7 +57,7 @@ impl Reader {
         Ok(whole)
     }
 
-    /// Asks the leader, again while its answer lacks something and there is time.
+    /// Asks the shard's leader, and retries an incomplete answer until [`COMPLETE_WITHIN`].
     async fn trace_of(
         &self,
         peers: &PeerTransport,

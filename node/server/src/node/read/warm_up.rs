@@ -3,8 +3,8 @@
 //! A program that was just started has no column of any block in memory, nor the memory to work in. So it runs typical
 //! dashboard queries over the last hour and discards the results; the columns stay cached.
 //!
-//! Invariants: it takes [`TIME_MAX`] at most and reads [`BYTES_MAX`] of blocks per query; it asks no other node, since
-//! those are asked by others at that time; a failure here never prevents startup.
+//! Invariants: it takes [`TIME_MAX`] at most and reads [`BYTES_MAX`] of blocks per query; it asks no other node,
+//! because those are serving clients; a failure here never prevents startup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const BYTES_MAX: u64 = 128 << 20;
 /// Grafana's default time range.
 const WINDOW_NANOS: u64 = 3_600_000_000_000;
 const STEPS: u64 = 60;
-/// As many as Grafana gets.
+/// The number that Grafana's queries get.
 const EXEMPLARS: usize = 100;
 /// Services, durations and times.
 const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
@@ -33,7 +33,6 @@ const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.se
 const CALLS: &str = "{ name =~ \".*[a-z].*\" && kind != internal } >> { status != error } | count() > 1000000000";
 
 impl Reader {
-    /// See the module's documentation.
     ///
     /// Cancel: stops the reading.
     pub(crate) async fn warm_up(&self) {

@@ -1,11 +1,11 @@
-//! Whether this machine's clock can be relied on: compares it with the ring's time.
+//! Clock fault detection: compares this machine's clock with the ring's time.
 //!
 //! Owns [`ClockWatch`], which runs on every node: credentials are judged by the ring's time while the clock is wrong,
-//! and a node with a wrong clock may be the next to look after the store. [`Safeguards`] prevents deletion by age
-//! meanwhile.
+//! and a node with a wrong clock may become the ring's leader, which runs retention. [`Safeguards`] prevents deletion
+//! by age meanwhile.
 //!
-//! Invariant: an old time of the ring proves nothing. It is that of the ring's last command, so after a rest of the whole cluster, or
-//! without a leader, it is behind every clock until it goes on.
+//! Invariant: a ring time that lags proves no fault. It is the time of the ring's last command, so after a shutdown of
+//! the whole cluster, or without a leader, it is behind every clock until it advances again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,11 +22,10 @@ use crate::context::NodeContext;
 
 /// How often the clocks are compared.
 const POLL: Duration = Duration::from_secs(10);
-/// The ring's time moves at least once in so long.
+/// A healthy ring advances its time at least this often.
 const STEP_MAX: Duration = Duration::from_secs(60);
 const NOTICE: &str = "clock";
 
-/// See the module's documentation.
 pub(super) struct ClockWatch {
     pub(super) common: NodeContext,
     pub(super) catalog: Arc<dyn CatalogClient>,
@@ -39,7 +38,7 @@ pub(super) struct ClockWatch {
 #[derive(Debug, Default)]
 pub(super) struct ObservedRingTime {
     unix_nanos: u64,
-    /// Since when, by the monotonic clock.
+    /// When the value was first seen, on the monotonic clock.
     since: Duration,
     /// The ring's time last advanced by about the elapsed time, so it is not being replayed from old entries.
     is_steady: bool,

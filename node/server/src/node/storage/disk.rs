@@ -15,7 +15,7 @@ use crate::context::NodeContext;
 use crate::node::membership::snapshot_dir;
 use crate::node::platform::{self, Platform};
 
-/// Longest wait for another process to end that uses the same data directory.
+/// Longest wait for another process to release the data directory.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 const LOCK_RETRY: Duration = Duration::from_millis(100);
 
@@ -111,7 +111,7 @@ pub(crate) fn open_wal(common: &NodeContext, id: NodeId, platform: &Platform, di
     Ok(wal)
 }
 
-/// A cache on this node's disk, where the store is somewhere else.
+/// Opens the disk cache of a remote object store; `None` if its capacity is 0.
 pub(crate) fn cache(settings: &NodeSettings, reads: Arc<dyn RangeReader>) -> anyhow::Result<Option<Arc<DiskCache>>> {
     let capacity = settings.storage.read_cache_bytes();
     let dir = settings.node.data_dir.join("cache");

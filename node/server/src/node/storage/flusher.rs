@@ -25,17 +25,17 @@ use crate::node::membership::ring::RingClient;
 use crate::node::write::state_machine::ShardMachine;
 use crate::telemetry::notice::Notices;
 
-/// How often is looked. A tail grows by some megabytes in that time.
+/// Polling interval. A tail grows by some megabytes in that time.
 const POLL: Duration = Duration::from_millis(250);
-/// Pauses after a failure, doubling; at most as long as reads leave a store alone that does not answer. Whatever waits for a
-/// flush, a shard that moves for instance, waits for this too once the store is back.
+/// Exponential backoff after a failure, capped at the circuit breaker's pause for reads. The cap also delays everything
+/// that waits for a flush, such as a shard move, once the store is back.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = shard::circuit_breaker::BACKOFF_MAX;
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
-/// Blocks that wait for the last one of the shard's former generation: of two that share traces the later one says so,
-/// and two leaders that upload at the same moment would both be the earlier. A leader with more blocks than this goes
-/// on; the former one may never end.
+/// Up to this many blocks wait for the last block of the shard's former generation. Of two blocks that share traces the
+/// later one records that, and two concurrent uploads would both miss it. With more blocks the leader uploads anyway,
+/// because the former generation may never finish.
 const WAIT_FOR_FORMER: usize = 3;
 const PURGE_WITHIN: Duration = Duration::from_secs(30);
 /// Length of the error in a notice; clouds answer with pages.
@@ -51,7 +51,8 @@ pub(crate) struct FlushContext {
     pub(crate) damaged_log: Arc<DamagedLog>,
     /// Heap bytes of this shard's live spans at which it cuts early.
     pub(crate) cut_heap_bytes: usize,
-    /// Turns at building that all shards share: they fill evenly, and if all built at once no core were left to receive.
+    /// Limits concurrent block builds of all shards: they fill at the same rate, and building all at once would leave
+    /// no core for ingest.
     pub(crate) builds: Arc<Semaphore>,
 }
 
@@ -196,7 +197,7 @@ impl FlushContext {
         Ok(())
     }
 
-    /// Ends the generation when the map has replaced it; says whether it is over.
+    /// Seals the generation if the map has replaced it; returns whether it is sealed.
     async fn seal(&self) -> anyhow::Result<bool> {
         let key = self.flusher.shard.group();
         let view = self.ring.ring_view();
@@ -209,7 +210,7 @@ impl FlushContext {
                 let epoch = view.state.map.epoch;
                 let command = ShardCommand::Seal { epoch };
                 let (index, _) = self.group.propose(Payload::control(command.encode())).await?;
-                // An earlier seal of a leader before us counts.
+                // A seal by an earlier leader takes precedence.
                 self.flusher.shard.sealed().unwrap_or(index)
             }
         };
@@ -255,7 +256,7 @@ struct Unflushed {
     log_is_damaged: bool,
 }
 
-/// Whether it is time to cut: there is enough, it is old enough, or room is wanted; and there is room for the block.
+/// Whether to cut: the tail is large or old enough, or memory or the log is under pressure; and the spool has room.
 fn is_due(waiting: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize, level: Level, now: Duration) -> bool {
     let Some(since) = waiting.tail.since else { return false };
     waiting.spooled_blocks < SPOOLED_MAX

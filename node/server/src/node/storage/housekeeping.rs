@@ -5,13 +5,13 @@
 //! | merges, in turns with rewrites | `compaction.interval`, and at once after a merge that found work | stop token; a merge under way is dropped |
 //! | trace-id indexes | at the start, then `compaction.interval` | stop token |
 //! | retention | `retention.interval` | stop token |
-//! | caches: what they hold of deleted objects, on every node | `retention.interval` | stop token |
-//! | orphans, and whether the store holds what the catalog says | the first interval of retention that is ours, then [`COLLECT_EVERY`] | stop token |
+//! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
+//! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
 //! | the machine's clock against the ring's time, on every node ([`super::clock_watch`]) | 10 seconds | stop token |
-//! | the catalog, folded into the store | within seconds of the cluster's first block, then each interval of retention, before anything is deleted | stop token |
+//! | catalog checkpoint | within seconds of the cluster's first block, then each interval of retention, before anything is deleted | stop token |
 //!
-//! Merges wait for the first copy of the catalog in the store: without one it is unknown which flushed blocks a merged
-//! one replaces, so a cluster that lost every disk could not be made again ([`shard::rebuild`]).
+//! Merges wait for the first catalog checkpoint: without one it is unknown which flushed blocks a merged one replaces,
+//! so a cluster that lost every disk could not be rebuilt ([`shard::rebuild`]).
 //!
 //! Apart from caches and clock, only the ring's leader runs these tasks: two would do the same work, and one of them in
 //! vain, since the catalog takes a replacement once.
@@ -51,10 +51,10 @@ use crate::telemetry::notice::Notices;
 /// Listing the bucket costs a request per thousand objects, so it is done more rarely than looking into the catalog.
 const COLLECT_EVERY: u32 = 6;
 
-/// While there is something to merge, the rest is counted after so many merges.
+/// During continuous compaction the backlog is measured once per this many merges.
 const MERGES_PER_MEASUREMENT: u32 = 16;
 
-/// How often a node looks for the cluster's first block, while the store has no copy of the catalog.
+/// Polling interval for the cluster's first block, while the store has no catalog checkpoint.
 const FIRST_CHECKPOINT_POLL: Duration = Duration::from_secs(1);
 /// Retry delay after the store refused the first checkpoint.
 const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
@@ -86,7 +86,7 @@ pub(crate) trait Rewrites: Send + Sync {
     fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool>;
 }
 
-/// Bytes of blocks that this node keeps beside the store.
+/// This node's caches of stored blocks.
 pub(crate) struct Caches {
     pub(crate) columns: Arc<ColumnCache>,
     pub(crate) on_disk: Option<Arc<DiskCache>>,
@@ -115,7 +115,7 @@ impl Caches {
     }
 }
 
-/// Asked before each piece of work.
+/// Whether this node leads the ring; checked before each job.
 pub(crate) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl Housekeeping {
@@ -213,7 +213,7 @@ impl Housekeeping {
     }
 }
 
-/// Takes one merge after the other; rests when there is none.
+/// Runs merges one after the other, and sleeps when none is due.
 async fn merge(
     compactor: Arc<Compactor>,
     rewrites: Arc<dyn Rewrites>,
@@ -221,7 +221,7 @@ async fn merge(
     may_merge: IsLeader,
     stop: CancellationToken,
 ) {
-    // The compactor listens to a watch; the token is translated.
+    // The compactor is cancelled through a watch channel, not the token.
     let (cancel, cancelled) = watch::channel(false);
     let mut merges = 0_u32;
     loop {
@@ -300,7 +300,7 @@ struct Deleters {
     retention: Retention,
     collector: Collector,
     checkpointer: CatalogCheckpointer,
-    /// The store is known to have a copy of the catalog. It never loses its last one.
+    /// Whether the store has a catalog checkpoint. The last one is never deleted.
     has_checkpoint: Arc<AtomicBool>,
 }
 
@@ -328,7 +328,7 @@ impl Deleters {
                 until_survey = if self.survey().await { COLLECT_EVERY } else { 1 };
             }
             until_survey -= 1;
-            // Nor is a catalog kept that the store shows to be an old one.
+            // A catalog that is older than the store's contents must not be checkpointed.
             if self
                 .retention
                 .safeguards
@@ -341,7 +341,7 @@ impl Deleters {
         }
     }
 
-    /// Copies the catalog into a store that has no copy of it, as soon as there is a block. Does not end.
+    /// Writes the first catalog checkpoint as soon as there is a block. Never returns.
     /// Cancel: nothing is lost, the next call goes on.
     async fn write_first_checkpoint(&self, is_leader: &IsLeader) {
         let mut pause = FIRST_CHECKPOINT_POLL;
@@ -455,7 +455,7 @@ impl Deleters {
     }
 }
 
-/// Says at `/status` what is wrong, and in the log when it begins.
+/// Sets or clears a notice at `/status`, and logs it when it first appears.
 pub(crate) fn set_notice(notices: &Notices, subject: &'static str, notice: Option<String>) {
     if let Some(notice) = &notice
         && notices.of(subject, 0).is_none()

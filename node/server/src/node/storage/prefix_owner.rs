@@ -3,8 +3,8 @@
 //! Objects that no catalog names are collected. A second catalog over the same objects, be it of another cluster or of a
 //! disk that came back empty, would therefore collect the blocks of the first. So:
 //! - A cluster is founded only on a prefix without an owner and without blocks ([`ensure_vacant`]).
-//! - Nothing is written or deleted below a prefix before its owner was read and is this cluster ([`OwnedStore`]). The first
-//!   to ask becomes it, by a write that fails if another was faster.
+//! - Nothing is written or deleted below a prefix before its owner was read and is this cluster ([`OwnedStore`]). The
+//!   first cluster claims the prefix with a conditional write.
 //! - A prefix without an owner is not that of a cluster whose catalog names objects there, or which was its owner a
 //!   moment ago: a volume is not mounted, or somebody emptied it. Data written there would be gone when the volume is
 //!   back, so the log keeps it. Only an administrator who knows that the objects are lost for good can say so, by
@@ -28,7 +28,7 @@ use object_store::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Where blocks, their indexes and the catalog of them are.
+/// The folders of blocks, trace-id indexes and catalog checkpoints.
 const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
 /// Ten times the size of the file that we write.
 const OWNER_BYTES_MAX: u64 = 4 << 10;
@@ -50,7 +50,7 @@ impl Owner {
         u128::from_str_radix(&self.cluster, 16).with_context(|| format!("{key} does not name a cluster"))
     }
 
-    /// Why a node whose settings name another cluster has no business here.
+    /// The error message if `name` is not the owner's name.
     fn other_name(&self, name: &str) -> Option<String> {
         let known = self.name.as_deref().filter(|known| *known != name)?;
         Some(format!(
@@ -60,7 +60,7 @@ impl Owner {
     }
 }
 
-/// Whether a new cluster may be founded on `prefix`.
+/// Checks that a new cluster may be founded on `prefix`.
 ///
 /// Errors: the prefix is in use (with the remedy), or the store is unreachable.
 pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
@@ -110,7 +110,7 @@ pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> any
 /// Makes the cluster of this id the owner of a vacant prefix, before it is founded; says whether it is the owner. The cluster
 /// that is the owner instead is the one to join.
 ///
-/// Errors: as of [`ensure_vacant`]; or that the owner has another name.
+/// Errors: those of [`ensure_vacant`], or the owner has another name.
 pub(crate) async fn take(
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
@@ -193,7 +193,7 @@ pub(crate) struct PrefixClaim {
     pub(crate) name: String,
     /// Whether its catalog names objects, asked when the prefix has no owner.
     pub(crate) has_objects: Box<dyn Fn() -> bool + Send + Sync>,
-    /// Whether the store can be another one from one write to the next, as a folder is whose volume was unmounted.
+    /// Whether the store can change between two writes, as a folder does when its volume is unmounted.
     pub(crate) may_vanish: bool,
 }
 
@@ -336,7 +336,7 @@ impl fmt::Display for Owned {
     }
 }
 
-/// An upload in parts that is complete only in place.
+/// A multipart upload that checks ownership when it completes.
 #[derive(Debug)]
 struct OwnedUpload {
     parts: Box<dyn MultipartUpload>,

@@ -21,7 +21,7 @@ use wal::{DamagedPlace, Scrub, Wal};
 
 use crate::context::NodeContext;
 
-/// Read at once; the disk is left alone between two of these.
+/// Bytes read per step; the scrubber sleeps between steps.
 const STEP_BYTES: u64 = 1 << 20;
 /// Most damaged locations to record; there may be more.
 const PLACES_MAX: usize = 1000;
@@ -41,7 +41,7 @@ impl DamagedLog {
         self.places.lock().len()
     }
 
-    /// Whether spans that wait in the log since then should be in a block soon.
+    /// Whether spans that have been unflushed since `since` predate the last damage found.
     pub(crate) fn wants_cut(&self, since: Duration) -> bool {
         let found_at = self.found_at.load(Ordering::Relaxed);
         found_at > 0 && since <= Duration::from_nanos(found_at)

@@ -5,10 +5,10 @@
 //!
 //! | task | does | starts | ends |
 //! |---|---|---|---|
-//! | lead | makes the shard live when its group is led here, lets go when it is not | open | replica closes |
+//! | lead | loads the head when this node becomes leader, drops it when it loses leadership | open | replica closes |
 //! | flush | cut, upload, seal, purge ([`super::flusher`]) | open | replica closes |
-//! | keep | opens and closes replicas as the map changes | [`Shards::run`] | stop token |
-//! | mend | replaces copies that are damaged here ([`repair`]) | [`Shards::run_repair`] | stop token |
+//! | reconcile | opens and closes replicas as the map changes | [`Shards::run`] | stop token |
+//! | repair | replaces copies that are damaged here ([`repair`]) | [`Shards::run_repair`] | stop token |
 //!
 //! Invariants: a generation is forgotten only if the ring's view names a newer one of the same shard and not this
 //! one; a view older than our disk forgets nothing.
@@ -82,7 +82,6 @@ pub(crate) struct ReplicaContext {
     pub(crate) builds: Arc<Semaphore>,
 }
 
-/// See the module's documentation.
 pub(crate) struct Shards {
     context: ReplicaContext,
     replicas: RwLock<BTreeMap<GroupKey, Arc<Replica>>>,
@@ -333,7 +332,7 @@ impl Shards {
         tokio::time::timeout(within, waiting).await?
     }
 
-    /// Follows the map until stopped.
+    /// Reconciles the replicas with the shard map until stopped.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut views = self.context.ring.views();
         loop {

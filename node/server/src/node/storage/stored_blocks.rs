@@ -23,7 +23,6 @@ use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 
-/// See the module's documentation.
 pub(crate) struct StoredBlocks {
     pub(crate) store: Store,
     pub(crate) reads: Arc<WatchedReader>,

@@ -22,7 +22,7 @@ use crate::process::cpu::CpuPool;
 
 /// Sub-batches waiting to be gathered. Their bytes are in the receiver's in-flight budget.
 const QUEUE: usize = 1024;
-/// Entries under way at once: enough to overlap compressing with syncing.
+/// Entries in flight at once: enough to overlap compressing with syncing.
 const IN_FLIGHT_MAX: usize = 4;
 
 /// Commit timeout. Without a majority an entry may never commit; the caller then retries elsewhere.
@@ -39,7 +39,7 @@ struct Submission {
 pub(crate) enum WriteError {
     /// This node is not the leader; carries the leader, if known.
     NotLeader(Option<NodeId>),
-    /// The generation takes nothing more.
+    /// The generation is sealed.
     Sealed,
     /// Trying elsewhere does not help.
     Refused(ApiError),

@@ -36,14 +36,14 @@ use crate::peer::request::{PeerRequest, PeerResponse};
 
 /// Long enough for an election, shorter than the ten seconds after which exporters give up.
 const STORE_WITHIN: Duration = Duration::from_secs(9);
-/// One try at another node: its commit may take an election too.
+/// Timeout of one forwarded write, whose commit may have to wait for an election.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 /// Leaders remembered; a shard has one or two generations at a time.
 const LEADERS_MAX: usize = 16_384;
 
-/// Which part of an answer the asking node understands.
+/// Whether the forwarding node can report dropped spans to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExcessSupport {
     /// The sender learns that some spans were dropped.
@@ -52,7 +52,6 @@ pub(crate) enum ExcessSupport {
     Unreported,
 }
 
-/// See the module's documentation.
 pub(crate) struct Router {
     ring: Arc<RingClient>,
     shards: Arc<Shards>,
@@ -180,7 +179,7 @@ impl Router {
         }
     }
 
-    /// Refuses when `shard` is led here and has as many of the tenant's traces as it may. Other leaders say so themselves.
+    /// Checks `live_traces_max` if `shard` is led here. Remote leaders check it themselves.
     pub(crate) fn check_live_traces(&self, shard: ShardId, tenant: &TenantId) -> Result<(), ApiError> {
         let view = self.ring.ring_view();
         let record = view.state.map.shards.get(&shard);

@@ -8,7 +8,6 @@ use model::LogIndex;
 use shard::shard_state::{Appended, Shard};
 use wire::frame::SubBatch;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct ShardMachine {
     shard: Arc<Shard>,

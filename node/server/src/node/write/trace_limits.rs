@@ -1,5 +1,5 @@
-//! Limits on the size of a live trace and on a tenant's number of live traces: enforced by the leader of a shard, over
-//! each sub-batch that it is about to propose, from whichever node that came.
+//! Limits on the size of a live trace and on a tenant's number of live traces: enforced by the leader of a shard, on
+//! each sub-batch that it is about to propose, local or forwarded.
 //!
 //! Owns [`TraceLimiter`]. A large request comes in parts, and others are under way at the same time, so in-flight spans
 //! have to be counted as well ([`InFlightWrites`]):
@@ -34,10 +34,9 @@ use crate::context::NodeContext;
 
 /// Rare enough to be cheap: each recount makes writes wait once for those in flight.
 const COUNTED_FOR: Duration = Duration::from_secs(1);
-/// Tenants of shards that are remembered although nothing of theirs is under way.
+/// Idle entries are dropped when the map has this many.
 const REMEMBERED_MAX: usize = 4096;
 
-/// See the module's documentation.
 pub(crate) struct TraceLimiter {
     common: NodeContext,
     in_flight: Mutex<HashMap<(GroupKey, TenantId), Arc<InFlightWrites>>>,
@@ -46,9 +45,9 @@ pub(crate) struct TraceLimiter {
 /// One tenant's in-flight writes to one shard.
 #[derive(Default)]
 struct InFlightWrites {
-    /// Held while a sub-batch is judged, so that one sees the other.
+    /// Held while a sub-batch is checked, so that each check sees the previous one's result.
     tally: tokio::sync::Mutex<Tally>,
-    /// Sub-batches.
+    /// The number of sub-batches.
     count: AtomicU64,
     /// Bytes and spans of the uninspected in-flight sub-batches.
     bytes: AtomicU64,
@@ -95,7 +94,7 @@ impl InFlightWrites {
         }
     }
 
-    /// All that is under way and was not looked into.
+    /// The total size of the uninspected in-flight sub-batches.
     fn uninspected(&self) -> TraceSize {
         TraceSize {
             bytes: self.bytes.load(Ordering::Acquire),
@@ -111,8 +110,8 @@ impl InFlightWrites {
     }
 }
 
-/// The admitted part of a sub-batch (`None` if empty) and the dropped part. The passage ends when the sub-batch is
-/// stored.
+/// The admitted part of a sub-batch (`None` if empty) and the dropped part. The guard must be held until the sub-batch
+/// is stored.
 pub(crate) struct Admitted {
     pub(crate) sub_batch: Option<SubBatch>,
     pub(crate) left_out: TraceExcess,
@@ -127,7 +126,8 @@ impl TraceLimiter {
         }
     }
 
-    /// Judges a sub-batch that is about to be proposed in `shard`. May wait until those before it are stored.
+    /// Applies the limits to a sub-batch that is about to be proposed in `shard`. May wait until those before it are
+    /// stored.
     ///
     /// Errors: [`Kind::Throttled`] as in [`Self::check_live_traces`].
     pub(crate) async fn admit(&self, shard: &Arc<Shard>, sub_batch: SubBatch) -> Result<Admitted, ApiError> {
@@ -209,7 +209,7 @@ impl TraceLimiter {
         Arc::clone(in_flight.entry((group, tenant.clone())).or_default())
     }
 
-    /// Refuses when a shard has as many of the tenant's traces as it may. Gives the bounds of the largest one.
+    /// Checks `live_traces_max`; the result includes a bound on the size of the largest trace.
     pub(crate) fn check_live_traces(&self, shard: &Shard, tenant: &TenantId) -> Result<LiveTraces, ApiError> {
         let max = self.common.limits.load().of(tenant.as_str()).live_traces_max as usize;
         let live = shard.head().live_traces(tenant);

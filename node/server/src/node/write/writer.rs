@@ -21,10 +21,10 @@ use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::Shards;
 
-/// Bodies up to this size are scanned where they are: a third of a microsecond per span.
+/// Bodies up to this size are scanned on the I/O thread: a third of a microsecond per span.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// The way in.
+/// The node's implementation of [`Ingest`].
 pub(crate) struct Writer {
     pub(crate) common: NodeContext,
     pub(crate) ring: Arc<RingClient>,
@@ -71,7 +71,7 @@ impl Writer {
             } else {
                 self.common.cpu.run(split).await??
             };
-            // Before anything is stored, where that can be known.
+            // Checked before anything is stored, for the shards that are led here.
             for routed in &routed {
                 self.router.check_live_traces(routed.shard, &tenant)?;
             }
@@ -116,7 +116,7 @@ pub(crate) fn heads_are_full(heads_max: usize) -> ApiError {
     )
 }
 
-/// Which hash belongs to which shard.
+/// Maps placement hashes to shards.
 #[derive(PartialEq, Eq)]
 struct ShardRanges {
     /// Each shard's hash range, ascending.
@@ -157,7 +157,7 @@ fn split(
     Ok((outcome, scan.into_sub_batches(tenant, hash)))
 }
 
-/// How much one span may carry at `now_unix_nanos`.
+/// The tenant's per-span limits, with the oldest accepted time as of `now_unix_nanos`.
 pub(crate) fn ingest_limits(limits: &Limits, now_unix_nanos: u64) -> IngestLimits {
     let retention = u64::try_from(limits.retention.duration().as_nanos()).unwrap_or(u64::MAX);
     IngestLimits {

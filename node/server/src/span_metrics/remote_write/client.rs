@@ -24,7 +24,6 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const BODY_MAX: usize = 2_048;
 const TLS_FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// See the module's documentation.
 pub(super) struct Client {
     settings: RemoteWriteSettings,
     answer_within: Duration,

@@ -5,8 +5,8 @@
 //! - Requests of a stream are sent one after the other, in their order.
 //! - The queue is bounded in bytes and in age. Samples are totals, so leaving some out costs resolution and no counts;
 //!   first points are the last to go.
-//! - A request that was refused for good is not sent again. Its members are sent in ever smaller groups until the one that
-//!   cannot be taken is alone; that one rests.
+//! - A request that was refused for good is not sent again. Its members are sent in ever smaller groups until the
+//!   refused one is isolated; that one is paused.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -33,7 +33,7 @@ const MEMBER_PAUSE: Duration = Duration::from_secs(3_600);
 const PARTS: usize = 8;
 /// Groups that are sent apart at once. A receiver that refuses everything would else be sent each metric alone.
 const GROUPS_MAX: usize = 64;
-/// A group of which nothing was heard for this long has no series any more.
+/// A group that was unused for this long has no series any more.
 const GROUP_AGE_MAX: Duration = Duration::from_secs(1_800);
 /// A receiver that has not taken anything for this long is worth a notice.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -59,7 +59,6 @@ pub(super) struct Counted {
     pub(super) written_ms: Option<u64>,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Queue {
     streams: BTreeMap<StreamKey, Stream>,

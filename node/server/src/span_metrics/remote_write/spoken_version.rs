@@ -12,7 +12,6 @@ use super::round::WriteBatch;
 /// After so many refusals, with nothing taken between them, a receiver that knew 2.0 may be another one.
 const REFUSALS_MAX: u32 = 16;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct NegotiatedVersion {
     pub(super) version: Version,

@@ -1,7 +1,7 @@
-//! One receiver with everything that is known of it: its series, its requests, its client.
+//! The state of one remote-write receiver: its series, queue and client.
 //!
 //! Owns [`Target`]. The collecting task adds rounds; [`Target::run`] sends due requests. Dropping a future that sends
-//! loses nothing: an in-flight request is sent again, and a receiver takes the same sample twice in silence.
+//! loses nothing: an in-flight request is sent again, and a receiver ignores a repeated sample.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,6 @@ use super::client::Client;
 use super::queue::{Now, Queue};
 use super::round::{SeriesTracker, TenantSeries, WriteBatch};
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Target {
     client: ArcSwap<Client>,
@@ -77,7 +76,7 @@ impl Target {
         }
     }
 
-    /// Takes the series of a round over. This computes: milliseconds for ten thousand series.
+    /// Queues the series of a round. CPU-bound: milliseconds for ten thousand series.
     pub(super) fn add(&self, at_ms: u64, interval: Duration, tenants: &[TenantSeries<'_>]) {
         if let Some(renewed) = self.client.load().renewed() {
             self.client.store(Arc::new(renewed));

@@ -2,7 +2,7 @@
 //!
 //! Owns [`QuorumLosses`]. A query that waited in vain records its start time ([`QuorumLosses::note`]). Once that is
 //! [`QUORUM_WAIT`] ago, the next ones are answered at once with the available data, and say so, while
-//! [`LiveTails::resolve`] goes on looking for a majority and clears the record when there is one.
+//! [`LiveTails::probe_lost_quorums`] keeps probing for a majority and clears the record when there is one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::peer::request::PeerResponse;
 /// An election begins after three seconds of silence, and is worth waiting for.
 pub(super) const QUORUM_WAIT: Duration = Duration::from_secs(4);
 
-/// How often a majority is looked for that queries do without.
+/// Interval of the background probes for a lost quorum.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// The Raft group whose quorum is meant.
@@ -32,7 +32,6 @@ pub(super) enum QuorumOf {
     Shard(GroupKey),
 }
 
-/// See the module's documentation.
 #[derive(Default)]
 pub(in crate::node) struct QuorumLosses {
     since: Mutex<BTreeMap<QuorumOf, Instant>>,
@@ -46,12 +45,12 @@ impl QuorumLosses {
         self.changed.notify_one();
     }
 
-    /// A majority is there.
+    /// Records that the group has a quorum.
     pub(super) fn clear(&self, group: QuorumOf) {
         self.since.lock().remove(&group);
     }
 
-    /// Whether waiting has been in vain for long enough.
+    /// Whether the quorum has been lost for at least [`QUORUM_WAIT`].
     pub(super) fn is_settled(&self, group: QuorumOf) -> bool {
         let since = self.since.lock().get(&group).copied();
         since.is_some_and(|since| since.elapsed() >= QUORUM_WAIT)
@@ -90,13 +89,13 @@ impl LiveTails {
         is_there
     }
 
-    /// Whether any member is confirmed as the leader; true also of a generation that is no more.
+    /// Whether any member is confirmed as the leader; also true for a retired generation.
     pub(in crate::node) async fn has_leader(&self, key: GroupKey) -> bool {
         let members = self.generations(None).into_iter().find(|(known, _)| *known == key);
         let Some((_, members)) = members.filter(|(_, members)| !members.is_empty()) else {
             return true;
         };
-        // There is nothing after this position, so nothing is handed out.
+        // No entry follows this index, so the request only confirms the leader.
         let asking = members.iter().map(|member| {
             let asking = self.ask(*member, key, LogIndex(u64::MAX), LogBound::Confirmed);
             let is_led = async move {
@@ -115,7 +114,7 @@ impl LiveTails {
         generations.any(|(key, _)| self.losses.is_settled(QuorumOf::Shard(key)))
     }
 
-    /// Whether an answer for this placement that lacks something is as good as the next one will be, for want of a majority.
+    /// Whether the ring or a generation for `hash` has lost its quorum, so that a retry cannot complete the answer.
     pub(in crate::node) async fn has_lost_quorum(&self, hash: u64) -> bool {
         let generations = self.generations(Some(hash)).into_iter();
         let group = generations.map(|(key, _)| QuorumOf::Shard(key)).chain([QuorumOf::Ring]);

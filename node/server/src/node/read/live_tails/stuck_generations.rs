@@ -1,4 +1,4 @@
-//! Sealed generations that wait for copies which are damaged.
+//! Reports sealed generations that cannot be flushed because most of their copies are damaged.
 //!
 //! Flushing the rest of a sealed generation needs a majority of its replicas. Where the logs of more than half of its
 //! nodes are damaged there will never be one, and no program can know whether the rest is all there was: an

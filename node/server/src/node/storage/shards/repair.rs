@@ -2,7 +2,7 @@
 //!
 //! | the generation | action |
 //! |---|---|
-//! | in use | the next one begins, with the same members: a log that is whole everywhere |
+//! | in use | the next one begins, with the same members: its log is intact on all of them |
 //! | sealed, others have it too | they make it into blocks; the copy here leads no more, and goes when they are done |
 //! | sealed, no other replica | intact entries are flushed here; lost ones are reported |
 //!
@@ -26,7 +26,7 @@ use super::{FILL_BYTES, Shards};
 use crate::node::membership::placement;
 
 const POLL: Duration = Duration::from_secs(1);
-/// After a failure, which is mostly the object store's.
+/// Delay after a failure, usually of the object store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const STEP_ASIDE_WITHIN: Duration = Duration::from_secs(3);
 
