@@ -170,7 +170,7 @@ impl Access {
         self.metrics.access_stale.set(i64::from(problem.is_some()));
         let notice = problem.map(|problem| {
             let first = problem.lines().next().unwrap_or_default();
-            format!("the former policy is in force, and what it allowed goes on: {first}")
+            format!("the former policy is in force and still grants its access: {first}")
         });
         self.notices.set(NOTICE, notice);
     }

@@ -125,7 +125,7 @@ impl std::fmt::Debug for Api {
 impl Api {
     #[expect(
         clippy::too_many_arguments,
-        reason = "each is another room, and the one caller names them all"
+        reason = "each is a separate component, and there is one caller"
     )]
     pub fn new(
         settings: Arc<NodeSettings>,

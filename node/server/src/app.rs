@@ -228,7 +228,7 @@ impl App {
         stop.cancelled().await;
         readiness.set(false);
         let last_scrape = LastScrape::begin(&common, last_http, limits, last_api);
-        tracing::info!("stopping: requests in flight may end");
+        tracing::info!("stopping: waiting for requests in flight");
         if tokio::time::timeout(grace, tasks.wait()).await.is_err() {
             tracing::warn!(
                 connections = tasks.len(),

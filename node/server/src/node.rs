@@ -156,8 +156,8 @@ impl Node {
                 tracing::warn!(
                     available = available.bytes() >> 20,
                     taken = taken.bytes() >> 20,
-                    "the process would need more memory than it may have if all its budgets were full (MiB): leave them out of \
-                     the settings, or give it more"
+                    "the memory budgets add up to more than the process may use (MiB): remove them from the settings, \
+                     or raise the memory limit"
                 );
             }
             let (queries, budget) = (Arc::clone(&read.reader.memory), common.budgets.queries);

@@ -146,7 +146,7 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
             .await
             .map_err(|error| advice::explain(Step::ReadBack, &key, &error))?;
         if read != content.as_bytes() {
-            bail!("object store: {key} reads back other than it was written; it is shared or broken");
+            bail!("object store: {key} reads back differently than it was written; the store is shared or broken");
         }
         let again = PutPayload::from(content.clone().into_bytes());
         let again = store.put_opts(&key, again, PutMode::Create.into()).await;
@@ -158,7 +158,7 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         match again {
             Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => {}
             Ok(_) => bail!(
-                "object store: it overwrites what must not exist yet: {}",
+                "object store: a conditional write overwrote an existing object: {}",
                 advice::NO_CONDITIONS
             ),
             Err(error) => return Err(advice::explain(Step::WriteOnCondition, &key, &error)),

@@ -17,7 +17,7 @@ pub(crate) fn bug(name: &str) -> anyhow::Result<()> {
     #[cfg(feature = "plants")]
     seeded_bugs::select(bug);
     #[cfg(not(feature = "plants"))]
-    anyhow::bail!("{} is not compiled in: build with --features plants", bug.name());
+    anyhow::bail!("{} is not compiled in: build with --features seeded-bugs", bug.name());
     #[cfg(feature = "plants")]
     Ok(())
 }
@@ -26,7 +26,7 @@ fn named(name: &str) -> anyhow::Result<SeededBug> {
     let known = SeededBug::ALL.iter().copied().find(|bug| bug.name() == name);
     known.ok_or_else(|| {
         let names: Vec<_> = SeededBug::ALL.iter().map(|bug| bug.name()).collect();
-        anyhow::anyhow!("no such plant: {name}; there are {}", names.join(", "))
+        anyhow::anyhow!("no such seeded bug: {name}; there are {}", names.join(", "))
     })
 }
 

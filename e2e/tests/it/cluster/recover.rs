@@ -14,9 +14,9 @@ use crate::fixture::eventually;
 const ADVICE: [&str; 5] = [
     "stop all nodes",
     "`vivace catalog rebuild`",
-    "start a node on it",
+    "start one node on it",
     "others with empty ones",
-    "`vivace salvage` on each old data directory",
+    "`vivace salvage` on each remaining old data directory",
 ];
 
 #[tokio::test(flavor = "multi_thread")]

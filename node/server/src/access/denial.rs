@@ -97,7 +97,7 @@ impl Denial {
             }
             Self::Invalid(_) | Self::Unfit(_) => (
                 Kind::Unauthenticated,
-                "credential is not valid here: ask who runs this store for a new one".into(),
+                "credential is not valid here: ask this store's administrator for a new one".into(),
                 &INVALID[..],
             ),
             Self::Several => (
@@ -170,7 +170,7 @@ mod tests {
             headers: &headers,
         };
         let end = Timestamp::from_second(1_700_000_000).unwrap();
-        let not_valid = "credential is not valid here: ask who runs this store for a new one";
+        let not_valid = "credential is not valid here: ask this store's administrator for a new one";
         let several_tenants = "credential is for several tenants: name one in X-Scope-OrgID";
         for (denial, status, code, challenges, text) in [
             (Denial::Missing, 401, 16, &MISSING[..], MISSING_TEXT),

@@ -89,7 +89,7 @@ impl<'t> UnverifiedJwt<'t> {
             algorithm: algorithm.ok_or("JWT: its algorithm is not one with a public key")?,
             key_id,
             times: [time(&claims, "iat")?, time(&claims, "nbf")?],
-            ends: time(&claims, "exp")?.ok_or("JWT: it has no end")?,
+            ends: time(&claims, "exp")?.ok_or("JWT: it has no exp claim")?,
             claims,
         })
     }

@@ -225,7 +225,7 @@ impl IssuerKeys {
             .as_ref()
             .filter(|problem| refresh.problem.as_ref() != Some(problem))
         {
-            tracing::error!(target: "access", issuer = self.name, problem, "no keys of an issuer; the former ones stay for a day");
+            tracing::error!(target: "access", issuer = self.name, problem, "cannot fetch an issuer's keys; the former ones stay valid for a day");
         }
         refresh.problem = problem;
     }

@@ -106,8 +106,8 @@ impl Tenancy {
         let mut seen = self.seen.write();
         if seen.len() >= self.auto_max && !seen.contains(tenant) {
             let message = format!(
-                "limits.tenants does not name tenant {tenant}, and as many others came by themselves as may; \
-                 tenancy.tenants_auto_max is {}",
+                "limits.tenants does not name tenant {tenant}, and the maximum of automatically created tenants is \
+                 reached; tenancy.tenants_auto_max is {}",
                 self.auto_max
             );
             return Err(ApiError::new(Kind::Forbidden, message));

@@ -66,9 +66,9 @@ impl Verifier {
         let keys = verify_signature(&token, issuer, now).await?;
         token.check(&issuer.settings, now).map_err(|fault| match fault {
             Fault::Audience => Denial::Invalid("JWT: it is for another audience"),
-            Fault::Life => Denial::Invalid("JWT: it is made for more than a day"),
-            Fault::Future => Denial::Invalid("JWT: it does not count yet"),
-            Fault::Early => Denial::Unjudged("JWT: it begins in a moment: a clock is wrong"),
+            Fault::Life => Denial::Invalid("JWT: its lifetime exceeds a day"),
+            Fault::Future => Denial::Invalid("JWT: it is not valid yet"),
+            Fault::Early => Denial::Unjudged("JWT: it becomes valid shortly, which suggests clock skew"),
             Fault::Ended(end) => Denial::Ended(end),
         })?;
         let until = token.ends().saturating_add(GRACE).unwrap_or(Timestamp::MAX);

@@ -63,8 +63,8 @@ fn page(plan: String, found: &str, stats: &ScanStats, took: Duration) -> Encoded
         "row groups: {row_groups} read, {row_groups_skipped} skipped by their index and filters"
     );
     let _ = writeln!(out, "jobs: {jobs_done} of {jobs}");
-    let _ = writeln!(out, "spans looked at: {}", inspected.spans);
-    let _ = writeln!(out, "traces brought together: {joined}");
+    let _ = writeln!(out, "spans inspected: {}", inspected.spans);
+    let _ = writeln!(out, "traces joined: {joined}");
     let _ = writeln!(out, "read: {bytes} bytes in {reads} reads");
     let _ = writeln!(out, "memory: {memory_bytes} bytes at most");
     for reason in missing {

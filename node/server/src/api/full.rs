@@ -22,7 +22,8 @@ pub(super) fn reached(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Optio
         return None;
     };
     Some(format!(
-        "trace {trace_id} is as large as it may be while it is live, {limit}: spans that came later may have been refused"
+        "trace {trace_id} has reached the size limit of a live trace, {limit}: spans that came later may have been \
+         refused"
     ))
 }
 
@@ -63,7 +64,7 @@ mod tests {
         assert_eq!(said(&[10, 10]), None);
         assert_eq!(
             said(&[10, 10, 10]).unwrap(),
-            "trace abababababababababababababababab is as large as it may be while it is live, limit trace_spans_max 3: spans \
+            "trace abababababababababababababababab has reached the size limit of a live trace, limit trace_spans_max 3: spans \
              that came later may have been refused"
         );
         assert_eq!(said(&[400, 100]), None);

@@ -136,7 +136,7 @@ impl Api {
 
 /// The error for a page of a foreign origin.
 pub(super) fn foreign_page() -> ApiError {
-    let message = "pages of this origin may not ask: name it in query.mcp_origins";
+    let message = "this origin is not allowed: name it in query.mcp_origins";
     ApiError::new(Kind::Forbidden, message)
 }
 

@@ -372,7 +372,7 @@ impl Api {
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let Some(tenant) = caller.tenants.first() else {
-            return Err(ApiError::new(Kind::Internal, "a query of nobody"));
+            return Err(ApiError::new(Kind::Internal, "the query names no tenant"));
         };
         let served = async {
             let (at_once, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);

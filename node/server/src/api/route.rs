@@ -129,7 +129,7 @@ pub(crate) fn cleaned(path: &str, prefix: &str) -> Option<String> {
 pub(crate) fn absence(path: &str) -> Option<&'static str> {
     let path = path.strip_suffix('/').unwrap_or(path);
     Some(match path {
-        "/status/usage-stats" => "no usage is reported to anybody, so there are no usage stats",
+        "/status/usage-stats" => "Vivace reports no usage, so there are no usage stats",
         "/status/backendscheduler" | "/backend-worker/ring" => {
             "there is no backend scheduler: the leader of the ring merges and deletes blocks, see /metrics"
         }

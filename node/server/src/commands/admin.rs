@@ -125,8 +125,8 @@ fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
     let mut found = members.iter().filter(is_meant);
     match (found.next(), found.next()) {
         (Some(member), None) => member["raftId"].as_u64().context("the node gives no id"),
-        (Some(_), Some(_)) => bail!("several members are called {word}: say the id"),
-        (None, _) => bail!("no member is {word}"),
+        (Some(_), Some(_)) => bail!("several members are called {word}: use the id"),
+        (None, _) => bail!("no member has the id or name {word}"),
     }
 }
 

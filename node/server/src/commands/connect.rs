@@ -81,7 +81,7 @@ fn authorization(path: &Path) -> anyhow::Result<HeaderValue> {
         .len();
     anyhow::ensure!(
         length <= FILE_BYTES_MAX,
-        "{shown} is larger than {FILE_BYTES_MAX} bytes, so it is no token"
+        "{shown} is larger than {FILE_BYTES_MAX} bytes, so it cannot be a token"
     );
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {shown}"))?;
     let token = text.trim();

@@ -145,7 +145,7 @@ fn show_unfinished(
         None => Ok(()),
         Some(oldest) => writeln!(
             out,
-            "{} uploads are not finished, the oldest was begun at {}; those that a crash left go after \
+            "{} uploads are not finished, the oldest was begun at {}; those that a crash left are deleted after \
              retention.orphan_age, or by a lifecycle rule of the bucket",
             found.len(),
             instant(oldest)
@@ -178,7 +178,7 @@ fn show(findings: &Findings, out: &mut (dyn Write + Send)) -> std::io::Result<()
     let (unnamed, foreign) = (findings.unnamed, findings.foreign);
     writeln!(
         out,
-        "{unnamed} objects came since, or wait to be collected; {foreign} are not ours"
+        "{unnamed} objects are newer than the catalog or await collection; {foreign} are foreign"
     )
 }
 

@@ -41,7 +41,7 @@ pub async fn command(args: PurgeArgs, out: &mut dyn std::io::Write) -> anyhow::R
 pub async fn purge(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<usize> {
     let depth = prefix.parts().count();
     if depth == 0 {
-        bail!("storage.prefix is empty, and the whole bucket is not deleted: empty it by its own means");
+        bail!("storage.prefix is empty, and the whole bucket is not deleted: empty it with the store's own tools");
     }
     let mut deleted = 0;
     for last in [false, true] {
@@ -59,7 +59,9 @@ pub async fn purge(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Res
         deleted += counts
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
             .await
-            .with_context(|| format!("cannot delete all under {prefix}; nothing is lost by trying again"))?;
+            .with_context(|| {
+                format!("cannot delete every object under {prefix}; it is safe to run the command again")
+            })?;
     }
     Ok(deleted)
 }

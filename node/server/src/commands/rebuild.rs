@@ -68,7 +68,7 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
         without_root: args.without_root,
     };
     let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*names).await;
-    let rebuilt = rebuilt.context("nothing was written; --without-root does without the copy of the catalog")?;
+    let rebuilt = rebuilt.context("nothing was written; --without-root rebuilds without the catalog checkpoint")?;
     print_report(&rebuilt.report, out)?;
     if args.dry_run {
         return Ok(());

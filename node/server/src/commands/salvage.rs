@@ -218,7 +218,7 @@ impl Sender {
             };
             if begun.elapsed() > self.retry_for {
                 bail!(
-                    "{}: {problem}; what was brought over so far is safe, run it again",
+                    "{}: {problem}; the spans sent so far are stored, and it is safe to run the command again",
                     self.url
                 );
             }

@@ -76,9 +76,7 @@ pub fn command(args: TokenArgs, out: &mut dyn Write, note: &mut dyn Write) -> an
     writeln!(out, "{token}")?;
     write!(
         note,
-        "\nThe token is shown once. Clients send it as \"Authorization: Bearer TOKEN\", SDKs with\n  \
-         OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer%20TOKEN\n\nThe node asks for it by this in its settings:\naccess:\n  \
-         grants:\n    - {yaml}\n"
+        "\nThe token is shown once. Clients send it as \"Authorization: Bearer TOKEN\", SDKs with\n  OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer%20TOKEN\n\nAdd this to the node's settings:\naccess:\n  grants:\n    - {yaml}\n"
     )?;
     Ok(())
 }

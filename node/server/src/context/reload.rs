@@ -114,7 +114,7 @@ pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) 
             }
             // Logged once per problem, not on every poll.
             Reload::Refused(problems) if problems != last_problems => {
-                tracing::error!(path = %path.display(), %problems, "settings are wrong; what was in effect before them stays");
+                tracing::error!(path = %path.display(), %problems, "the settings are invalid; keeping the former ones");
                 last_problems = problems;
             }
             Reload::Refused(_) => {}

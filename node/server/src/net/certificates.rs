@@ -33,7 +33,7 @@ pub enum TlsError {
     },
     #[error("certificates cannot be used")]
     Unusable(#[from] rustls::Error),
-    #[error("no authority to verify others with")]
+    #[error("no certificate authority to verify clients with")]
     Verifier(#[source] rustls::server::VerifierBuilderError),
     #[error("{0:?} is not a DNS name")]
     Name(String),
@@ -114,7 +114,7 @@ pub fn report(setting: &'static str, reloaded: Result<bool, TlsError>, metrics: 
             None
         }
         Err(error) => Some(format!(
-            "new certificates cannot be used, and nobody connects any more when the former ones end: {}",
+            "new certificates cannot be used, and connections will fail when the former ones expire: {}",
             error_chain(&error)
         )),
     };

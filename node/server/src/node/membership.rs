@@ -83,7 +83,8 @@ impl Membership {
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
         let asked = settings.shards.count;
         if count > asked || count < asked && peers.is_none() {
-            let why = "only a cluster of several nodes gets more shards, and none gets fewer; keeping them";
+            let why =
+                "shards.count is ignored: only a cluster of several nodes adds shards, and shards are never merged";
             tracing::warn!(count, asked, "{why}");
         }
         Ok(Self { groups, ring, peers })

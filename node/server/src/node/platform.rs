@@ -45,7 +45,7 @@ impl Platform {
 impl std::fmt::Debug for Platform {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Platform")
-            .field("has_keeper", &self.wal_driver.is_some())
+            .field("has_wal_driver", &self.wal_driver.is_some())
             .finish_non_exhaustive()
     }
 }

@@ -45,7 +45,9 @@ impl KeyFiles {
             *read_at = Instant::now();
             match read(&self.files) {
                 Ok(read) => *keys = Arc::new(read),
-                Err(error) => tracing::warn!("the keys of the object store stay as they were: {error:#}"),
+                Err(error) => {
+                    tracing::warn!("cannot reload the object store's keys; keeping the former ones: {error:#}")
+                }
             }
         }
         Arc::clone(keys)

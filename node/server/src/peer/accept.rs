@@ -72,7 +72,7 @@ pub struct PeerListener {
 
 impl std::fmt::Debug for PeerListener {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PeerDoor")
+        f.debug_struct("PeerListener")
             .field("transport", &self.transport)
             .finish_non_exhaustive()
     }
@@ -85,7 +85,7 @@ enum HandshakeError {
     Tls(#[from] TlsError),
     #[error(transparent)]
     Hello(#[from] HelloError),
-    #[error("did not say who it is in time")]
+    #[error("the handshake timed out")]
     TimedOut,
 }
 
@@ -134,7 +134,7 @@ impl PeerListener {
             Ok(accepted) => accepted,
             Err(HandshakeError::Hello(HelloError::Io(_))) => return,
             Err(error) => {
-                tracing::warn!(?from, reason = %error, "turned a connection away");
+                tracing::warn!(?from, reason = %error, "refused a peer connection");
                 return;
             }
         };

@@ -35,7 +35,7 @@ pub(super) enum EnvelopeError {
     Format(u8),
     #[error("message is malformed")]
     Malformed,
-    #[error("message was damaged on its way")]
+    #[error("message has a wrong checksum")]
     Checksum,
     #[error("entry of {bytes} bytes exceeds the maximum of {ENTRY_BYTES_MAX}")]
     EntryTooLarge { bytes: usize },

@@ -65,19 +65,19 @@ pub struct HelloResponder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HelloRefusal {
     /// The peer belongs to another cluster; never try again.
-    #[error("it belongs to cluster {cluster:032x}")]
+    #[error("the node belongs to cluster {cluster:032x}")]
     OtherCluster { cluster: u128 },
     /// Another node has this address now.
-    #[error("node {node} lives there now")]
+    #[error("the address belongs to node {node} now")]
     OtherNode { node: NodeId },
     /// The caller's version does not support the cluster's feature level.
     #[error("the cluster has switched on feature level {level}, which this program does not know")]
     TooOld { level: u32 },
     /// Not our protocol, or a version of it that is not spoken.
-    #[error("it does not speak this protocol")]
+    #[error("the other side does not speak the peer protocol")]
     NotUnderstood,
     /// The callee has not joined any cluster yet.
-    #[error("it has not joined a cluster yet")]
+    #[error("the node has not joined a cluster yet")]
     NotJoined,
 }
 

@@ -140,9 +140,13 @@ pub(crate) async fn keep_queries_within(
             is_pressed = !is_pressed;
             let (taken, available) = (taken >> 20, available.bytes() >> 20);
             if is_pressed {
-                tracing::warn!(taken, available, "memory is short (MiB): queries get less of it");
+                tracing::warn!(taken, available, "memory is low (MiB); reducing the queries' budget");
             } else {
-                tracing::info!(taken, available, "memory is free again (MiB)");
+                tracing::info!(
+                    taken,
+                    available,
+                    "memory has recovered (MiB); the queries' budget is restored"
+                );
             }
         }
         tokio::select! {

@@ -17,8 +17,8 @@ pub(super) fn refusal(path: &str) -> Option<ApiError> {
         return None;
     };
     let message = format!(
-        "no {signal} are taken here, only traces: set OTEL_METRICS_EXPORTER=none and OTEL_LOGS_EXPORTER=none where the \
-         program runs that sends them"
+        "no {signal} are taken here, only traces: set OTEL_METRICS_EXPORTER=none and OTEL_LOGS_EXPORTER=none in the \
+         environment of the sending program"
     );
     let kind = if path.starts_with("/v1/") {
         Kind::NotFound

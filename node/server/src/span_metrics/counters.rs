@@ -366,7 +366,7 @@ impl Collector for OwnMetrics {
             ),
             (
                 "span_metrics_dropped_halves",
-                "Spans that no longer wait for the other side of a request because too many did",
+                "Spans evicted while waiting for the other side of a request, because too many were waiting",
                 dropped_spans,
             ),
         ];

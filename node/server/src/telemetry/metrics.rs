@@ -190,7 +190,7 @@ impl Metrics {
             );
             registry.register(
                 "access_requests",
-                "Requests judged by their credential, by grant and outcome: allowed, refused or would_refuse",
+                "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse",
                 metrics.access_requests.clone(),
             );
             registry.register(
@@ -200,7 +200,7 @@ impl Metrics {
             );
             registry.register(
                 "access_stale",
-                "1 while settings cannot be followed and a former access policy is in force",
+                "1 while the settings cannot be applied and a former access policy is in force",
                 metrics.access_stale.clone(),
             );
             registry.register(
@@ -235,11 +235,11 @@ impl Metrics {
             );
             registry.register(
                 "row_groups_for_others",
-                "Row groups looked at for queries that other nodes were asked",
+                "Row groups scanned for queries that other nodes coordinate",
                 metrics.row_groups_for_others.clone(),
             );
             let build = Info::new(vec![("version", crate::VERSION), ("revision", crate::REVISION)]);
-            registry.register("build", "What is running", build);
+            registry.register("build", "Version and revision of the program", build);
         }
         Arc::new(metrics)
     }

@@ -87,7 +87,7 @@ async fn a_token_that_is_revoked_ends_and_the_others_go_on() {
 async fn exporters_are_told_why_in_their_own_form() {
     let server = protected("required").await;
     let no_credential = "no credential: send \"Authorization: Bearer TOKEN\", or basic auth with the token as password";
-    let not_valid = "credential is not valid here: ask who runs this store for a new one";
+    let not_valid = "credential is not valid here: ask this store's administrator for a new one";
     let (wrong, read) = (format!("Bearer {WRONG}"), format!("Bearer {READ}"));
     let write = format!("Bearer {WRITE}");
     for (headers, status, code, text) in [

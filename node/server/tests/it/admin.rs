@@ -198,7 +198,7 @@ async fn what_would_lose_data_is_refused_with_what_to_do_instead() {
         ),
         (
             json!({"command": "abandon", "shard": 0, "generation": 1}),
-            "it is in use",
+            "the generation is in use",
         ),
         (json!({"command": "finalize", "format": 9}), ""),
     ];

@@ -564,7 +564,7 @@ async fn a_search_is_explained_instead_of_answered() {
         "search { .a = 1 }",
         "found: 2 traces",
         "jobs: 3 of 4",
-        "spans looked at: 9",
+        "spans inspected: 9",
         "read: 100 bytes",
     ] {
         assert!(page.contains(words), "{page}");

@@ -388,7 +388,7 @@ async fn a_data_directory_restored_from_an_older_copy_is_told_from_one_that_was_
     let before = objects(store.path());
     // The disk was lost, and this was the last copy of it.
     let node = start_with(copy.path(), &settings).await;
-    let said = node.says("/status", "has never heard of").await;
+    let said = node.says("/status", "were never announced").await;
     assert!(
         said.contains("start them on the newest") && said.contains("instance l0/"),
         "{said}"

@@ -86,7 +86,7 @@ fn claims_are_checked_by_type_and_time() {
         (json!({"aud": "https://kubernetes.default.svc"}), "Audience"),
         (json!({"aud": null}), "Audience"),
         (json!({"aud": ["viv", 1]}), "Audience"),
-        (json!({"exp": null}), "JWT: it has no end"),
+        (json!({"exp": null}), "JWT: it has no exp claim"),
         (json!({"exp": "9999999999"}), unreadable),
         (json!({"exp": true}), unreadable),
         (json!({"exp": 1e300}), unreadable),

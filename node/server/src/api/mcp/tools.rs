@@ -277,8 +277,10 @@ impl Api {
         let side = |id: &str, start: &str, end: &str| {
             let seconds = |name: &str| {
                 let text = arguments.get(name);
-                text.map(|text| params::unix_seconds(&text).ok_or_else(|| refuse(format!("{name} is no time"))))
-                    .transpose()
+                text.map(|text| {
+                    params::unix_seconds(&text).ok_or_else(|| refuse(format!("{name} is not a valid time")))
+                })
+                .transpose()
             };
             Ok::<_, ApiError>(json!({
                 "traceId": arguments.required(id)?, "start": seconds(start)?, "end": seconds(end)?,

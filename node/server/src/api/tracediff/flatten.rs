@@ -148,7 +148,7 @@ fn warnings(spans: &[(&str, &Span)], side: &str, twice: usize) -> Vec<Warning> {
     if spans.iter().any(|(_, span)| contains_id(&span.name)) {
         warn(
             "high_cardinality_span_name",
-            "some span names hold ids, so that spans which do the same do not match".to_owned(),
+            "some span names hold ids, so equivalent spans do not match".to_owned(),
         );
     }
     warnings

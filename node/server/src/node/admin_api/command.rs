@@ -23,10 +23,10 @@ const TRANSFER_WITHIN: Duration = Duration::from_secs(5);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
 
 /// Explains why a single node cannot force a quorum, and how to recover the cluster.
-const RECOVER_ADVICE: &str = "a node that goes on alone forgets what only the others have: bring back a majority of the ring's voters. If \
-    their disks are gone for good: stop all nodes, make a new data directory with `vivace catalog rebuild`, start a node on it \
-    and others with empty ones, then run `vivace salvage` on each old data directory that is left: it brings over what was \
-    not in the object store yet";
+const RECOVER_ADVICE: &str = "a single node cannot continue alone without losing entries that only the others have: \
+    bring back a majority of the ring's voters. If their disks are permanently lost: stop all nodes, make a new data \
+    directory with `vivace catalog rebuild`, start one node on it and the others with empty ones, then run `vivace \
+    salvage` on each remaining old data directory to recover the spans that were not flushed";
 
 /// The JSON body of `POST /admin/v1/command`.
 #[derive(Debug, Clone, Deserialize)]
@@ -118,7 +118,7 @@ impl Admin {
         match self.ring.command(body).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RingCommandError::NodeInUse { .. })) => Err(CommandError::refused(
-                "it still has copies of shards: drain it with mode \"remove\" and wait until it has none",
+                "the node still has copies of shards: drain it with mode \"remove\" and wait until it has none",
             )),
             Ok(Err(refusal)) => Err(CommandError::refused(refusal.to_string())),
             Err(RingError::Refused(refusal)) => Err(CommandError::refused(refusal.to_string())),
@@ -133,7 +133,7 @@ impl Admin {
         };
         if view.state.nodes.len() == 1 {
             return Err(CommandError::refused(
-                "it is the only member: stop it and delete its data directory instead",
+                "the node is the only member: stop it and delete its data directory instead",
             ));
         }
         let copies = view
@@ -145,7 +145,8 @@ impl Admin {
         if !lost {
             if copies > 0 || record.state == NodeState::Active {
                 return Err(CommandError::refused(format!(
-                    "it has copies of {copies} shards: drain it with mode \"remove\" first; if its disk is gone for good, say so"
+                    "the node has copies of {copies} shards: drain it with mode \"remove\" first; if its disk is \
+                     permanently lost, remove it with --lost"
                 )));
             }
             return self.change(Body::RemoveNode(node)).await;
@@ -154,11 +155,12 @@ impl Admin {
             return Err(CommandError::NotLeader(self.ring.group().leader()));
         }
         if node == self.me() {
-            return Err(CommandError::refused("it is this node, which is not lost"));
+            return Err(CommandError::refused("the member is this node, which is not lost"));
         }
         if self.is_reachable_member(node) {
             return Err(CommandError::refused(format!(
-                "it still answers, or did less than {} s ago, and may have spans that nobody else has: drain it with mode \"remove\" instead; if it is gone for good, ask again",
+                "the node still answers, or did less than {} s ago, and may hold the only copy of some spans: drain \
+                 it with mode \"remove\" instead; if it is permanently lost, try again",
                 SILENT_MAX.as_secs()
             )));
         }
@@ -172,7 +174,7 @@ impl Admin {
             tracing::warn!(
                 node = node.0,
                 shards = alone,
-                "shards had no other copy than the lost one"
+                "the lost node had the only copy of some shards"
             );
         }
         if record.state != NodeState::Lost {
@@ -191,7 +193,9 @@ impl Admin {
         let group = self.ring.group();
         let status = group.status();
         if !status.voters.contains(&to) {
-            return Err(CommandError::refused("it does not vote in the ring, so it cannot lead"));
+            return Err(CommandError::refused(
+                "the node does not vote in the ring, so it cannot lead",
+            ));
         }
         group.transfer_leader(to, TRANSFER_WITHIN).await.map_err(command_error)
     }
@@ -217,7 +221,7 @@ impl Admin {
                     .find(|other| **other != node && restarts.has(**other));
                 if let Some(other) = other {
                     return Err(CommandError::refused(format!(
-                        "node {other} is being restarted; one at a time, or shards lose their majority"
+                        "node {other} is being restarted; restart one at a time, or shards lose their majority"
                     )));
                 }
                 let lease: LeaseName = restart_lease(node);
@@ -243,7 +247,7 @@ impl Admin {
         let stay = view.state.nodes.values().filter(stays).count();
         if stay == 0 {
             return Err(CommandError::refused(
-                "no other active member could take what it has: add a node first",
+                "no other active member can take the node's shards: add a node first",
             ));
         }
         let shards = view.state.map.shards.values();
@@ -251,8 +255,8 @@ impl Admin {
         let copies = there.min(self.common.settings.cluster.replicas as usize);
         if stay < copies {
             return Err(CommandError::refused(format!(
-                "{stay} active members would be left for {copies} copies of every shard: add a node first, or set `cluster.replicas` \
-                 to less on every node, if fewer copies are enough"
+                "{stay} active members would be left for {copies} copies of every shard: add a node first, or lower \
+                 `cluster.replicas` on every node if fewer copies are enough"
             )));
         }
         Ok(())
@@ -275,7 +279,7 @@ impl Admin {
         match record.state {
             NodeState::Active => Ok(()),
             NodeState::Lost => Err(CommandError::refused(
-                "it was given up as lost and its shards are elsewhere: start it with an empty data directory",
+                "the node was removed as lost and its shards were reassigned: start it with an empty data directory",
             )),
             NodeState::Draining => {
                 let state = NodeState::Active;
@@ -289,7 +293,8 @@ impl Admin {
         let Some(sealed) = view.state.map.sealed.get(&key) else {
             return match view.state.map.shards.get(&key.shard) {
                 Some(record) if record.key() == key => Err(CommandError::refused(
-                    "it is in use; what is lost of a shard is first replaced",
+                    "the generation is in use; only a sealed generation can be abandoned, so remove its lost nodes \
+                     first",
                 )),
                 _ => Ok(()),
             };
@@ -306,7 +311,7 @@ impl Admin {
             }
             if self.tails.has_leader(key).await {
                 return Err(CommandError::refused(
-                    "more than half of its copies go on: wait until its spans are in blocks",
+                    "more than half of the generation's copies are running: wait until its spans are in blocks",
                 ));
             }
         }
@@ -318,8 +323,7 @@ impl Admin {
             return Err(CommandError::NotLeader(self.ring.group().leader()));
         }
         let Some(unix_nanos) = self.ring.agreed_unix_nanos() else {
-            let why =
-                "the clocks of most of the ring's voters are not known yet; they say twice a minute what they show";
+            let why = "the clocks of most of the ring's voters are not known yet; voters report them twice a minute";
             return Err(CommandError::Unknown(why.to_owned()));
         };
         // Avoid needless resets: the ring's time is distrusted for an hour after each.

@@ -113,7 +113,7 @@ impl Collector for Gauges {
             ),
             (
                 "wal_damaged_places",
-                "Places of the log whose bytes on disk are not what was written, by the last pass over it",
+                "Damaged places in the log, as of the last scrub",
                 self.damaged_log.places() as u64,
             ),
         ];
@@ -125,17 +125,17 @@ impl Collector for Gauges {
         let states = [
             (
                 "compaction_outstanding_blocks",
-                "Blocks that merges should take now",
+                "Blocks that are due for compaction",
                 load(&housekeeping.outstanding_blocks),
             ),
             (
                 "retention_blocks_left",
-                "Blocks past their time left to the next run",
+                "Expired blocks left for the next retention run",
                 load(&housekeeping.expired_blocks_left),
             ),
             (
                 "retention_held",
-                "1 while a brake keeps anything from being deleted by age",
+                "1 while a safeguard blocks deletion by age",
                 load(&housekeeping.is_held),
             ),
             (
@@ -145,17 +145,19 @@ impl Collector for Gauges {
             ),
             (
                 "catalog_copied_timestamp_seconds",
-                "When the copy of the catalog in the object store was last known to be whole; 0 on nodes that keep none",
+                "When the catalog checkpoint in the object store was last known to be complete; 0 on nodes that keep \
+                 none",
                 load(&housekeeping.catalog_copied_unix),
             ),
             (
                 "foreign_objects",
-                "Objects below our prefix that are not ours",
+                "Objects below the cluster's prefix that Vivace did not write",
                 load(&housekeeping.foreign_objects),
             ),
             (
                 "unknown_objects",
-                "Objects of ours that the catalog has never heard of; while there are any, nothing is deleted from the store",
+                "Objects of this cluster that were never announced in the catalog; while there are any, nothing is \
+                 deleted from the store",
                 load(&housekeeping.unknown_objects),
             ),
             (
@@ -170,12 +172,12 @@ impl Collector for Gauges {
         let counters = [
             (
                 "compaction_merges",
-                "Merges whose result the catalog took",
+                "Merges committed to the catalog",
                 load(&housekeeping.merges_done),
             ),
             (
                 "compaction_merges_lost",
-                "Merges that came too late",
+                "Merges discarded because their inputs had left the catalog",
                 load(&housekeeping.merges_lost),
             ),
             (
@@ -215,7 +217,7 @@ impl Collector for Gauges {
             ),
             (
                 "retention_runs_held",
-                "Runs that a brake kept from deleting",
+                "Retention runs that a safeguard blocked",
                 load(&housekeeping.runs_held),
             ),
             (
@@ -225,17 +227,17 @@ impl Collector for Gauges {
             ),
             (
                 "orphans_deleted",
-                "Objects nobody named deleted from the store",
+                "Orphaned objects deleted from the store",
                 load(&housekeeping.orphans_deleted),
             ),
             (
                 "catalog_folds",
-                "Times the catalog was written into the object store",
+                "Catalog checkpoints written to the object store",
                 load(&housekeeping.catalogs_folded),
             ),
             (
                 "housekeeping_runs_failed",
-                "Runs of retention, collection, indexing or folding that stopped at an error",
+                "Runs of retention, garbage collection, indexing or checkpointing that stopped at an error",
                 load(&housekeeping.runs_failed),
             ),
             (
@@ -255,7 +257,7 @@ impl Collector for Gauges {
             ),
             (
                 "column_cache_misses",
-                "Ranges of blocks that were not",
+                "Ranges of blocks that were not in memory",
                 self.columns.stats().misses(),
             ),
             (
@@ -283,7 +285,11 @@ impl Collector for Gauges {
                 "Ranges of blocks and indexes read from the object store, a request each",
                 self.reads.ranges(),
             ),
-            ("store_read_bytes", "Bytes of them", self.reads.bytes()),
+            (
+                "store_read_bytes",
+                "Bytes of blocks and indexes read from the object store",
+                self.reads.bytes(),
+            ),
             (
                 "block_reads_again",
                 "Reads of blocks made again because bytes did not match their checksums",

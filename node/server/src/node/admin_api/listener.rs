@@ -75,10 +75,7 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
         Some(tls) => match tokio::time::timeout(HEADER_TIMEOUT, tls.accept_admin(socket)).await {
             Ok(Ok(stream)) => drop(http.serve_connection(TokioIo::new(stream), service).await),
             Ok(Err(error)) => {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "an admin connection was turned away"
-                );
+                tracing::warn!(error = &error as &dyn std::error::Error, "refused an admin connection");
             }
             Err(_) => {}
         },
@@ -114,8 +111,8 @@ async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> 
     let description = clipped(&format!("{command:?}"));
     let outcome = admin.execute(command).await;
     match &outcome {
-        Ok(()) => tracing::info!(command = description, "an admin command was carried out"),
-        Err(error) => tracing::warn!(command = description, ?error, "an admin command was not carried out"),
+        Ok(()) => tracing::info!(command = description, "executed an admin command"),
+        Err(error) => tracing::warn!(command = description, ?error, "an admin command failed"),
     }
     match outcome {
         Ok(()) => json_response(StatusCode::OK, &json!({})),

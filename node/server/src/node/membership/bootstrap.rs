@@ -27,10 +27,10 @@ use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
 /// The address recorded for a node without `listen.peer`; it is replaced when the node starts with peers.
 const STANDALONE_ADDRESS: &str = "alone";
 /// Recovery advice for when this node cannot take part in the ring any more.
-pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not vote any more. If other \
-    nodes run: `vivace admin remove NAME --lost` there, and start this one with an empty data directory. If it was alone: \
-    `vivace catalog rebuild` makes a new data directory of what the object store holds; start a node on it, then `vivace \
-    salvage` brings over what only the log here has";
+pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged on this disk, so this node must not \
+    vote any more. If other nodes are running: run `vivace admin remove NAME --lost` against one of them, and start \
+    this node with an empty data directory. If it was the only node: make a new data directory from the object store \
+    with `vivace catalog rebuild`, start a node on it, then recover the unflushed spans with `vivace salvage`";
 /// Bytes of catalog in one entry of the ring's log.
 const RESTORED_AT_ONCE_BYTES: usize = 512 << 10;
 
@@ -109,7 +109,7 @@ pub(crate) async fn open_ring(
     });
     let mut views = ring.views();
     let founded = tokio::time::timeout(RECOVERY_MAX, views.wait_for(|view| view.state.is_founded())).await;
-    founded.context("the ring could not be read back: a majority of its voters is away")??;
+    founded.context("cannot recover the ring: a majority of its voters is unreachable")??;
     drop(views);
     if let Some(finding) = finding {
         finding.abort();
@@ -117,7 +117,7 @@ pub(crate) async fn open_ring(
     let known = ring.ring_view().state.cluster;
     anyhow::ensure!(
         known == identity::cluster(data_dir)?,
-        "the log is of another cluster than the folder it is in"
+        "the log belongs to another cluster than its data directory"
     );
     if transport.is_none() {
         group.wait_recovered(RECOVERY_MAX).await?;

@@ -93,9 +93,9 @@ pub(crate) async fn for_empty_disk(
             }
             if !cluster.rebuild {
                 bail!(
-                    "the prefix \"{prefix}\" of the object store belongs to cluster {owner:032x}, this disk is empty, and no node of \
-                     that cluster answers: start one that has its disk; if all are lost, cluster.rebuild or `vivace catalog \
-                     rebuild` makes it again of what the object store holds"
+                    "the prefix \"{prefix}\" of the object store belongs to cluster {owner:032x}, this disk is empty, \
+                     and no node of that cluster answers: start one that has its disk; if all are lost, \
+                     cluster.rebuild or `vivace catalog rebuild` rebuilds the cluster from the object store"
                 );
             }
             owner
@@ -103,7 +103,7 @@ pub(crate) async fn for_empty_disk(
     };
     tracing::warn!(
         cluster = format!("{lost:032x}"),
-        "all its disks are lost: it is made again of what the object store holds"
+        "all disks of the cluster are lost; rebuilding it from the object store"
     );
     let store = Store::new(Arc::clone(objects), prefix.clone());
     // The cluster lost its disks while it was still restoring.
@@ -117,7 +117,8 @@ pub(crate) async fn for_empty_disk(
     let rebuilt = rebuilt.map_err(|error| {
         let advice = match &error {
             shard::Error::Checkpoint { .. } => {
-                "; cluster.rebuild_without_root, or `vivace catalog rebuild --without-root`, does without the copy of the catalog"
+                "; cluster.rebuild_without_root, or `vivace catalog rebuild --without-root`, rebuilds without the \
+                 catalog checkpoint"
             }
             _ => "",
         };

@@ -63,10 +63,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, st
         if renewed.is_some_and(|renewed| renewed.elapsed() < RENEW_EVERY) {
             continue;
         }
-        tracing::warn!(
-            ?stalled,
-            "the disk stands still: whoever can takes over what is led here"
-        );
+        tracing::warn!(?stalled, "the disk is stalled; transferring this node's leaderships");
         renewed = Some(Instant::now());
         let lease: LeaseName = format!("{STALLED_LEASE_PREFIX}{:016x}", ring.node().0).into();
         let renewing = ring.propose(Body::AcquireLease {

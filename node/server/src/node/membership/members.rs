@@ -107,13 +107,13 @@ pub(crate) async fn join(
             let problem = match outcome {
                 Ok(PeerResponse::Done) => return Ok(()),
                 Ok(PeerResponse::Refused(refusal)) if refusal.kind == crate::api_error::Kind::Rejected => {
-                    anyhow::bail!("the cluster does not take this node: {refusal}")
+                    anyhow::bail!("the cluster refused this node: {refusal}")
                 }
                 Ok(reply) => format!("{address}: {reply:?}"),
                 Err(error) => format!("{address}: {error:#}"),
             };
             if problem != *last_problem {
-                tracing::warn!(problem, "cannot join yet; trying on");
+                tracing::warn!(problem, "cannot join yet; retrying");
                 *last_problem = problem;
             }
         }
@@ -127,7 +127,7 @@ pub(crate) async fn join(
 async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<PeerResponse> {
     let them = peers.identify(address).await?;
     let mut at = them.node;
-    anyhow::ensure!(at != peers.identity().node, "this is our own address");
+    anyhow::ensure!(at != peers.identity().node, "the address is this node's own");
     peers.set_cluster(them.cluster);
     let identity = peers.identity();
     let request = PeerRequest::Join {
@@ -149,7 +149,7 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo)
         peers.address_book().hear(*leader, address);
         at = *leader;
     }
-    anyhow::bail!("the leader is just changing")
+    anyhow::bail!("the ring's leader is changing")
 }
 
 /// Discovers the nodes at the configured addresses. A restarted node knows no peers, and all of them may have restarted
@@ -187,7 +187,7 @@ pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: 
             if record != *known
                 && let Err(error) = ring.propose(Body::PutNode(record)).await
             {
-                tracing::warn!(%error, "cannot tell the ring where this node is; trying again");
+                tracing::warn!(%error, "cannot update this node's record in the ring; retrying");
             }
         }
         tokio::select! {
@@ -231,7 +231,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
         {
             tracing::warn!(
                 error = format!("{error:#}"),
-                "a duty of the ring's leader failed; trying again"
+                "a membership change of the ring failed; retrying"
             );
         }
     }
@@ -249,7 +249,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
     let members: BTreeSet<NodeId> = status.voters.union(&status.learners).copied().collect();
     if let Some(new) = nodes.difference(&members).next() {
         ring.group().add_learner(*new, LEARN_WITHIN).await?;
-        tracing::info!(node = %new, "a node follows the ring");
+        tracing::info!(node = %new, "added a learner to the ring");
         return Ok(());
     }
     let is_ready = |node: &NodeId| {
@@ -268,14 +268,14 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
                     .max_by_key(|node| status.matched.get(node).copied());
                 if let Some(successor) = successor {
                     ring.group().transfer_leader(successor, HAND_OVER_WITHIN).await?;
-                    tracing::info!(to = %successor, "the ring's leader will vote no more and has handed over");
+                    tracing::info!(to = %successor, "transferred the ring's leadership before losing the vote");
                 }
                 return Ok(());
             }
         };
         let former: Vec<NodeId> = status.voters.difference(&voters).copied().collect();
         ring.group().set_voters(&voters).await?;
-        tracing::info!(?voters, ?former, "the ring has other voters");
+        tracing::info!(?voters, ?former, "changed the ring's voters");
         return Ok(());
     }
     if let Some(gone) = status.learners.difference(&nodes).next() {
@@ -285,7 +285,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
     let is_over = |node: &&NodeRecord| node.state == NodeState::Lost && !view.state.map.uses(node.id);
     if let Some(lost) = view.state.nodes.values().find(is_over) {
         ring.propose(Body::RemoveNode(lost.id)).await?;
-        tracing::info!(node = %lost.id, "a lost node is out: nothing of it is needed any more");
+        tracing::info!(node = %lost.id, "removed a lost node that no shard refers to");
         return Ok(());
     }
     let moved = placement::shard_map(&view.state, wanted.replicas);
@@ -323,7 +323,7 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             0
         };
         if TRANSFER_EVERY * full >= FULL_FOR {
-            tracing::warn!("the disk is full: whoever can takes over what is led here");
+            tracing::warn!("the disk is full; transferring this node's leaderships");
             transfer_all_leaderships(&ring, &shards, u64::MAX).await;
             // The others' disks may be full too; the pause limits how fast leaderships circulate.
             full = 0;
@@ -353,8 +353,8 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
                 continue;
             }
             match replica.group.transfer_leader(record.preferred, HAND_OVER_WITHIN).await {
-                Ok(()) => tracing::info!(shard = %replica.key, to = %record.preferred, "handed over"),
-                Err(error) => tracing::warn!(shard = %replica.key, %error, "could not hand over"),
+                Ok(()) => tracing::info!(shard = %replica.key, to = %record.preferred, "transferred leadership"),
+                Err(error) => tracing::warn!(shard = %replica.key, %error, "cannot transfer leadership"),
             }
             break;
         }
@@ -390,6 +390,6 @@ async fn transfer_leadership<M: Machine>(group: &Group<M>, stalled_disks: &Stall
         return;
     };
     if let Err(error) = group.transfer_leader(*successor, HAND_OVER_WITHIN).await {
-        tracing::warn!(group = %group.id(), %successor, %error, "could not hand over");
+        tracing::warn!(group = %group.id(), %successor, %error, "cannot transfer leadership");
     }
 }

@@ -107,7 +107,7 @@ impl PeerServiceParts {
                 let Ok(command) = RingCommand::decode(&command) else {
                     return PeerResponse::Refused(ApiError::new(
                         Kind::Rejected,
-                        "this program does not know the command",
+                        "this version does not know the ring command",
                     ));
                 };
                 let proposed = self.ring.propose_for(caller.from, command).await;

@@ -58,7 +58,7 @@ pub(crate) enum RingError {
     Refused(ApiError),
     #[error("the leader of the ring cannot be reached")]
     NoLeader,
-    #[error("it is unknown whether the ring agreed")]
+    #[error("the outcome of the ring command is unknown")]
     Unknown,
 }
 
@@ -272,11 +272,11 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
             if let Err(error) = ticked
                 && ring.group.is_leader()
             {
-                tracing::warn!(%error, "the ring's clock cannot be moved");
+                tracing::warn!(%error, "cannot advance the ring's clock");
             }
         }
         if let Err(error) = ring.group.shorten_log(LOG_ENTRIES_MAX, SHORTEN_WITHIN).await {
-            tracing::warn!(%error, "the ring's log cannot be shortened");
+            tracing::warn!(%error, "cannot compact the ring's log");
         }
     }
 }
@@ -302,7 +302,7 @@ pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalErro
         if !has_stepped_aside && ring.peers.is_some() {
             tracing::error!(
                 error = &source as &dyn std::error::Error,
-                "the ring's log is damaged here; others lead it"
+                "the ring's log is damaged on this node; giving up its leadership"
             );
             ring.group.step_aside(ASK_WITHIN).await;
             has_stepped_aside = true;

@@ -133,7 +133,7 @@ impl LiveTails {
     pub(crate) async fn readable(&self, hash: Option<u64>, consistency: Consistency) -> ReadableShards {
         let mut readable = ReadableShards::default();
         if consistency == Consistency::Strict && !self.is_confirmed(QuorumOf::Ring).await {
-            let message = "the ring has no majority: what was flushed or moved just now may be missing";
+            let message = "the ring has no majority: recently flushed or moved spans may be missing";
             readable.missing.push(message.to_owned());
         }
         let generations = self.generations(hash);
@@ -185,7 +185,7 @@ impl LiveTails {
         }
         let (group, begun) = (QuorumOf::Shard(key), Instant::now());
         let deadline = begun + QUORUM_WAIT;
-        let mut why = "no majority confirms who leads".to_owned();
+        let mut why = "no majority confirms the leader".to_owned();
         for tries in 0.. {
             if self.losses.is_settled(group) {
                 break;
@@ -216,7 +216,7 @@ impl LiveTails {
         };
         let (shard, life, member) = copy.ok_or_else(|| missing(&why))?;
         let warning = missing(&format!(
-            "{why}; shown is what node {member} has, which may lack the newest"
+            "{why}; the answer has the copy of node {member}, which may lack the newest spans"
         ));
         Ok((shard, life, Some(warning)))
     }
@@ -265,15 +265,15 @@ impl LiveTails {
         let one_of_them = members.iter().nth(tries % members.len().max(1)).copied();
         let leader = leader.filter(|_| tries % 3 < 2);
         let Some(target) = leader.or(one_of_them) else {
-            return Err(TailError::Transient("nobody has them".to_owned()));
+            return Err(TailError::Transient("the shard has no members".to_owned()));
         };
         if target == self.ring.node() {
-            return Err(TailError::Transient("it is not known who leads".to_owned()));
+            return Err(TailError::Transient("the leader is unknown".to_owned()));
         }
         tokio::select! {
             read = self.read_mirror(key, target, &slot, LogBound::Confirmed) => read,
             next = self.shards.other_leader(key, target), if leader.is_some() => {
-                Err(TailError::Transient(format!("node {next} leads from now on")))
+                Err(TailError::Transient(format!("node {next} has become the leader")))
             }
         }
     }
@@ -310,7 +310,7 @@ impl LiveTails {
             LogBound::Confirmed | LogBound::Known(_) => ASK_WITHIN,
         };
         let answer = peers.ask(target, query.encode(), within).await;
-        let other_version = |_| TailError::Permanent(format!("node {target} is of another version"));
+        let other_version = |_| TailError::Permanent(format!("node {target} runs an incompatible version"));
         PeerResponse::decode(answer.map_err(|_| away())?).map_err(other_version)
     }
 
@@ -345,11 +345,15 @@ impl LiveTails {
                         peers.address_book().hear(leader, &address);
                     }
                     *slot.leader.lock() = leader;
-                    return Err(TailError::Transient("it is not known who leads".to_owned()));
+                    return Err(TailError::Transient("the leader is unknown".to_owned()));
                 }
                 // The log purged entries that are now in blocks; a newer catalog will arrive here shortly.
                 PeerResponse::Refused(refusal) => return Err(TailError::Transient(refusal.message.to_string())),
-                _ => return Err(TailError::Permanent(format!("node {target} is of another version"))),
+                _ => {
+                    return Err(TailError::Permanent(format!(
+                        "node {target} runs an incompatible version"
+                    )));
+                }
             };
             if upto != LogBound::Unconfirmed {
                 *slot.leader.lock() = Some(target);
@@ -364,13 +368,11 @@ impl LiveTails {
             match taking.await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return Err(TailError::Permanent(format!("they cannot be read: {error}"))),
-                Err(_) => return Err(TailError::Permanent("reading them was lost".to_owned())),
+                Err(_) => return Err(TailError::Permanent("the task that reads them failed".to_owned())),
             }
             if reached <= mirror.reached && reached < applied {
                 // An incomplete tail must not be reported as complete.
-                return Err(TailError::Transient(format!(
-                    "node {target} does not hand out all it has"
-                )));
+                return Err(TailError::Transient(format!("node {target} sent an incomplete log")));
             }
             mirror.reached = mirror.reached.max(reached);
             if self.bytes() > self.bytes_max {
@@ -449,7 +451,7 @@ impl LiveTails {
                 match confirmed {
                     Ok(Ok(index)) => index,
                     Ok(Err(ConsensusError::NotLeader { leader, .. })) => return Err(Ok(leader)),
-                    Ok(Err(_)) | Err(_) => return Err(Err("no majority confirmed who leads".to_owned())),
+                    Ok(Err(_)) | Err(_) => return Err(Err("no majority confirmed the leader".to_owned())),
                 }
             }
         };
@@ -477,12 +479,14 @@ impl LiveTails {
         });
         match reading.await {
             Ok(Ok((entries, reached, true))) => Ok(PeerResponse::Tail { entries, reached, upto }),
-            Ok(Ok(_)) => Err(Err("the log has gone on to a newer catalog".to_owned())),
-            Ok(Err(error)) if error.kind() == Kind::Rejected => {
-                Err(Err("the log has gone on to a newer catalog".to_owned()))
-            }
+            Ok(Ok(_)) => Err(Err(
+                "the log was purged after a flush that this node has not seen yet".to_owned()
+            )),
+            Ok(Err(error)) if error.kind() == Kind::Rejected => Err(Err(
+                "the log was purged after a flush that this node has not seen yet".to_owned(),
+            )),
             Ok(Err(error)) => Err(Err(error.to_string())),
-            Err(_) => Err(Err("reading the log was lost".to_owned())),
+            Err(_) => Err(Err("the task that reads the log failed".to_owned())),
         }
     }
 }
@@ -490,13 +494,13 @@ impl LiveTails {
 async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
     let life = replica.shard.life();
     let Some(life) = life else {
-        return Err(TailError::Transient("they are being read back from the log".to_owned()));
+        return Err(TailError::Transient("they are being replayed from the log".to_owned()));
     };
     // A single-member group needs no confirmation of its leader.
     if members > 1 {
         let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
         if !matches!(confirmed, Ok(Ok(_))) {
-            return Err(TailError::Transient("no majority confirmed who leads".to_owned()));
+            return Err(TailError::Transient("no majority confirmed the leader".to_owned()));
         }
     }
     Ok((Arc::clone(&replica.shard), life))

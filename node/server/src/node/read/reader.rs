@@ -250,9 +250,9 @@ impl Reader {
         let writing = self.scheduler.spawn(move || response.encode());
         let response = writing
             .await
-            .map_err(|_| ApiError::new(Kind::Internal, "writing what was found was lost"))?;
+            .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes the scan result failed"))?;
         if response.len() > SCAN_RESPONSE_BYTES_MAX {
-            let message = "what was found is too much to be sent to another node";
+            let message = "the scan result is too large to send to another node";
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
         Ok(response)
@@ -355,7 +355,7 @@ impl Reader {
         });
         let mut answer = finishing
             .await
-            .map_err(|_| ApiError::new(Kind::Internal, "finishing a metrics query was lost"))??;
+            .map_err(|_| ApiError::new(Kind::Internal, "the task that finishes the metrics query failed"))??;
         answer.stats.memory_bytes = context.budget.held_most();
         answer.held = context.budget.into();
         Ok(answer)

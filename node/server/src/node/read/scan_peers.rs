@@ -35,7 +35,7 @@ pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
 
 impl PeerBackoff {
     fn start(&self, node: NodeId, now: Duration) {
-        tracing::debug!(%node, "does not look at blocks for others now");
+        tracing::debug!(%node, "a peer failed a remote scan; backing off");
         self.0.lock().insert(node, now + BACKOFF);
     }
 

@@ -137,7 +137,7 @@ async fn merge_values(
     });
     sorting
         .await
-        .map_err(|_| ApiError::new(Kind::Internal, "sorting values was lost"))
+        .map_err(|_| ApiError::new(Kind::Internal, "the task that sorts tag values failed"))
 }
 
 /// Waits for a scan. On timeout the scan ends at its threads' next budget check, with partial results.

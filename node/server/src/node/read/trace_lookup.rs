@@ -162,6 +162,6 @@ impl Reader {
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         let assembled = self.scheduler.spawn(work).await;
-        assembled.map_err(|_| ApiError::new(Kind::Internal, "putting a trace together was lost"))?
+        assembled.map_err(|_| ApiError::new(Kind::Internal, "the task that assembles the trace failed"))?
     }
 }

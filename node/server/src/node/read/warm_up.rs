@@ -40,7 +40,7 @@ impl Reader {
         match tokio::time::timeout(TIME_MAX, self.run_warm_up_queries()).await {
             Ok(Ok(())) => tracing::debug!(took = ?begun.elapsed(), "warm"),
             Ok(Err(error)) => tracing::debug!(error = format!("{error:#}"), "could not warm up"),
-            Err(_) => tracing::debug!("there is more to warm up with than there is time for"),
+            Err(_) => tracing::debug!("the warm-up ran out of time"),
         }
     }
 

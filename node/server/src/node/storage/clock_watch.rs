@@ -99,13 +99,13 @@ impl ClockWatch {
 fn advice(fault: Safeguard) -> Option<String> {
     match fault {
         Safeguard::ClockJumped { moved } => Some(format!(
-            "the clock of this machine was moved by {} while the node ran. It deletes nothing by age until it is restarted: make \
-             sure that the clock is right before",
+            "the clock of this machine was moved by {} while the node ran. The node deletes nothing by age until it \
+             is restarted: correct the clock first",
             roughly(moved)
         )),
         Safeguard::ClocksDiffer { by, is_ahead } => Some(format!(
-            "the clock of this machine is {} {} the cluster's time, and while that is so this node deletes nothing by age. If the \
-             clock is wrong, set it; if it is right, `vivace admin reset-clock` corrects the cluster's time",
+            "the clock of this machine is {} {} the cluster's time, so this node deletes nothing by age. If the clock \
+             is wrong, set it; if it is right, `vivace admin reset-clock` corrects the cluster's time",
             roughly(by),
             if is_ahead { "ahead of" } else { "behind" }
         )),

@@ -50,7 +50,7 @@ pub(crate) async fn lock_and_open_wal(common: &NodeContext, id: NodeId, platform
             return Err(error);
         }
         if !is_logged {
-            tracing::warn!("another process uses the data directory; waiting for its end");
+            tracing::warn!("another process uses the data directory; waiting for it to exit");
             is_logged = true;
         }
         tokio::time::sleep(LOCK_RETRY).await;
@@ -96,14 +96,14 @@ pub(crate) fn open_wal(common: &NodeContext, id: NodeId, platform: &Platform, di
         tracing::info!(
             segment = torn.segment,
             offset = torn.offset,
-            "cut off records that nobody was told are durable"
+            "truncated unacknowledged records at the end of the log"
         );
     }
     for damage in &recovery.damage {
         tracing::error!(?damage, "durable bytes of the log are damaged");
     }
     for lost in &recovery.lost_promises {
-        tracing::error!(?lost, "a group may have lost what it promised to keep");
+        tracing::error!(?lost, "a Raft group may have lost acknowledged records");
     }
     if let Some(wal_driver) = &platform.wal_driver {
         wal_driver.keep(wal.clone());

@@ -83,7 +83,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
             }
             Err(error) => {
                 let text = format!("{error:#}");
-                tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; trying again");
+                tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; retrying");
                 flush.common.metrics.failed_flushes.inc();
                 notices.failed(&error, &text);
                 (pause, backoff) = (backoff, (backoff * 2).min(BACKOFF_MAX));
@@ -229,7 +229,7 @@ impl FlushContext {
         self.flusher.cover_rest(last).await?;
         if self.ring.watermark(key) == last {
             self.ring.propose(Body::Retire(key)).await?;
-            tracing::info!(shard = %key, %last, "a generation is over: blocks have all of it");
+            tracing::info!(shard = %key, %last, "retired a generation: all its spans are in blocks");
         }
         Ok(())
     }

@@ -109,7 +109,7 @@ impl Caches {
         if let Some(on_disk) = &self.on_disk {
             let files = on_disk.keep_only(named).await;
             if files > 0 {
-                tracing::info!(files, "deleted cached parts of objects that are gone");
+                tracing::info!(files, "evicted deleted objects from the disk cache");
             }
         }
     }
@@ -243,7 +243,9 @@ async fn merge(
                 };
                 match outcome {
                     Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
-                    Ok(Outcome::Lost) => tracing::info!(%tenant, inputs, "a merge came too late"),
+                    Ok(Outcome::Lost) => {
+                        tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog")
+                    }
                     Ok(Outcome::Stopped) => return,
                     Err(error) => {
                         tracing::warn!(%tenant, inputs, error = &error as &dyn std::error::Error, "a merge failed");
@@ -283,7 +285,7 @@ async fn index(indexer: Indexer, interval: Duration, is_leader: IsLeader, stop: 
                 Ok(_) => {}
                 Err(error) => {
                     indexer.metrics.runs_failed.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(%tenant, error = &error as &dyn std::error::Error, "indexing stopped at an error");
+                    tracing::warn!(%tenant, error = &error as &dyn std::error::Error, "trace-id indexing failed");
                 }
             }
         }
@@ -367,7 +369,7 @@ impl Deleters {
                 }
                 Err(error) => tracing::warn!(
                     error = &error as &dyn std::error::Error,
-                    "the object store cannot be asked for a copy of the catalog"
+                    "cannot check the object store for a catalog checkpoint"
                 ),
             }
         }
@@ -379,7 +381,7 @@ impl Deleters {
         match self.collector.run().await {
             Ok(run) => {
                 if run.orphans_deleted > 0 {
-                    tracing::info!(orphans = run.orphans_deleted, "collected objects that nobody names");
+                    tracing::info!(orphans = run.orphans_deleted, "deleted orphaned objects");
                 }
                 let advice = advice(&run);
                 if let Some(advice) = &advice {
@@ -389,10 +391,7 @@ impl Deleters {
                 true
             }
             Err(error) => {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "collecting stopped at an error"
-                );
+                tracing::warn!(error = &error as &dyn std::error::Error, "garbage collection failed");
                 false
             }
         }
@@ -407,7 +406,7 @@ impl Deleters {
         let notice = match outcome {
             Ok(CheckpointOutcome::Unchanged) => None,
             Ok(CheckpointOutcome::Written { manifests }) => {
-                tracing::debug!(manifests, "folded the catalog into the object store");
+                tracing::debug!(manifests, "wrote a catalog checkpoint");
                 None
             }
             Ok(CheckpointOutcome::Newer { revision }) => Some(format!(
@@ -417,7 +416,7 @@ impl Deleters {
             )),
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::warn!(error, "folding the catalog into the object store stopped at an error");
+                tracing::warn!(error, "writing the catalog checkpoint failed");
                 return;
             }
         };
@@ -438,19 +437,16 @@ impl Deleters {
         }
         match run {
             Ok(run) if run.held.is_some() => {
-                tracing::warn!(safeguard = ?run.held, "less is deleted than should be, until this brake goes off");
+                tracing::warn!(safeguard = ?run.held, "a safeguard is blocking deletions");
             }
             Ok(run) if run.blocks_expired + run.objects_deleted > 0 => tracing::info!(
                 blocks = run.blocks_expired,
                 objects = run.objects_deleted,
                 left = run.blocks_left,
-                "forgot what is past its time"
+                "deleted expired blocks and objects"
             ),
             Ok(_) => {}
-            Err(error) => tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "retention stopped at an error"
-            ),
+            Err(error) => tracing::warn!(error = &error as &dyn std::error::Error, "retention failed"),
         }
     }
 }
@@ -473,9 +469,9 @@ fn large_drop_notice(waiting: &[LargeDrop], wait: Period) -> Option<String> {
         others => format!(" and many of {others} other tenants"),
     };
     Some(format!(
-        "{} of {} blocks of tenant {}{others} are past their time all at once. Where a retention was shortened that is as it should \
-         be, and where a clock was wrong it is not, so they are kept for {wait} from when this was first found; \
-         `retention.large_drop_wait` says how long",
+        "{} of {} blocks of tenant {}{others} have expired at once. That is expected after a retention was shortened, \
+         but a wrong clock has the same effect, so they are kept for {wait} from when this was first found \
+         (`retention.large_drop_wait`)",
         largest.due, largest.blocks, largest.tenant
     ))
 }
@@ -484,18 +480,19 @@ fn large_drop_notice(waiting: &[LargeDrop], wait: Period) -> Option<String> {
 fn advice(run: &CollectorRun) -> Option<String> {
     if let Some(key) = run.an_unknown.as_ref() {
         return Some(format!(
-            "the object store holds {} objects of this cluster that its catalog has never heard of, for instance {key}: the \
-             data directory seems to have been restored from an older copy, and they may hold acknowledged spans that are \
-             nowhere else. Nothing is deleted from the store while they are there. Stop the nodes and start them on the newest \
-             copies of their data directories; if these are lost for good, move the objects away or delete them",
+            "the object store holds {} objects of this cluster that were never announced in its catalog, for instance \
+             {key}: the data directory seems to have been restored from an older copy, and they may hold the only \
+             copy of acknowledged spans. Nothing is deleted from the store while they are there. Stop the nodes and \
+             start them on the newest copies of their data directories; if these are lost for good, move the objects \
+             away or delete them",
             run.unknown
         ));
     }
     (run.lost > 0).then(|| {
         format!(
-            "the catalog names {} objects that are not in the object store: queries that need them are answered in part. \
-             Somebody else has deleted them, or the data directory was restored from an older copy. No orphans are collected \
-             until they are back or past their retention",
+            "the catalog names {} objects that are not in the object store: queries that need them get partial \
+             answers. Another program or person has deleted them, or the data directory was restored from an older \
+             copy. No orphans are collected until they are back or past their retention",
             run.lost
         )
     })

@@ -64,8 +64,8 @@ impl Owner {
 ///
 /// Errors: the prefix is in use (with the remedy), or the store is unreachable.
 pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
-    const ADVICE: &str = "start with the data directory of that cluster, or set another storage.prefix; if all its data \
-                          directories are lost, `vivace catalog rebuild` makes a new one of what the object store holds";
+    const ADVICE: &str = "start with the data directory of that cluster, or set another storage.prefix; if all its \
+        data directories are lost, `vivace catalog rebuild` makes a new one from the object store";
     if let Some(owner) = read(objects, &key(prefix)).await.context("object store")? {
         bail!(
             "the prefix \"{prefix}\" of the object store belongs to cluster {}, and this data directory is new: {ADVICE}",
@@ -155,7 +155,7 @@ pub(crate) async fn confirm_at_start(owned: &OwnedStore) -> anyhow::Result<()> {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(error, "whose prefix of the object store it is cannot be read yet");
+            tracing::warn!(error, "cannot read the owner of the object store prefix yet");
             Ok(())
         }
         Err(_) => {
@@ -179,7 +179,7 @@ async fn read(objects: &dyn ObjectStore, key: &Path) -> Result<Option<Owner>> {
         source,
     };
     if found.meta.size > OWNER_BYTES_MAX {
-        return Err(damaged("is too large to be ours".into()));
+        return Err(damaged("the file is too large to be an owner record".into()));
     }
     let owner = serde_json::from_slice(&found.bytes().await?).map_err(|error| damaged(error.into()))?;
     Ok(Some(owner))
@@ -304,7 +304,7 @@ impl OwnedStore {
                 let owner = read(&*self.objects, &self.key).await?;
                 owner.ok_or_else(|| Error::Generic {
                     store: "owner.json",
-                    source: "was there and is gone".into(),
+                    source: "the file was deleted while it was being claimed".into(),
                 })
             }
             Err(error) => Err(error),

@@ -59,7 +59,7 @@ impl DamagedLog {
         tracing::error!(
             segment = place.segment,
             offset = place.offset,
-            "the log is damaged on disk; what it holds is made into blocks now. Check the disk"
+            "the log is damaged on disk; flushing the live spans now. Check the disk"
         );
     }
 
@@ -72,8 +72,8 @@ impl DamagedLog {
         let places = self.places.lock();
         let first = places.first()?;
         Some(format!(
-            "damaged on disk at {} places, the first in segment {} at offset {}: what it holds is made into blocks; if it is \
-             not done before the node restarts, spans that no other node has are lost. Check the disk",
+            "damaged on disk at {} places, the first in segment {} at offset {}: the live spans are being flushed; if \
+             the node restarts before that is done, spans that no other node has are lost. Check the disk",
             places.len(),
             first.segment,
             first.offset

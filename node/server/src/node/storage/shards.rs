@@ -190,11 +190,11 @@ impl Shards {
             match self.context.groups.forget(group).await {
                 Ok(()) => {
                     self.damaged.lock().remove(&key);
-                    tracing::info!(shard = %key, "a generation is over and forgotten");
+                    tracing::info!(shard = %key, "deleted the replica of a retired generation");
                 }
                 Err(error) => {
                     let error = crate::telemetry::error_chain(&error);
-                    tracing::error!(shard = %key, error, "a generation cannot be forgotten");
+                    tracing::error!(shard = %key, error, "cannot delete the replica of a retired generation");
                 }
             }
         }
@@ -396,12 +396,12 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
                 filled = fill(&shard, &group, &ring) => filled,
             };
             match filled {
-                Ok(true) => tracing::info!(shard = %shard.group(), term = now.term, "live spans are here"),
+                Ok(true) => tracing::info!(shard = %shard.group(), term = now.term, "loaded the live spans as leader"),
                 Ok(false) => {}
                 // A damaged replica is replaced, so stop retrying.
                 Err(_) if group.damage().is_some() => return,
                 Err(error) => {
-                    tracing::warn!(error = format!("{error:#}"), shard = %shard.group(), "cannot read the tail back yet");
+                    tracing::warn!(error = format!("{error:#}"), shard = %shard.group(), "cannot replay the log tail yet");
                     tokio::select! {
                         () = stop.cancelled() => return,
                         () = tokio::time::sleep(RETRY) => {}

@@ -102,7 +102,10 @@ impl Router {
             loop {
                 let view = self.ring.ring_view();
                 let Some(record) = view.state.map.shards.get(&shard) else {
-                    return Err(ApiError::new(Kind::Internal, "a span of a shard that does not exist"));
+                    return Err(ApiError::new(
+                        Kind::Internal,
+                        "a span was routed to a shard that does not exist",
+                    ));
                 };
                 if record.range != range && !seeded_bugs::is(SeededBug::StoresByOldMap) {
                     return Err(ApiError::new(Kind::Unavailable, "the shard was split just now"));
@@ -275,7 +278,7 @@ impl Router {
         let Ok(_permit) = Arc::clone(&self.forwarded).try_acquire_many_owned(cost) else {
             return refused(ApiError::over_limit(
                 Kind::Throttled,
-                "the leader of the shard has too much under way",
+                "the leader of the shard has too many forwarded bytes in flight",
                 ("memory.in_flight", ByteSize(self.forwarded_max as u64)),
                 "send it again",
             ));

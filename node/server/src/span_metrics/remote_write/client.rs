@@ -194,7 +194,7 @@ fn describe(error: reqwest::Error) -> String {
 }
 
 fn header(name: &str) -> Result<HeaderName, String> {
-    name.parse().map_err(|_| format!("{name:?} is no name of a header"))
+    name.parse().map_err(|_| format!("{name:?} is not a valid header name"))
 }
 
 fn value(text: &str) -> Result<HeaderValue, String> {

@@ -328,7 +328,7 @@ impl Queue {
     pub(super) fn notice(&self, now: Now) -> Option<String> {
         let Problems { rest, failing, member } = &self.trouble;
         if let Some(why) = rest {
-            return Some(format!("nothing is taken, and asked again every minute: {why}"));
+            return Some(format!("the receiver refuses everything; retrying every minute: {why}"));
         }
         let failing = failing.as_ref();
         if let Some((_, why)) = failing.filter(|(since, _)| *since + SILENCE <= now.monotonic) {

@@ -31,7 +31,7 @@ impl NegotiatedVersion {
     pub(super) fn learn(&mut self, answer: Answer, batch: &WriteBatch) -> Answer {
         match answer {
             Answer::Written if batch.tries_v1 && self.version == Version::V2 => {
-                tracing::info!("remote write: the receiver refuses 2.0 and takes 1.0, which it is sent from now on");
+                tracing::info!("remote write: the receiver refuses 2.0; using 1.0 from now on");
                 self.version = Version::V1;
             }
             Answer::Written | Answer::Refused(_) if batch.version == Version::V2 => self.refusals = Some(0),

@@ -14,9 +14,9 @@ use super::LiveTails;
 use super::quorum_loss::QuorumOf;
 
 /// Recovery advice, appended to messages that name the generation.
-pub(crate) const SALVAGE_ADVICE: &str = "if it stays because the logs of more than half of its nodes are damaged: stop one of \
-    them after the other, run `vivace salvage` on its data directory, which sends what is intact to a node that runs, and start \
-    it again; then `vivace admin abandon --salvaged` ends the wait";
+pub(crate) const SALVAGE_ADVICE: &str = "if the logs of more than half of its nodes are damaged: on each of them in \
+    turn, stop the node, run `vivace salvage` on its data directory to send the intact spans to a running node, and \
+    start it again; then run `vivace admin abandon --salvaged`";
 
 impl LiveTails {
     /// Raises a notice for each locally damaged generation that has no leader. `reported`: the generations already

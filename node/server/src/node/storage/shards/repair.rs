@@ -59,7 +59,7 @@ impl Shards {
             if let Err(error) = repaired {
                 tracing::warn!(
                     error = format!("{error:#}"),
-                    "a damaged shard is not replaced yet; trying again"
+                    "cannot replace a damaged shard yet; retrying"
                 );
                 pause = RETRY_AFTER;
             }
@@ -74,7 +74,7 @@ impl Shards {
             let is_new = self.damaged.lock().insert(replica.key);
             if is_new {
                 let error = crate::telemetry::error_chain(&error);
-                tracing::error!(shard = %replica.key, error, "the log of a shard is damaged here; it is replaced");
+                tracing::error!(shard = %replica.key, error, "the log of a shard is damaged on this node; replacing the generation");
             }
             let status = replica.group.status();
             if status.voters.len() > 1 && status.is_running {
@@ -160,15 +160,15 @@ impl Shards {
         flusher.cover_rest(last).await?;
         if lost > 0 {
             let notice = format!(
-                "shard {key}: {lost} entries were damaged on this disk, and nobody else had them: the spans in them are lost. \
-                 Check the disk"
+                "shard {key}: {lost} entries were damaged on this disk, and no other node had them: their spans are \
+                 lost. Check the disk"
             );
             tracing::error!("{notice}");
             let part = (u64::from(key.shard.0) << 32) | key.generation.0;
             self.context.common.notices.set_of("log", part, Some(notice));
         }
         ring.propose(Body::Retire(key)).await?;
-        tracing::info!(shard = %key, %last, lost, "what was intact of a damaged log is in blocks");
+        tracing::info!(shard = %key, %last, lost, "flushed the intact entries of a damaged log");
         Ok(())
     }
 }
