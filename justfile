@@ -45,9 +45,9 @@ bench:
 sim *ARGS:
     cargo run --release -p vivace-sim -- {{ARGS}}
 
-# each planted bug and the seed that finds it, with at most so many seeds: just plants 200
-plants SEEDS="200":
-    cargo run --release -p vivace-sim --features plants -- --plants {{SEEDS}}
+# each seeded bug and the seed that finds it, with at most so many seeds: just seeded-bugs 200
+seeded-bugs SEEDS="200":
+    cargo run --release -p vivace-sim --features seeded-bugs -- --seeded-bugs {{SEEDS}}
 
 # three nodes under load and a series of faults, for this many minutes: just soak 120
 soak MINUTES="60":

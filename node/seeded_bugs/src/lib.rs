@@ -86,16 +86,16 @@ mod selection {
 
     use super::SeededBug;
 
-    /// Place of the selected plant plus one.
+    /// Place of the selected bug plus one.
     static SELECTED: AtomicUsize = AtomicUsize::new(0);
 
     /// Switches this mistake on, for the whole process.
-    pub fn select(plant: SeededBug) {
-        SELECTED.store(plant as usize + 1, Ordering::SeqCst);
+    pub fn select(bug: SeededBug) {
+        SELECTED.store(bug as usize + 1, Ordering::SeqCst);
     }
 
-    pub(super) fn is(plant: SeededBug) -> bool {
-        SELECTED.load(Ordering::Relaxed) == plant as usize + 1
+    pub(super) fn is(bug: SeededBug) -> bool {
+        SELECTED.load(Ordering::Relaxed) == bug as usize + 1
     }
 }
 
@@ -105,8 +105,8 @@ pub use selection::select;
 /// Whether this mistake is to be made.
 #[cfg(feature = "on")]
 #[inline]
-pub fn is(plant: SeededBug) -> bool {
-    selection::is(plant)
+pub fn is(bug: SeededBug) -> bool {
+    selection::is(bug)
 }
 
 /// Whether this mistake is to be made: never.

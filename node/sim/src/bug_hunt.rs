@@ -14,11 +14,11 @@ use crate::series;
 /// Errors: there is none of that name, or this program was built without them.
 pub(crate) fn bug(name: &str) -> anyhow::Result<()> {
     let bug = named(name)?;
-    #[cfg(feature = "plants")]
+    #[cfg(feature = "seeded-bugs")]
     seeded_bugs::select(bug);
-    #[cfg(not(feature = "plants"))]
+    #[cfg(not(feature = "seeded-bugs"))]
     anyhow::bail!("{} is not compiled in: build with --features seeded-bugs", bug.name());
-    #[cfg(feature = "plants")]
+    #[cfg(feature = "seeded-bugs")]
     Ok(())
 }
 
@@ -59,7 +59,7 @@ fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, 
             if seed >= seeds {
                 break;
             }
-            let (said, is_well) = series::one(seed, &["--plant", bug.name()])?;
+            let (said, is_well) = series::one(seed, &["--seeded-bug", bug.name()])?;
             if !is_well {
                 let why = said.split_once("BROKEN: ").map_or(said.as_str(), |(_, why)| why);
                 let mut found = found.lock();

@@ -5,7 +5,7 @@
 //! vivace-sim --seed 7 -v       the same, and everything that happens; -vv also every message and write
 //! vivace-sim --seeds 0..40     many runs, each in a process of its own
 //! vivace-sim --seed 7 --twice  two runs, which must have the same fingerprint
-//! vivace-sim --plants          each seeded bug, and the seed that finds it; needs `--features plants`
+//! vivace-sim --seeded-bugs     each seeded bug, and the seed that finds it; needs `--features seeded-bugs`
 //! ```
 //!
 //! **Real**: the node from `Node::open_on` on, with everything in it: writer, router, proposal batchers, Raft (openraft
@@ -72,11 +72,11 @@ struct Args {
     twice: bool,
     /// Switches a seeded bug on (`--features seeded-bugs`).
     #[arg(long)]
-    plant: Option<String>,
+    seeded_bug: Option<String>,
     /// Searches for each seeded bug, or for `--seeded-bug` alone, with at most this many seeds (`--features
     /// seeded-bugs`).
     #[arg(long, num_args = 0..=1, default_missing_value = "200", value_name = "SEEDS")]
-    plants: Option<u64>,
+    seeded_bugs: Option<u64>,
     /// Says everything that happens; given twice, also every message and write.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -84,8 +84,8 @@ struct Args {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    if let Some(seeds) = args.plants {
-        let is_good = bug_hunt::find_all(args.plant.as_deref(), seeds, args.jobs)?;
+    if let Some(seeds) = args.seeded_bugs {
+        let is_good = bug_hunt::find_all(args.seeded_bug.as_deref(), seeds, args.jobs)?;
         std::process::exit(i32::from(!is_good));
     }
     if args.seeds.is_some() || args.twice {
@@ -94,7 +94,7 @@ fn main() -> anyhow::Result<()> {
         std::process::exit(i32::from(!is_good));
     }
     repeat::without_random_addresses()?;
-    if let Some(name) = &args.plant {
+    if let Some(name) = &args.seeded_bug {
         bug_hunt::bug(name)?;
     }
     entropy::seed(args.seed);

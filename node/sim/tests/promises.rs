@@ -20,17 +20,17 @@ fn a_seed_keeps_every_promise_and_is_the_same_every_time() {
     assert!(is_well || is_random, "{said}");
 }
 
-#[cfg(feature = "plants")]
+#[cfg(feature = "seeded-bugs")]
 #[test]
-#[ignore = "takes minutes; `cargo run --release -p vivace-sim --features plants -- --plants`"]
-fn every_plant_is_found() {
-    let (is_well, said) = sim(&["--plants", "200"]);
+#[ignore = "takes minutes; `cargo run --release -p vivace-sim --features seeded-bugs -- --seeded-bugs`"]
+fn every_seeded_bug_is_found() {
+    let (is_well, said) = sim(&["--seeded-bugs", "200"]);
     assert!(is_well, "{said}");
 }
 
-#[cfg(not(feature = "plants"))]
+#[cfg(not(feature = "seeded-bugs"))]
 #[test]
-fn plants_are_not_compiled_in() {
-    let (is_well, said) = sim(&["--plant", "ack-before-sync"]);
+fn seeded_bugs_are_not_compiled_in() {
+    let (is_well, said) = sim(&["--seeded-bug", "ack-before-sync"]);
     assert!(!is_well && said.contains("not compiled in"), "{said}");
 }

@@ -10,7 +10,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::CatalogView;
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
@@ -142,13 +141,6 @@ impl Reader {
         self.snapshot_for(tenant, consistency, None).await
     }
 
-    /// The planted bug: a catalog from before the tails were scanned, by as much as a majority may take to answer.
-    async fn catalog_of_before(&self) -> Arc<CatalogView> {
-        let view = Arc::clone(self.ring.ring_view().state.catalog.view());
-        tokio::time::sleep(10 * STALE_PAUSE).await;
-        view
-    }
-
     /// A snapshot for one trace asks its shard alone.
     pub(super) async fn snapshot_for(
         &self,
@@ -171,10 +163,11 @@ impl Reader {
         let hash = trace.map(|trace| tenant.placement_hash(trace));
         let mut tries = 0;
         loop {
-            let older = match seeded_bugs::is(SeededBug::LiveBeforeCatalog) {
-                true => Some(self.catalog_of_before().await),
-                false => None,
-            };
+            let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
+            if stale_view.is_some() {
+                // As long as a majority may take to answer.
+                tokio::time::sleep(10 * STALE_PAUSE).await;
+            }
             let readable = self.tails.readable(hash, consistency).await;
             // Alone, the shards are never behind their catalog, and the catalog catches up by itself.
             let snapshot = if self.tails.is_alone() {
@@ -185,8 +178,8 @@ impl Reader {
             match snapshot {
                 // A shard that has lost leadership has dropped its spans, perhaps before the snapshot was taken.
                 Ok(mut snapshot) if readable.is_whole() => {
-                    if let Some(view) = older {
-                        snapshot.view = view;
+                    if let Some(view) = stale_view {
+                        snapshot.view = Arc::clone(view.state.catalog.view());
                     }
                     snapshot.missing = readable.missing;
                     return Ok(snapshot);
