@@ -8,6 +8,8 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
@@ -96,17 +98,9 @@ pub(crate) fn percent_encode(text: &str) -> String {
     })
 }
 
-/// Binary metadata is base64; gRPC wants no padding and takes it.
+/// gRPC sends binary metadata as base64 without padding.
 fn base64_unpadded(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let group = chunk.iter().fold(0_u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for position in 0..=chunk.len() {
-            out.push(char::from(ALPHABET[(group >> (18 - 6 * position) & 63) as usize]));
-        }
-    }
-    out
+    STANDARD_NO_PAD.encode(bytes)
 }
 
 /// The body of a unary answer: at most one message, then trailers. Without trailers it is any body of one piece.

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -347,7 +349,8 @@ async fn read_grpc(response: Response<Incoming>) -> anyhow::Result<Answer> {
         });
     }
     let why = format!("gRPC {code}: {}", text("grpc-message").unwrap_or_default());
-    let retry_info = text("grpc-status-details-bin").and_then(|details| retry_delay(&base64(details)?));
+    let retry_info = text("grpc-status-details-bin")
+        .and_then(|details| retry_delay(&STANDARD_PAD_INDIFFERENT.decode(details).ok()?));
     // The codes that the OTLP specification names as retryable; RESOURCE_EXHAUSTED only when it says when.
     Ok(match code {
         8 if retry_info.is_some() => Answer::Again {
@@ -383,28 +386,4 @@ fn retry_delay(details: &[u8]) -> Option<Duration> {
         .retry_delay?
         .try_into()
         .ok()
-}
-
-/// Base64 with or without padding; `None` for anything else.
-fn base64(text: &str) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(text.len() * 3 / 4);
-    let (mut group, mut bits) = (0_u32, 0);
-    for digit in text.trim_end_matches('=').bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        group = group << 6 | u32::from(value);
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            out.push((group >> bits) as u8);
-            group &= (1 << bits) - 1;
-        }
-    }
-    Some(out)
 }
