@@ -2,32 +2,8 @@
 
 /// Nanoseconds since the epoch as `2023-11-14T22:13:20.123Z`.
 pub(crate) fn instant(unix_nanos: u64) -> String {
-    let seconds = unix_nanos / 1_000_000_000;
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = date(days);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
-        of_day / 3600,
-        of_day / 60 % 60,
-        of_day % 60,
-        unix_nanos / 1_000_000 % 1000
-    )
-}
-
-/// The Gregorian date so many days after 1970-01-01, counting years from March so that a leap day is the last.
-fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let (year, month) = (era * 400 + year, month + 3);
-    if month > 12 {
-        (year + 1, month - 12, day)
-    } else {
-        (year, month, day)
-    }
+    let time = jiff::Timestamp::from_nanosecond(unix_nanos.into()).expect("u64 nanoseconds end before the year 9999");
+    format!("{time:.3}")
 }
 
 /// A duration with three digits or so: `1.5s`, `230ms`, `12.3µs`.
