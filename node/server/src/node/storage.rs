@@ -57,7 +57,7 @@ impl Storage {
         let stored = StoredBlocks::open(common, ring, objects, &spool_dir).await?;
         let heads_max = common.budgets.heads.as_usize();
         let new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = crate::process::cores();
         let damaged_log = Arc::<DamagedLog>::default();
         let shards = Arc::new(Shards::new(ReplicaContext {
             common: common.clone(),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use catalog::GroupKey;
 use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
@@ -51,6 +52,11 @@ impl Notices {
         lines.dedup();
         lines.concat()
     }
+}
+
+/// The part number under which a generation of a shard has its notices.
+pub(crate) fn shard_part(key: GroupKey) -> u64 {
+    (u64::from(key.shard.0) << 32) | key.generation.0
 }
 
 #[cfg(test)]

@@ -125,14 +125,14 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
             let members = place(record, &active, count, &load);
             if members != record.members {
                 load.moved(&record.members, &members);
-                reopen(&mut next, record, members, &mut load);
+                reopen(&mut next, record, members);
                 (moves, has_changed) = (moves - 1, true);
             }
         }
     }
     if !has_changed && let Some((record, members)) = rebalance_one(state, &active, &load) {
         load.moved(&record.members, &members);
-        reopen(&mut next, record, members, &mut load);
+        reopen(&mut next, record, members);
         has_changed = true;
     }
     has_changed |= balance_preferred_leaders(&mut next, &is_active);
@@ -284,7 +284,7 @@ fn rebalance_one<'a>(
         .find(|(record, members)| zones(members) >= zones(&record.members))
 }
 
-fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members: BTreeSet<NodeId>, _: &mut Load) {
+fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members: BTreeSet<NodeId>) {
     let preferred = members
         .iter()
         .copied()

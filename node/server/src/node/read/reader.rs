@@ -90,7 +90,7 @@ impl Drop for CancelOnDrop {
 
 /// Threads of all queries that compute at once.
 fn cpu_slots(settings: &NodeSettings) -> usize {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let cpus = crate::process::cores();
     settings.query.threads.map_or(cpus, |threads| threads as usize)
 }
 

@@ -23,7 +23,7 @@ use super::scrub::DamagedLog;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::state_machine::ShardMachine;
-use crate::telemetry::notice::Notices;
+use crate::telemetry::notice::{Notices, shard_part};
 
 /// Polling interval. A tail grows by some megabytes in that time.
 const POLL: Duration = Duration::from_millis(250);
@@ -64,7 +64,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
     let group = flush.flusher.shard.group();
     let notices = FlushNotices {
         notices: Arc::clone(&flush.common.notices),
-        part: (u64::from(group.shard.0) << 32) | group.generation.0,
+        part: shard_part(group),
     };
     loop {
         tokio::select! {

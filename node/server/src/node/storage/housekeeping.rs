@@ -229,7 +229,7 @@ async fn merge(
         let Some(has_rewritten) = stop.run_until_cancelled(rewriting).await else {
             return;
         };
-        let pause = match Some(()).filter(|()| may_merge()).and_then(|()| compactor.next()) {
+        let pause = match may_merge().then(|| compactor.next()).flatten() {
             None if has_rewritten => Duration::ZERO,
             None => interval,
             Some(claim) => {

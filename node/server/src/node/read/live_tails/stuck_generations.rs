@@ -5,6 +5,7 @@
 //! administrator salvages the intact entries and then abandons the generation. This module reports that at `/status` of
 //! each node with a damaged copy.
 
+use crate::telemetry::notice::shard_part;
 use std::collections::BTreeSet;
 
 use catalog::GroupKey;
@@ -38,18 +39,14 @@ impl LiveTails {
                 continue;
             }
             self.notices
-                .set_of("shards", part_of(key), Some(notice(key, &sealed.members)));
+                .set_of("shards", shard_part(key), Some(notice(key, &sealed.members)));
             stuck.insert(key);
         }
         for over in reported.difference(&stuck) {
-            self.notices.set_of("shards", part_of(*over), None);
+            self.notices.set_of("shards", shard_part(*over), None);
         }
         *reported = stuck;
     }
-}
-
-fn part_of(key: GroupKey) -> u64 {
-    (u64::from(key.shard.0) << 32) | key.generation.0
 }
 
 fn notice(key: GroupKey, members: &BTreeSet<NodeId>) -> String {

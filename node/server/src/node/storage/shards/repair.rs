@@ -164,7 +164,7 @@ impl Shards {
                  lost. Check the disk"
             );
             tracing::error!("{notice}");
-            let part = (u64::from(key.shard.0) << 32) | key.generation.0;
+            let part = crate::telemetry::notice::shard_part(key);
             self.context.common.notices.set_of("log", part, Some(notice));
         }
         ring.propose(Body::Retire(key)).await?;
