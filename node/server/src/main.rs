@@ -67,7 +67,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             }
             let (runtime, computing) = (runtime()?, server::process::cpu::computing()?);
             let outcome = runtime.block_on(standalone(settings, &args, computing.handle().clone(), out));
-            // Threads that still read blocks for nobody are not waited for.
+            // Threads of cancelled queries are not waited for.
             computing.shutdown_background();
             runtime.shutdown_timeout(std::time::Duration::from_secs(1));
             outcome

@@ -8,7 +8,7 @@
 //!                               └► peer ─► peer service of the leader ─► its proposal batcher
 //! api ─► reader (a trace: at the leader of its shard) ─► snapshot of catalog and tails ─► search::search, search::trace
 //!                                                       tails led elsewhere are mirrored here ([`read::live_tails`])
-//! flusher (one per generation): cut ─► spool ─► bucket ─► ring ─► log forgets
+//! flusher (one per generation): cut ─► spool ─► bucket ─► ring ─► log purge
 //! ```
 //!
 //! | task | owns | starts | ends |
@@ -28,7 +28,7 @@
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: success is answered only when every sub-batch of the request is committed, which means synced on a
-//! majority of voters; a node that is alone is the same with groups of one voter.
+//! majority of voters; a standalone node runs the same code with groups of one voter.
 
 pub mod admin_api;
 mod membership;

@@ -31,7 +31,7 @@ use shard::page_cache::CachedFileReader;
 use self::advice::Step;
 pub use self::uploads::unfinished;
 
-/// Retries of one read of a block, and all of them together.
+/// The number of retries of one block read, and their total time.
 const READ_RETRIES_MAX: u32 = 3;
 const READ_RETRY_BUDGET: Period = Period::secs(5);
 /// Time the whole probe may take.
@@ -67,7 +67,7 @@ pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
     })
 }
 
-/// The folder that objects lie in, where they do.
+/// The folder of a filesystem store.
 fn folder(settings: &NodeSettings) -> PathBuf {
     let filesystem = settings.storage.filesystem.as_ref();
     let named = filesystem.and_then(|filesystem| filesystem.path.clone());

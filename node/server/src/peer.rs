@@ -132,7 +132,7 @@ struct Link {
     data: Channel,
 }
 
-/// Why there is no connection.
+/// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error("the address of node {0} is not known")]

@@ -21,7 +21,7 @@ pub(crate) const TOKEN_BYTES_MIN: usize = 32;
 /// The prefix of tokens that Vivace generates.
 pub(crate) const TOKEN_PREFIX: &str = "vvt_";
 
-/// A token that was shown.
+/// A token that a request presented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PresentedToken {
     /// SHA-256.
@@ -34,7 +34,7 @@ pub(crate) struct PresentedToken {
     pub(super) is_jwt: bool,
 }
 
-/// Why there is no token although there is a header.
+/// Why a credential header yields no token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CredentialError {
     /// Several headers that differ.

@@ -26,7 +26,7 @@ pub(super) fn exposed(settings: &NodeSettings) -> impl Iterator<Item = (SocketAd
 }
 
 impl Exposure {
-    /// `None`: all is well.
+    /// `None` if there is nothing to warn of.
     pub fn of(settings: &NodeSettings, access: Option<&AccessSettings>) -> Option<Self> {
         let mut exposed: Vec<_> = exposed(settings).collect();
         let is_open = access.is_none_or(|access| access.mode == AccessMode::Open);

@@ -94,7 +94,7 @@ impl KeySet {
         Ok(Self { keys })
     }
 
-    /// The keys that may have made a signature. None: the key is not known here.
+    /// The candidate keys for a signature; empty if the key is unknown.
     pub(super) fn of(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &PublicKey> {
         let fits = move |key: &&Key| {
             let is_named = id.is_none() || key.id.as_deref() == id;

@@ -133,7 +133,8 @@ impl IssuerKeys {
         is_current.then(|| inspect(known))
     }
 
-    /// Whether a key that is not among these never will be, for a token that counts from `begins` on and was shown at `now`.
+    /// Whether these keys are recent enough that an unknown key cannot be a new one, for a token that is valid from
+    /// `begins` and was presented at `now`.
     pub(super) fn is_settled(&self, known: &FetchedKeys, begins: Option<Timestamp>, now: Timestamp) -> bool {
         let as_of = match self.kept {
             Some(_) => known.as_of,
@@ -144,7 +145,7 @@ impl IssuerKeys {
         as_of >= now || begins.is_some_and(|begins| as_of.duration_since(begins) > GRACE)
     }
 
-    /// Waits for the keys to be fetched again, if that may be and does not take too long.
+    /// Requests a new fetch of the keys and waits for it, within the limits on rate, waiters and time.
     pub(super) async fn renewed(&self) {
         let Ok(_place) = self.waiting.try_acquire() else { return };
         let mut fetched = self.fetched.subscribe();

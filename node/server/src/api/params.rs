@@ -144,7 +144,7 @@ impl Params {
         }
     }
 
-    /// The same with tags, which may hold any text.
+    /// Adds the tags of a gRPC request, which may hold any text.
     pub(crate) fn with_tags(self, tags: Vec<(String, String)>) -> Self {
         Self {
             tags: Some(tags),
@@ -231,7 +231,7 @@ impl Params {
         format!("start={} end={}", text("start"), text("end"))
     }
 
-    /// The same for one trace, which may also be looked for from a time on, or up to one.
+    /// The window of a trace lookup, which may be open at either end.
     fn open_window(&self, now_unix_nanos: u64) -> Result<Option<TimeRange>, ApiError> {
         Ok(match (instant(self, "start")?, instant(self, "end")?) {
             // As in [`Self::window`].

@@ -21,8 +21,8 @@ impl Api {
         Ok(encode(ui::document(), ASK_AGAIN))
     }
 
-    /// While nodes are upgraded one after the other, a document of one asks another for its files: it gives its own, and
-    /// nobody may keep them under that revision.
+    /// During a rolling upgrade, one node's document may request its files from another. That node serves its own
+    /// files, which must not be cached under the requested revision.
     pub(super) fn ui_file(&self, revision: &str, name: &str) -> Result<EncodedAnswer, ApiError> {
         self.check_ui()?;
         let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the page has no such file"))?;

@@ -21,7 +21,7 @@ pub struct CompareArgs {
     /// A version, image tag, pod-template hash, Deployment or TraceQL filter; '' for the default [default: all other pods]
     #[arg(requires = "new")]
     pub old: Option<String>,
-    /// The same for the new side [default: the newest pods]
+    /// The new side, in the same forms as OLD [default: the newest pods]
     pub new: Option<String>,
     /// Ask again for up to this time while the verdict is inconclusive
     #[arg(long)]

@@ -31,7 +31,7 @@ use tokio::time::{Instant, Sleep};
 use super::heads::Requests;
 use crate::net::client_identity::Client;
 
-/// Four times the largest request that is taken by default.
+/// Four times the default limit of a request's size.
 const BYTES_MAX: usize = 256 << 20;
 const TIME_MAX: Duration = Duration::from_secs(30);
 /// A client that has read the answer and stopped sending may keep the connection without looking at it.
@@ -43,13 +43,13 @@ const REST_BYTES_MAX: u64 = 64 << 10;
 const REST_BYTES_MAX_HTTP2: u64 = 8 << 20;
 const REST_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Where the body of one request goes that was not read to its end.
+/// The slot for a request body that was dropped before its end.
 pub(super) type UnreadBody = Arc<Mutex<Option<Incoming>>>;
 
-/// The body of a request, which says so when it is not read to its end.
+/// A request body that hands its unread rest to the connection when it is dropped.
 #[derive(Debug)]
 pub struct Received {
-    /// There until it is dropped.
+    /// `None` only while it is being dropped.
     body: Option<Incoming>,
     is_over: bool,
     requests: Arc<Requests>,

@@ -24,8 +24,8 @@ const NOT_THERE: &str =
 const UNREACHABLE: &str = "it cannot be reached: check endpoint and network";
 const OTHER: &str = "it answered with an error";
 
-/// How the client words a refusal. It keeps the error's type to itself, so the words are all there is; they are looked
-/// for at the beginning of one cause only, where nothing of ours can stand.
+/// The client's wording of a refusal. Its error type is private, so only the text can be matched; it is matched at the
+/// start of a cause, where no key or name of ours can appear.
 const STATUS_WORDS: &str = "Server returned non-2xx status code: ";
 const REDIRECT_WORDS: &str = "Received redirect without LOCATION";
 /// Markers in the client's errors: the words before the request, and the metadata service that it asks if it has no
@@ -69,7 +69,7 @@ pub(super) fn explain(step: Step, key: &ObjectPath, error: &object_store::Error)
     )
 }
 
-/// Whether the store answered, and did not do as it was asked: to ask again is of no use.
+/// Whether the store answered with a refusal, so that a retry is useless.
 pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     ![UNREACHABLE, OTHER].contains(&of(error))
 }
@@ -86,7 +86,7 @@ pub(super) fn problem(text: &str) -> &'static str {
     }
 }
 
-/// The remedy for a failure of this step.
+/// The remedy for a failure of `step`.
 pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
     match of(error) {
         // Stores answer with the same code whatever they lack; conditional writes are one such thing.

@@ -25,10 +25,10 @@ use shard::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX, Uploads};
 
 use super::{clouds, folder, missing};
 
-/// For one page of a listing to be asked for.
+/// Validity of the signed URL for one page of a listing.
 const SIGNED_FOR: Duration = Duration::from_secs(300);
 
-/// Finds unfinished uploads; `None` where there are none to be looked for.
+/// The lister of unfinished uploads; `None` for stores that have none.
 ///
 /// Errors: as of [`super::open`].
 pub fn unfinished(settings: &NodeSettings) -> anyhow::Result<Option<Arc<dyn Uploads>>> {

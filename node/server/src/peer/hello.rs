@@ -93,7 +93,7 @@ impl HelloRefusal {
     }
 }
 
-/// Why there is no connection.
+/// Why the handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HelloError {
     #[error("connection broke")]

@@ -14,11 +14,11 @@
 
 mod answer;
 mod client;
+mod negotiated_version;
 mod points;
 mod queue;
 mod rewrite;
 mod round;
-mod spoken_version;
 mod target;
 
 use std::collections::BTreeMap;

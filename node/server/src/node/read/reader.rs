@@ -79,7 +79,7 @@ pub(crate) struct Reader {
     pub(crate) erasures: Arc<Erasures>,
 }
 
-/// Stops the threads of a query that nobody waits for any more.
+/// Cancels a query's threads when its future is dropped.
 pub(crate) struct CancelOnDrop(Budget);
 
 impl Drop for CancelOnDrop {

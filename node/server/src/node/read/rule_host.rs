@@ -18,7 +18,7 @@ use super::reader::Reader;
 use crate::api_error::ApiError;
 use crate::backend::querier::{Consistency, Querier as _, budget_limits};
 
-/// Few, so that queries keep most of their memory.
+/// Few threads, so that queries keep most of their memory.
 const BACKGROUND_THREADS: usize = 2;
 
 impl Reader {
@@ -36,7 +36,7 @@ impl Reader {
         )
     }
 
-    /// Without hidden traces: counts by rule would give their values away.
+    /// Hidden traces are left out: counts by rule would reveal their values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
         let snapshot = self.snapshot(&tenant, Consistency::Strict).await?;
         let limits = budget_limits(&self.common.limits.load().of(tenant.as_str()));

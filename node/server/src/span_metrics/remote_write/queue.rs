@@ -15,9 +15,9 @@ use model::TenantId;
 use wire::remote_write::Version;
 
 use super::answer::Answer;
+use super::negotiated_version::NegotiatedVersion;
 use super::rewrite;
 use super::round::{CONNECTIONS, Member, Plan, StreamKey, WriteBatch};
-use super::spoken_version::NegotiatedVersion;
 
 /// Compressed requests that may wait for one receiver.
 const BYTES_MAX: usize = 64 << 20;

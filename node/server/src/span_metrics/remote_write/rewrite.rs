@@ -1,5 +1,5 @@
-//! Requests that are changed after they were made, which is rare: one of 2.0 becomes one of 1.0, one that was too large
-//! becomes two, first points move forward in time. All come out as 1.0, which every receiver takes.
+//! Rewrites of encoded requests, which are rare: one of 2.0 becomes one of 1.0, one that was too large becomes two,
+//! first points move forward in time. All come out as 1.0, which every receiver takes.
 
 use prost::Message as _;
 use wire::remote_write::{STALE, Sample, Version, WriteRequest, v2};

@@ -1,4 +1,4 @@
-//! Which version of remote write a receiver is sent.
+//! Negotiates the version of the remote-write protocol with a receiver.
 //!
 //! Receivers of 1.0 answer a request of 2.0 with 415 or 400, and 400 has other reasons too. So a request refused with
 //! 400 is sent once more as 1.0, as long as the receiver has not shown that it knows 2.0. Invariant: the version
