@@ -33,8 +33,6 @@ pub mod key {
     pub const DOWN: &str = "\u{e015}";
     /// Folds.
     pub const LEFT: &str = "\u{e012}";
-    /// Unfolds.
-    pub const RIGHT: &str = "\u{e014}";
     /// To the last row.
     pub const END: &str = "\u{e010}";
     /// To the first row.
