@@ -90,14 +90,6 @@ impl Toxic {
             code: "AccessDenied".to_owned(),
         }
     }
-
-    /// `409 ConditionalRequestConflict`, as S3 answers racing conditional writes.
-    pub fn conflict() -> Self {
-        Self::Fail {
-            status: 409,
-            code: "ConditionalRequestConflict".to_owned(),
-        }
-    }
 }
 
 /// Which requests meet a toxic.
