@@ -22,7 +22,6 @@ use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Response, S3Result, s3_error};
 
 use multipart::Upload;
-use sums::{hex, md5};
 
 /// How many mutations a stale LIST can look back; more is clamped.
 const HISTORY_MAX: usize = 100_000;
@@ -139,20 +138,6 @@ impl Memory {
         let state = self.lock();
         let uploads = state.uploads.values().filter(|upload| upload.bucket == bucket);
         uploads.map(|upload| (upload.key.clone(), upload.started)).collect()
-    }
-
-    /// Replaces an object behind the client's back, as bit rot or a foreign writer would.
-    pub fn overwrite(&self, bucket: &str, key: &str, data: Bytes) {
-        let object = StoredObject {
-            etag: hex(&md5(&data)),
-            data,
-            generation: 0,
-            modified: SystemTime::now(),
-            metadata: Metadata::default(),
-            content_type: None,
-            checksum: Checksum::default(),
-        };
-        self.lock().replace(bucket, key, Some(object));
     }
 
     /// Removes an object behind the client's back.
