@@ -7,8 +7,9 @@ use bytes::{Bytes, BytesMut};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::sums::{check_md5, check_sums, hex, md5, take_trailing};
+use super::sums::{check_md5, check_sums, md5, take_trailing};
 use super::{IfGeneration, Memory, State, StoredObject, collect, source_object, to_usize, versioned};
+use crate::client::hex;
 
 /// S3's own limit on the number of parts.
 const PARTS_MAX: i32 = 10_000;

@@ -8,8 +8,9 @@ use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
 use super::conditions::check_read;
-use super::sums::{check_md5, check_sums, hex, md5, take_trailing};
+use super::sums::{check_md5, check_sums, md5, take_trailing};
 use super::{IfGeneration, Memory, StoredObject, collect, source_object, to_usize, versioned};
+use crate::client::hex;
 
 #[async_trait::async_trait]
 impl S3 for Memory {

@@ -1,8 +1,6 @@
 //! Checksums of bodies, as S3 checks them: a wrong one is refused, because a client that gets away with it here would
 //! store something else than it meant in a real bucket.
 
-use std::fmt::Write as _;
-
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256};
 use s3s::dto::Checksum;
@@ -64,13 +62,4 @@ pub(super) fn md5(data: &[u8]) -> [u8; 16] {
     let mut sum = [0; 16];
     sum.copy_from_slice(Md5::checksum(data).as_ref());
     sum
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
 }
