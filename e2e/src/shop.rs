@@ -4,12 +4,13 @@
 //! Every 20th order waits for a slow INSERT, every 25th card is declined. All else takes its usual time.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::{Link, SpanKind};
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+
+pub use crate::spans::text;
 
 /// Orders in the shop.
 pub const ORDERS: u64 = 200;
@@ -31,17 +32,6 @@ pub fn is_declined(order: u64) -> bool {
 /// The trace of an order.
 pub fn trace_id(order: u64) -> [u8; 16] {
     (0x5170_0000_0000_0000_0000_0000_0000_0000_u128 + u128::from(order + 1)).to_be_bytes()
-}
-
-/// A text attribute.
-pub fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(Value::StringValue(value.to_owned())),
-        }),
-        ..KeyValue::default()
-    }
 }
 
 /// One resource's spans.

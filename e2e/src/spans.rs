@@ -476,7 +476,8 @@ fn keyed(key: &str, value: Value) -> KeyValue {
     }
 }
 
-fn text(key: &str, text: &str) -> KeyValue {
+/// A string attribute.
+pub fn text(key: &str, text: &str) -> KeyValue {
     keyed(key, Value::StringValue(text.to_owned()))
 }
 
