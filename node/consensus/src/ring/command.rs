@@ -128,8 +128,6 @@ pub enum RingCommandError {
     /// The record is invalid, or there are too many nodes.
     #[error("bad record of node {node}")]
     BadNode { node: NodeId },
-    #[error("node {node} is unknown")]
-    NoSuchNode { node: NodeId },
     /// The node still has, or may have, entries.
     #[error("node {node} is a member of a live generation")]
     NodeInUse { node: NodeId },
