@@ -21,3 +21,11 @@ pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let line: Vec<_> = text.split_whitespace().collect();
     line.join(" ").chars().take(600).collect()
 }
+
+/// An HTTP client's error with its causes, without the URL: a query string may hold a key.
+pub(crate) fn request_error(error: reqwest::Error) -> String {
+    if error.is_timeout() {
+        return "no answer in time".to_owned();
+    }
+    format!("{:#}", anyhow::Error::new(error.without_url()))
+}

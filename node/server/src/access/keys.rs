@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::Access;
 use super::jwks::{BYTES_MAX, KeySet};
 use super::jwt::GRACE;
+use crate::telemetry::request_error;
 
 /// How often an issuer's keys are fetched; a key file is polled every [`POLL`].
 const FETCH_EVERY: Duration = Duration::from_secs(600);
@@ -360,7 +361,7 @@ fn quoted(text: &str) -> String {
 }
 
 async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
-    let mut answer = http.get(url).send().await.map_err(describe)?;
+    let mut answer = http.get(url).send().await.map_err(request_error)?;
     if answer.status() != reqwest::StatusCode::OK {
         let hint = if answer.status().is_redirection() {
             ": redirects are not followed"
@@ -370,7 +371,7 @@ async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
         return Err(format!("its answer was {}{hint}", answer.status().as_u16()));
     }
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(describe)? {
+    while let Some(chunk) = answer.chunk().await.map_err(request_error)? {
         body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
             return Err("its answer has more than 256 KiB".to_owned());
@@ -387,18 +388,10 @@ fn client(ca_file: Option<&Path>) -> Result<Client, String> {
         .connect_timeout(CONNECT_WITHIN)
         .timeout(ANSWER_WITHIN);
     if let Some(file) = ca_file {
-        let authorities = reqwest::Certificate::from_pem_bundle(&read(file)?).map_err(describe)?;
+        let authorities = reqwest::Certificate::from_pem_bundle(&read(file)?).map_err(request_error)?;
         builder = builder.tls_certs_only(authorities);
     }
-    builder.build().map_err(describe)
-}
-
-/// The error with its causes, without the address: a query string may hold a key.
-fn describe(error: reqwest::Error) -> String {
-    if error.is_timeout() {
-        return "no answer in time".to_owned();
-    }
-    format!("{:#}", anyhow::Error::new(error.without_url()))
+    builder.build().map_err(request_error)
 }
 
 #[cfg(test)]

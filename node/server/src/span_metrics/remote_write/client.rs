@@ -18,6 +18,7 @@ use super::answer::{self, Answer};
 use super::round::{CONNECTIONS, WriteBatch};
 use crate::access::tenant::TENANT_HEADER;
 use crate::object_store_client::{aws_credentials, read_secret};
+use crate::telemetry::request_error;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// Bytes of an answer that are read; the rest is of no use.
@@ -110,7 +111,7 @@ impl Client {
         };
         let failed = |error: reqwest::Error| Answer::Again {
             after: None,
-            why: describe(error),
+            why: request_error(error),
         };
         let mut response = match request.send().await {
             Ok(response) => response,
@@ -185,14 +186,6 @@ impl Client {
     }
 }
 
-/// The error with its causes, without the address: a query string may hold a key.
-fn describe(error: reqwest::Error) -> String {
-    if error.is_timeout() {
-        return "no answer in time".to_owned();
-    }
-    format!("{:#}", anyhow::Error::new(error.without_url()))
-}
-
 fn header(name: &str) -> Result<HeaderName, String> {
     name.parse().map_err(|_| format!("{name:?} is not a valid header name"))
 }
@@ -206,7 +199,7 @@ fn read(file: &Path) -> Result<String, String> {
 }
 
 fn build(files: &TlsFiles, answer_within: Duration) -> Result<reqwest::Client, String> {
-    let unusable = |error: reqwest::Error| format!("certificates cannot be used: {}", describe(error));
+    let unusable = |error: reqwest::Error| format!("certificates cannot be used: {}", request_error(error));
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(Policy::none())
