@@ -14,6 +14,7 @@ use ::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use serde_json::{Value, json};
 
 use super::answer::EncodedAnswer;
+use super::params::shown;
 use super::{Answer, Api};
 use crate::api_error::{ApiError, Kind};
 
@@ -112,7 +113,7 @@ impl Api {
             "resources/templates/list" => Ok(json!({"resourceTemplates": []})),
             "resources/read" => read_resource(params),
             "prompts/list" => Ok(json!({"prompts": []})),
-            other => Err(Failure(METHOD_NOT_FOUND, format!("no method {}", clipped(other)))),
+            other => Err(Failure(METHOD_NOT_FOUND, format!("no method {}", shown(other)))),
         };
         Ok(reply(id, result))
     }
@@ -125,7 +126,7 @@ impl Api {
     async fn call_tool(&self, headers: &HeaderMap, params: &Value) -> Result<Value, Failure> {
         let name = params["name"].as_str().unwrap_or_default();
         let arguments = tools::Arguments::of(name, &params["arguments"])
-            .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", clipped(name))))?;
+            .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", shown(name))))?;
         let (text, is_error) = match self.run_tool(headers, arguments).await {
             Ok(text) => (text, false),
             Err(refusal) => (refusal.message.into_owned(), true),
@@ -189,16 +190,11 @@ fn resources() -> Vec<Value> {
 
 fn read_resource(params: &Value) -> Result<Value, Failure> {
     let uri = params["uri"].as_str().unwrap_or_default();
-    let text = page(uri).ok_or_else(|| Failure(RESOURCE_NOT_FOUND, format!("no resource {}", clipped(uri))))?;
+    let text = page(uri).ok_or_else(|| Failure(RESOURCE_NOT_FOUND, format!("no resource {}", shown(uri))))?;
     Ok(json!({"contents": [{"uri": uri, "mimeType": "text/markdown", "text": text}]}))
 }
 
 /// The page at an address.
 fn page(uri: &str) -> Option<&'static str> {
     PAGES.iter().find(|(known, ..)| *known == uri).map(|(.., text)| *text)
-}
-
-/// Truncates client input that an answer echoes.
-fn clipped(text: &str) -> String {
-    text.chars().take(64).collect()
 }

@@ -250,7 +250,7 @@ impl Params {
 }
 
 /// Truncates client input for an error message.
-fn shown(text: &str) -> String {
+pub(super) fn shown(text: &str) -> String {
     text.chars().take(64).collect()
 }
 

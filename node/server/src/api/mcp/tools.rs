@@ -6,7 +6,7 @@ use query::ast::Body;
 use serde_json::{Map, Value, json};
 use wire::tempopb::to_json;
 
-use super::{clipped, page};
+use super::page;
 use crate::api::answer::{self, ResponseFormat, llm, series};
 use crate::api::params::{self, Params, Shape, refuse};
 use crate::api::{Api, field_v2, ids};
@@ -201,7 +201,7 @@ impl Api {
                 let name = arguments.required("name")?;
                 page(&format!("docs://{folder}/{name}"))
                     .map(str::to_owned)
-                    .ok_or_else(|| refuse(format!("no page {}; there is {pages}", clipped(&name))))
+                    .ok_or_else(|| refuse(format!("no page {}; there is {pages}", params::shown(&name))))
             }
         }
     }
