@@ -10,6 +10,7 @@ use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::trace::v1::Span;
 
 use super::Warning;
+use crate::api::answer::llm::hex;
 
 /// The key that matches spans across two traces, whose span ids always differ.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -236,8 +237,4 @@ fn plain(value: &AnyValue) -> Value {
         }
         Some(Any::BytesValue(bytes)) => hex(bytes).into(),
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
