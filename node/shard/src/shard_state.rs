@@ -53,16 +53,9 @@ pub struct ShardOptions {
 
 impl std::fmt::Debug for ShardOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self {
-            spool_dir,
-            live_bytes_max,
-            clock: _,
-            new_block_id: _,
-            wait_for_disk: _,
-        } = self;
         f.debug_struct("ShardOptions")
-            .field("spool_dir", spool_dir)
-            .field("live_bytes_max", live_bytes_max)
+            .field("spool_dir", &self.spool_dir)
+            .field("live_bytes_max", &self.live_bytes_max)
             .finish()
     }
 }
