@@ -19,7 +19,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt;
 use std::time::Duration;
 
 use crds::cluster::access::{AccessMode, AccessRole};
@@ -169,13 +168,17 @@ pub enum ExistingSecret {
 }
 
 /// Why a grant has no token, or not the one in its Secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenProblem {
+    #[error("needs a key `token` with 32 random characters or more, and no spaces")]
     Unusable,
+    #[error("has a token that is in use already: put another one there")]
     Duplicate,
+    #[error("belongs to another cluster: rename the grant")]
     Taken,
+    #[error("is not made: a cluster has room for {GRANTS_MAX} tokens")]
     TooMany,
-    /// The API server rejected the Secret.
+    #[error("is refused by the API server: {0}")]
     Refused(String),
 }
 
@@ -188,18 +191,6 @@ impl TokenProblem {
             Self::Taken => "NameTaken",
             Self::TooMany => "TooManyTokens",
             Self::Refused(_) => "SecretRefused",
-        }
-    }
-}
-
-impl fmt::Display for TokenProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unusable => f.write_str("needs a key `token` with 32 random characters or more, and no spaces"),
-            Self::Duplicate => f.write_str("has a token that is in use already: put another one there"),
-            Self::Taken => f.write_str("belongs to another cluster: rename the grant"),
-            Self::TooMany => write!(f, "is not made: a cluster has room for {GRANTS_MAX} tokens"),
-            Self::Refused(words) => write!(f, "is refused by the API server: {words}"),
         }
     }
 }

@@ -8,7 +8,6 @@
 //! reported in the status, and the rest are applied.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use crds::cluster::access;
 use crds::cluster::security::AuthMode;
@@ -33,15 +32,30 @@ pub fn audience(namespace: &str, cluster: &str) -> String {
 }
 
 /// Why a configured identity cannot authenticate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessProblem {
+    #[error(
+        "the operator cannot read the issuer of ServiceAccount tokens: bind ClusterRole system:service-account-issuer-discovery to its ServiceAccount"
+    )]
     NoKeys,
     /// The API server is an entry of `auth.access.issuers`, under this name.
+    #[error(
+        "{0:?} in auth.access.issuers of the TracingCluster is the API server, which is known as {KUBERNETES:?} already: \
+         take it out there"
+    )]
     IssuerTwice(String),
+    #[error("{0:?} is no issuer in auth.access.issuers of the TracingCluster")]
     UnknownIssuer(String),
+    #[error("a claim of a JWT has no name, or is too long")]
     Unusable,
+    #[error(
+        "there is room for {} KiB of grants by tenant, and {} KiB for all tenants: write \"*\" for all ServiceAccounts of a \
+         namespace, or use the tokens in Secrets",
+        TENANT_BYTES_MAX >> 10,
+        TENANTS_BYTES_MAX >> 10
+    )]
     TooMany,
-    /// Clients are not asked for certificates.
+    #[error("nodes do not ask clients for certificates yet: condition ClientTlsReady says why")]
     CertificatesNotAsked,
 }
 
@@ -55,35 +69,6 @@ impl AccessProblem {
             Self::Unusable => "ClaimsUnusable",
             Self::TooMany => "TooManyGrants",
             Self::CertificatesNotAsked => "CertificatesNotAsked",
-        }
-    }
-}
-
-impl fmt::Display for AccessProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoKeys => f.write_str(
-                "the operator cannot read the issuer of ServiceAccount tokens: bind ClusterRole system:service-account-issuer-discovery to its ServiceAccount",
-            ),
-            Self::IssuerTwice(name) => write!(
-                f,
-                "{name:?} in auth.access.issuers of the TracingCluster is the API server, which is known as {KUBERNETES:?} already: \
-                 take it out there"
-            ),
-            Self::UnknownIssuer(name) => {
-                write!(f, "{name:?} is no issuer in auth.access.issuers of the TracingCluster")
-            }
-            Self::Unusable => f.write_str("a claim of a JWT has no name, or is too long"),
-            Self::TooMany => write!(
-                f,
-                "there is room for {} KiB of grants by tenant, and {} KiB for all tenants: write \"*\" for all ServiceAccounts of a \
-                 namespace, or use the tokens in Secrets",
-                TENANT_BYTES_MAX >> 10,
-                TENANTS_BYTES_MAX >> 10
-            ),
-            Self::CertificatesNotAsked => {
-                f.write_str("nodes do not ask clients for certificates yet: condition ClientTlsReady says why")
-            }
         }
     }
 }
