@@ -278,10 +278,16 @@ fn values_of<'a>(page: &PageMeta, stored: &'a [u8], scratch: &'a mut Vec<u8>) ->
     if u64::from(page.plain) > PAGE_BYTES_FREE.max(u64::from(page.stored) * PAGE_RATIO_MAX) {
         return None;
     }
-    scratch.clear();
-    scratch.reserve(page.plain as usize);
-    DECOMPRESSOR.with_borrow_mut(|d| d.as_mut()?.decompress_to_buffer(packed, scratch).ok())?;
-    (scratch.len() == page.plain as usize).then_some(scratch.as_slice())
+    decompress_into(packed, page.plain as usize, scratch)?;
+    Some(scratch)
+}
+
+/// Replaces the contents of `out`; `None` unless `packed` is a zstd frame of exactly `length` bytes.
+pub(crate) fn decompress_into(packed: &[u8], length: usize, out: &mut Vec<u8>) -> Option<()> {
+    out.clear();
+    out.reserve(length);
+    DECOMPRESSOR.with_borrow_mut(|d| d.as_mut()?.decompress_to_buffer(packed, out).ok())?;
+    (out.len() == length).then_some(())
 }
 
 thread_local! {

@@ -8,6 +8,10 @@
 //! ```
 //! All numbers are LEB128. Buckets descend, so that a high percentile is found after a few bytes.
 
+use std::ops::Deref;
+
+use bytes::Bytes;
+
 use crate::log_buckets::NanosCodes;
 use crate::proto::{take_varint, write_varint};
 
@@ -38,24 +42,40 @@ pub struct Cell<'a> {
     pub durations: &'a [u8],
 }
 
+impl Cell<'_> {
+    /// Orders by group, then by interval.
+    #[inline]
+    pub fn key(&self) -> u64 {
+        u64::from(self.group) << 32 | u64::from(self.interval)
+    }
+}
+
 /// Cells, with their histograms end to end in one buffer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CellTable {
+pub struct CellTable<Buffer = Vec<u8>> {
     /// Group, interval, spans, and the end of the histogram in `durations`.
     cells: Vec<(u32, u32, u64, usize)>,
-    durations: Vec<u8>,
+    durations: Buffer,
 }
 
 impl CellTable {
+    /// An empty table with room for so many cells and bytes of histograms.
+    pub fn with_capacity(cells: usize, bytes: usize) -> Self {
+        Self {
+            cells: Vec::with_capacity(cells),
+            durations: Vec::with_capacity(bytes),
+        }
+    }
+
     /// Adds up cells of the same group and interval. The result ascends by group, then by interval.
     pub fn sum(mut cells: Vec<Cell<'_>>) -> Self {
-        let key = |cell: &Cell<'_>| u64::from(cell.group) << 32 | u64::from(cell.interval);
-        cells.sort_by_key(key);
-        let (mut table, mut histogram) = (Self::default(), Histogram::default());
-        table
-            .durations
-            .reserve(cells.iter().map(|cell| cell.durations.len()).sum());
-        for run in cells.chunk_by(|a, b| key(a) == key(b)) {
+        cells.sort_by_key(Cell::key);
+        let runs = || cells.chunk_by(|a, b| a.key() == b.key());
+        let (count, bytes) = runs().fold((0, 0), |(count, bytes), run| {
+            (count + 1, bytes + run[0].durations.len())
+        });
+        let (mut table, mut histogram) = (Self::with_capacity(count, bytes), Histogram::default());
+        for run in runs() {
             if let [only] = run {
                 table.push(*only);
                 continue;
@@ -67,7 +87,6 @@ impl CellTable {
             }
             table.push_histogram(run[0].group, run[0].interval, spans, &mut histogram);
         }
-        table.cells.shrink_to_fit();
         table.durations.shrink_to_fit();
         table
     }
@@ -86,14 +105,29 @@ impl CellTable {
         self.cells.push((group, interval, spans, self.durations.len()));
     }
 
+    /// The same table with a buffer that answers can share instead of copying their histograms.
+    pub fn into_shared(self) -> CellTable<Bytes> {
+        CellTable {
+            cells: self.cells,
+            durations: self.durations.into(),
+        }
+    }
+}
+
+impl<Buffer: Deref<Target = [u8]>> CellTable<Buffer> {
+    /// The buffer into which every [`Cell::durations`] of this table points.
+    pub fn buffer(&self) -> &Buffer {
+        &self.durations
+    }
+
     /// The cells in the order in which they were appended.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Cell<'_>> {
-        let mut start = 0;
+        let (mut start, buffer) = (0, &*self.durations);
         self.cells.iter().map(move |&(group, interval, spans, end)| Cell {
             group,
             interval,
             spans,
-            durations: &self.durations[std::mem::replace(&mut start, end)..end],
+            durations: &buffer[std::mem::replace(&mut start, end)..end],
         })
     }
 
@@ -147,7 +181,11 @@ impl Histogram {
         };
         let highest = durations.above - 1;
         let counts = self.counts.as_mut_slice();
-        while let Some((bucket, spans)) = durations.next_bucket() {
+        loop {
+            durations.add_words(counts);
+            let Some((bucket, spans)) = durations.next_bucket() else {
+                break;
+            };
             counts[bucket] = counts[bucket].wrapping_add(spans);
         }
         self.widen((durations.above, highest), (durations.min_nanos, durations.max_nanos));
@@ -204,6 +242,58 @@ impl<'a> Durations<'a> {
         })
     }
 
+    /// Adds the next buckets to `counts`, eight bytes at a time, as long as all numbers in them have one byte or all have two.
+    /// Decoding one varint at a time is bound by mispredicted branches.
+    #[inline(always)]
+    fn add_words(&mut self, counts: &mut [u64]) {
+        const ONES: u64 = u64::from_le_bytes([1; 8]);
+        const CONTINUATION_BITS: u64 = 0x80 * ONES;
+        const TWO_BYTES_EACH: u64 = 0x0080_0080_0080_0080;
+        while let Some((bytes, rest)) = self.rest.split_first_chunk::<8>()
+            && let Some(slots) = counts.get_mut(..self.above).and_then(<[u64]>::last_chunk_mut::<8>)
+        {
+            let (word, slots) = (u64::from_le_bytes(*bytes), slots.iter_mut().rev());
+            // A zero byte, which begins a skip, borrows into its continuation bit.
+            if (word | word.wrapping_sub(ONES)) & CONTINUATION_BITS == 0 {
+                for (slot, count) in slots.zip(bytes) {
+                    *slot = slot.wrapping_add(u64::from(*count));
+                }
+                self.above -= 8;
+            } else if word & CONTINUATION_BITS == TWO_BYTES_EACH {
+                let lanes = word & 0x007f_007f_007f_007f | (word & 0x7f00_7f00_7f00_7f00) >> 1;
+                for (slot, shift) in slots.zip([0, 16, 32, 48]) {
+                    *slot = slot.wrapping_add(lanes >> shift & 0xffff);
+                }
+                self.above -= 4;
+            } else if word & CONTINUATION_BITS == 0 {
+                self.add_sparse(*bytes, counts);
+                continue;
+            } else {
+                return;
+            }
+            self.rest = rest;
+        }
+    }
+
+    /// Adds the next eight bytes, which are numbers of one byte with skips among them, without a branch on their values.
+    #[inline(always)]
+    fn add_sparse(&mut self, bytes: [u8; 8], counts: &mut [u64]) {
+        let (mut bucket, mut is_skip) = (self.above, false);
+        for byte in bytes {
+            let (step, spans) = std::hint::select_unpredictable(is_skip, (byte, 0), (u8::from(byte != 0), byte));
+            bucket = bucket.wrapping_sub(step.into());
+            if let Some(count) = counts.get_mut(bucket) {
+                *count = count.wrapping_add(spans.into());
+            }
+            is_skip = byte == 0;
+        }
+        // A skip that begins in the last byte is read again. Only damaged bytes lead below bucket 0.
+        (self.above, self.rest) = match bucket <= self.above {
+            true => (bucket, &self.rest[8 - usize::from(is_skip)..]),
+            false => (0, &[][..]),
+        };
+    }
+
     #[inline(always)]
     fn next_bucket(&mut self) -> Option<(usize, u64)> {
         let mut spans = take_number(&mut self.rest)?;
@@ -249,6 +339,36 @@ mod tests {
     use super::*;
 
     proptest! {
+        /// Runs of counts of one size, as busy services have them, and gaps.
+        #[test]
+        fn dense_histograms_add_up_bucket_by_bucket(
+            lowest in 0..20usize,
+            runs in prop::collection::vec(prop_oneof![Just(0..1u64), Just(0..3), Just(1..128), Just(128..16_384), Just(16_000..17_000)]
+                .prop_flat_map(|counts| prop::collection::vec(counts, 1..30)), 1..8),
+        ) {
+            let counts = [vec![1], runs.concat(), vec![1]].concat();
+            let (mut table, mut histogram) = (CellTable::default(), Histogram::default());
+            for factor in [1, 2] {
+                histogram.widen((lowest, lowest + counts.len() - 1), (1, 2));
+                histogram.counts[lowest..].iter_mut().zip(&counts).for_each(|(slot, count)| *slot = factor * count);
+                table.push_histogram(0, 0, factor, &mut histogram);
+            }
+            let cells: Vec<_> = table.iter().collect();
+            let sum = CellTable::sum(vec![cells[0], cells[0]]);
+            prop_assert_eq!(sum.iter().next(), Some(cells[1]));
+        }
+
+        #[test]
+        fn damaged_bytes_leave_no_counts_for_the_next_cell(
+            highest in 0..128u8,
+            bytes in prop::collection::vec(prop_oneof![0..3u8, any::<u8>()], 0..60),
+        ) {
+            let mut histogram = Histogram::default();
+            histogram.merge(&[&[1, 1, highest][..], &bytes].concat());
+            histogram.drain_into(&mut Vec::new());
+            prop_assert!(histogram.counts.iter().all(|count| *count == 0));
+        }
+
         #[test]
         fn a_sum_has_the_buckets_of_all_its_durations(
             parts in prop::collection::vec(prop::collection::vec(prop_oneof![-2..9i64, any::<i64>(), Just(i64::MAX)], 1..200), 1..4),

@@ -38,6 +38,8 @@ const CELL_SPANS: u64 = 10_000_000_000 / (GROUPS * INTERVALS) as u64;
 /// Different histograms of each group; no block has one twice.
 const VARIANTS: u32 = 7;
 
+const THINNED: &str = "30 days, 28 of them thinned";
+
 fn histograms() -> CellTable {
     let (mut table, mut histogram, mut state) = (CellTable::default(), Histogram::default(), 1_u64);
     let mut uniform = || {
@@ -54,8 +56,8 @@ fn histograms() -> CellTable {
     table
 }
 
-/// Returns the bytes of all summaries.
-async fn fill(world: &mut Fixture) -> u64 {
+/// Returns the bytes of all summaries. The blocks of the first `thinned_days` are marked as thinned.
+async fn fill(world: &mut Fixture, thinned_days: u32) -> u64 {
     world.send(&[span(0, 0, 0, 0, 0)]);
     world.flush().await;
     let view = world.catalog.view();
@@ -92,7 +94,10 @@ async fn fill(world: &mut Fixture) -> u64 {
             spans: u64::from(GROUPS * (end - first)) * CELL_SPANS,
             min_unix_nanos: u64::from(first - 1) * INTERVAL_NANOS + 1,
             max_unix_nanos: u64::from(end - 1) * INTERVAL_NANOS,
-            extent: BlockExtent::default(),
+            extent: BlockExtent {
+                is_thinned: block < thinned_days * BLOCKS / 30,
+                ..BlockExtent::default()
+            },
             ..(**template).clone()
         };
         total += record.index.offset;
@@ -107,15 +112,19 @@ async fn fill(world: &mut Fixture) -> u64 {
 async fn main() {
     let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
     let mut world = Fixture::over(Arc::clone(&store) as _);
-    println!("summaries take {} MB", fill(&mut world).await / 1_000_000);
+    println!("summaries take {} MB", fill(&mut world, 0).await / 1_000_000);
+    let mut thinned = Fixture::new();
+    fill(&mut thinned, 28).await;
     println!("{:44} {:>8} {:>8}", "ms, by service", "rate", "p99");
     for (name, days, is_first, read_millis, rounds) in [
         ("30 days", 30, false, 0, 31),
+        (THINNED, 30, false, 0, 31),
         ("7 days", 7, false, 0, 31),
         ("24 hours", 1, false, 0, 31),
         ("30 days, first time, summaries in memory", 30, true, 0, 5),
         ("30 days, first time, 20 ms a read", 30, true, 20, 3),
     ] {
+        let world = if name == THINNED { &mut thinned } else { &mut world };
         store.config_mut(|config| config.wait_get_per_call = Duration::from_millis(read_millis));
         let start = NOW - days * DAY;
         let intervals = Intervals::range(start, NOW, Intervals::auto_step_nanos(start, NOW)).unwrap();

@@ -19,6 +19,7 @@ use model::proto::{write_sized, write_varint};
 use model::{ByteReader, TenantId};
 
 use super::{CELLS_MAX, Grain, Group, Service, Summary};
+use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
 use crate::page::crc32;
@@ -162,8 +163,9 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
     let from = &mut ByteReader::new(counts);
     let (tenant, groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
     let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
+    let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
     let mut durations = durations.map(ByteReader::new);
-    let (mut cells, mut group, mut interval, mut spans_left) = (CellTable::default(), 0_u32, 0_u32, SPANS_MAX);
+    let (mut group, mut interval, mut spans_left) = (0_u32, 0_u32, SPANS_MAX);
     while !from.is_empty() {
         let step = from.varint32()?;
         group = group
@@ -283,7 +285,10 @@ impl StoredSummary {
     ///
     /// Errors: [`Error::WrongTenant`], [`Error::Corrupt`].
     pub fn decode(&self, tenant: &TenantId) -> Result<Summary> {
-        let inflate = |(stored, plain): &(Bytes, usize)| zstd::bulk::decompress(stored, *plain).ok();
+        let inflate = |(stored, plain): &(Bytes, usize)| {
+            let mut out = Vec::new();
+            decompress_into(stored, *plain, &mut out).map(|()| out)
+        };
         let parts: Option<Vec<Vec<u8>>> = self.parts.iter().map(inflate).collect();
         let decoded = parts
             .as_ref()

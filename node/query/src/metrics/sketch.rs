@@ -3,7 +3,8 @@
 //!
 //! Merging adds counts, so it loses nothing and knows no order. Values below [`SMALLEST`] in size count as zero.
 
-use model::cells::{Cell, Durations};
+use bytes::Bytes;
+use model::cells::Durations;
 pub(crate) use model::log_buckets::NanosCodes;
 use model::log_buckets::representative;
 pub use model::log_buckets::{RELATIVE_ERROR, SMALLEST, code};
@@ -19,7 +20,7 @@ pub struct Sketch {
     count: u64,
     /// The histogram of a summary's cell, in place of `zeros` and `counts` until something is added. Most cells of a long range
     /// are never added to.
-    packed: Box<[u8]>,
+    packed: Bytes,
 }
 
 /// Counts in parts of [`ONE`] by [`code`]. Few stand in a list. A long one becomes a table of all codes between the first and
@@ -188,14 +189,14 @@ impl Sketch {
             zeros,
             count: zeros + counts.iter().map(|(_, count)| count).sum::<u64>(),
             counts: Counts::Few(counts),
-            packed: Box::default(),
+            packed: Bytes::new(),
         }
     }
 
-    pub(crate) fn of_cell(cell: Cell<'_>) -> Sketch {
+    pub(crate) fn of_packed(spans: u64, packed: Bytes) -> Sketch {
         Sketch {
-            count: cell.spans.saturating_mul(ONE),
-            packed: cell.durations.into(),
+            count: spans.saturating_mul(ONE),
+            packed,
             ..Sketch::default()
         }
     }

@@ -7,6 +7,7 @@
 
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use model::Scope;
 use model::cells::{Cell, CellTable, Durations, INTERVAL_NANOS, interval_of};
 use model::weight::ONE;
@@ -151,24 +152,33 @@ impl SummaryPipeline {
 }
 
 impl LegPartial {
-    /// Series of cells that ascend: their groups index `series`, their intervals are the numbers of samples.
-    pub fn of_cells(series: &[GroupKey], cells: &CellTable, series_max: usize) -> LegPartial {
+    /// Adds up cells, each given with the buffer of its table: their groups index `series`, their intervals are the numbers of
+    /// samples. The result shares the histogram of every cell that is alone in its sample.
+    pub fn of_cells(series: &[GroupKey], mut cells: Vec<(Cell<'_>, &Bytes)>, series_max: usize) -> LegPartial {
+        cells.sort_by_key(|(cell, _)| cell.key());
+        let samples = || cells.chunk_by(|(a, _), (b, _)| a.key() == b.key());
+        let overlapping = samples().filter(|cells| cells.len() > 1).flatten();
+        let sums = CellTable::sum(overlapping.map(|(cell, _)| *cell).collect()).into_shared();
+        let mut summed = sums.iter().map(|cell| (cell, sums.buffer()));
+        let cells = samples().filter_map(|cells| if let [only] = cells { Some(*only) } else { summed.next() });
+        let cells: Vec<_> = cells.collect();
+
         let mut partial = LegPartial::default();
-        let cells: Vec<Cell<'_>> = cells.iter().collect();
-        for run in cells.chunk_by(|a, b| a.group == b.group) {
-            if let Some(timeline) = partial.group(series[run[0].group as usize].clone(), series_max) {
-                *timeline = run.iter().map(|cell| (cell.interval, bucket(*cell))).collect();
+        for run in cells.chunk_by(|(a, _), (b, _)| a.group == b.group) {
+            if let Some(timeline) = partial.group(series[run[0].0.group as usize].clone(), series_max) {
+                let buckets = run.iter().map(|(cell, buffer)| (cell.interval, bucket(*cell, buffer)));
+                *timeline = buckets.collect();
             }
         }
         partial
     }
 }
 
-fn bucket(cell: Cell<'_>) -> Bucket {
+fn bucket(cell: Cell<'_>, buffer: &Bytes) -> Bucket {
     let measured = Durations::new(cell.durations).map(|durations| Measured {
         min: durations.min_nanos as f64 / 1e9,
         max: durations.max_nanos as f64 / 1e9,
-        sketch: Some(Sketch::of_cell(cell)),
+        sketch: Some(Sketch::of_packed(cell.spans, buffer.slice_ref(cell.durations))),
         ..Measured::new()
     });
     Bucket {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use block::summary::{Grain, Group, Service, Summary};
+use bytes::Bytes;
 use catalog::BlockRecord;
 use hashbrown::HashMap;
 use model::cells::{Cell, CellTable, interval_of};
@@ -73,7 +74,11 @@ pub(super) struct DaySum {
     pub(super) overflowing: BTreeSet<BlockId>,
     /// The number of each series, which is the group of its cells.
     series: BTreeMap<GroupKey, u32>,
-    cells: CellTable,
+    cells: CellTable<Bytes>,
+    /// The groups of the latest summary, which the next one mostly has too.
+    groups: Arc<[Group]>,
+    /// By `groups`: the number of the series, if the filter accepts the group.
+    series_of_groups: Vec<Option<u32>>,
 }
 
 impl DaySum {
@@ -91,9 +96,14 @@ impl DaySum {
             overflowing: self.overflowing.clone(),
             series: self.series.clone(),
             cells: CellTable::default(),
+            groups: Arc::clone(&self.groups),
+            series_of_groups: self.series_of_groups.clone(),
         };
         let mut series_of: HashMap<&Group, Option<u32>> = HashMap::new();
-        let mut cells: Vec<Cell<'_>> = self.cells.iter().collect();
+        let added = summaries.iter().flat_map(|(_, summary)| summary);
+        let added: usize = added.map(|summary| summary.cells.iter().len()).sum();
+        let mut cells: Vec<Cell<'_>> = Vec::with_capacity(self.cells.iter().len() + added);
+        cells.extend(self.cells.iter());
         for (block, summary) in summaries {
             sum.blocks.insert(*block);
             let Some(summary) = summary else {
@@ -103,17 +113,18 @@ impl DaySum {
             if summary.groups.iter().any(|group| group.service == Service::Overflow) {
                 sum.overflowing.insert(*block);
             }
-            let new: Vec<&Group> = summary
-                .groups
-                .iter()
-                .filter(|group| !series_of.contains_key(group))
-                .collect();
-            if !new.is_empty() {
-                let keys = pipeline.series_of(&TableChunk::new(&table_of(&new)?), budget)?;
-                let numbers = keys.into_iter().map(|key| Some(number(&mut sum.series, key?)));
-                series_of.extend(new.into_iter().zip(numbers));
+            if *sum.groups != *summary.groups {
+                let groups = &summary.groups;
+                let new: Vec<&Group> = groups.iter().filter(|group| !series_of.contains_key(group)).collect();
+                if !new.is_empty() {
+                    let keys = pipeline.series_of(&TableChunk::new(&table_of(&new)?), budget)?;
+                    let numbers = keys.into_iter().map(|key| Some(number(&mut sum.series, key?)));
+                    series_of.extend(new.into_iter().zip(numbers));
+                }
+                sum.series_of_groups = groups.iter().map(|group| series_of[&group]).collect();
+                sum.groups = groups.as_slice().into();
             }
-            let numbers: Vec<Option<u32>> = summary.groups.iter().map(|group| series_of[&group]).collect();
+            let numbers = &sum.series_of_groups;
             let unit = summary.grain.map_or(1, Grain::intervals);
             cells.extend(summary.cells.iter().filter_map(|cell| {
                 let (group, interval) = (numbers[cell.group as usize]?, binning.bin(cell.interval * unit)?);
@@ -124,12 +135,12 @@ impl DaySum {
                 })
             }));
         }
-        sum.cells = CellTable::sum(cells);
+        sum.cells = CellTable::sum(cells).into_shared();
         Ok(sum)
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len()
+        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len() + 64 * self.groups.len()
     }
 }
 
@@ -187,26 +198,27 @@ pub(super) fn series(days: &[Arc<DaySum>], intervals: &Intervals, budget: &Budge
                 .checked_sub(first)
                 .filter(|sample| *sample < intervals.count())?;
             let group = numbers[cell.group as usize];
-            Some(Cell {
+            let cell = Cell {
                 group,
                 interval,
                 ..cell
-            })
+            };
+            Some((cell, day.cells.buffer()))
         }));
     }
     // Asked for before it is taken: a bucket of a series is several times as large as a small cell.
     let bytes = cells
         .iter()
-        .map(|cell| {
+        .map(|(cell, _)| {
             if cell.durations.is_empty() {
                 96
             } else {
-                304 + 2 * cell.durations.len()
+                344 + cell.durations.len()
             }
         })
         .sum();
     budget.hold(bytes)?;
-    let partial = LegPartial::of_cells(&keys, &CellTable::sum(cells), budget.limits().series_max);
+    let partial = LegPartial::of_cells(&keys, cells, budget.limits().series_max);
     budget.release(bytes);
     Ok(partial)
 }
