@@ -4,12 +4,15 @@
 //! owned form, the result of decoding a row group. Both are lossless: [`SpanRows::write_span`] gives the OTLP span
 //! back, equal field by field up to attribute order, which means nothing in OTLP.
 
+mod by_row;
+
 use std::sync::Arc;
 
 use model::column::{Column, ColumnView, Dict, DictView, OwnedValues, Rows, Values, slice_at};
 use model::otlp::{self, SpanParts};
 use model::{SpanTable, TraceId, ValueRef, ValueType};
 
+use self::by_row::AttributesByRow;
 use crate::schema::AttributeKey;
 
 /// Byte strings end to end; `offsets` has one entry more than there are strings.
@@ -215,12 +218,14 @@ impl<'a> RowsView<'a> {
 
     /// Writes `row` as an OTLP `Span` message, its attributes in column order.
     pub fn write_span(&self, row: u32, out: &mut Vec<u8>) {
+        let attributes = self.attributes.iter();
+        let present = attributes.filter_map(|attribute| Some((attribute.key, attribute.value(row)?)));
+        self.write_span_with(row, present, out);
+    }
+
+    fn write_span_with(&self, row: u32, attributes: impl Iterator<Item = (&'a [u8], ValueRef<'a>)>, out: &mut Vec<u8>) {
         otlp::write_span(out, &self.parts(row), |out| {
-            for attribute in &self.attributes {
-                if let Some(value) = attribute.value(row) {
-                    model::table::write_attribute(out, attribute.key, value);
-                }
-            }
+            attributes.for_each(|(key, value)| model::table::write_attribute(out, key, value));
             out.extend_from_slice(self.tail.get(row));
         });
     }
@@ -448,7 +453,7 @@ impl SpanRows {
     pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
         let view = self.view();
         let (mut resources, mut scopes) = (Ids::default(), Ids::default());
-        let mut span = Vec::new();
+        let (mut span, by_row) = (Vec::new(), AttributesByRow::of(&view));
         for row in rows {
             let resource = resources.of(self.resource[row as usize], self.resource(row), |m, u| {
                 table.intern_resource(m, u)
@@ -457,7 +462,7 @@ impl SpanRows {
                 table.intern_scope(m, u)
             })?;
             span.clear();
-            view.write_span(row, &mut span);
+            view.write_span_with(row, by_row.get(&view, row), &mut span);
             table.append(resource, scope, &span).map_err(crate::Error::Model)?;
         }
         Ok(())

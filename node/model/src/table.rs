@@ -796,14 +796,18 @@ fn span_hash(hasher: &DefaultHashBuilder, trace: &[u32], span_id: &[[u8; 8]], ro
 
 /// Writes one `attributes` field of a span.
 pub fn write_attribute(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) {
-    let mut any = Vec::with_capacity(16);
-    value.write_any_value(&mut any);
-    let pair_length =
-        2 + key.len() + any.len() + proto::varint_len(key.len() as u64) + proto::varint_len(any.len() as u64);
-    proto::write_varint(out, u64::from(span_field::ATTRIBUTES) << 3 | 2);
-    proto::write_varint(out, pair_length as u64);
+    let sized = |length: usize| 1 + proto::varint_len(length as u64) + length;
+    let value_length = match value {
+        ValueRef::String(text) => sized(text.len()),
+        ValueRef::Bool(_) => 2,
+        ValueRef::Int(number) => 1 + proto::varint_len(number.cast_unsigned()),
+        ValueRef::Double(_) => 9,
+        ValueRef::Raw(message) => message.len(),
+    };
+    proto::write_bytes_head(out, span_field::ATTRIBUTES, sized(key.len()) + sized(value_length));
     proto::write_bytes(out, 1, key);
-    proto::write_bytes(out, 2, &any);
+    proto::write_bytes_head(out, 2, value_length);
+    value.write_any_value(out);
 }
 
 /// A resource or scope as a blob: `[0|1 message present][varint length of schema url][schema url][message]`.
