@@ -1,12 +1,12 @@
 //! Joins split traces, whose spans lie in several blocks or live tails, for a query.
 //!
 //! ```text
-//! traces, by id ─► row groups that may hold them ─► a part that fits in memory ─► one chunk ─► the query
-//!                          ▲                                  │
-//!                          └────────── next traces ◄──────────┘
+//! traces, by location ─► their row groups ─► a batch that fits in memory ─► one chunk ─► the query
+//!                               ▲                                             │
+//!                               └──────────────── next traces ◄───────────────┘
 //! ```
-//! Blocks are sorted by trace id, so visiting traces in that order reads each row group's columns once for all its
-//! traces. Live spans are copied, so that appends are not blocked.
+//! Traces of the same row groups are joined together, so each row group's columns are read about once, however many blocks
+//! there are. Live spans are copied, so that appends are not blocked.
 //!
 //! Out of scope: how the rows of several places become a chunk ([`crate::chunk::joined`]), a trace by its id ([`crate::trace`]).
 
@@ -38,6 +38,8 @@ const ROWS_MAX: usize = 256 << 10;
 const ROW_BYTES: u64 = 64;
 /// Fixed memory overhead of a row group.
 const GROUP_BYTES: u64 = 16 << 10;
+/// Row groups whose trace ids are fetched together, about 400 KB of memory each.
+const LOCATED_AT_ONCE: usize = 8;
 
 /// An index into [`Joiner::blocks`], and a row group number.
 type Group = (usize, usize);
@@ -122,35 +124,74 @@ impl Joiner<'_> {
         traces: &[TraceId],
         mut visit: impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<JoinCost> {
+        if traces.is_empty() {
+            return Ok(JoinCost::default());
+        }
         let mut traces = traces.to_vec();
         traces.sort_unstable();
         let mut groups = Groups::default();
-        let mut rest = traces.as_slice();
-        while !rest.is_empty() {
-            let (count, wanted) = self.next_groups(rest);
-            let (some, later) = rest.split_at(count);
-            rest = later;
+        let (count, wanted) = self.next_batch(traces.iter().map(|trace| self.candidates(trace)));
+        if count == traces.len() {
             groups.open_only(&wanted, self);
-            self.join_batch(some, &mut groups, &mut visit)?;
+            self.join_batch(&traces, &mut groups, &mut visit)?;
+        } else {
+            let located = self.locate(&traces, &mut groups)?;
+            let mut rest = located.as_slice();
+            while !rest.is_empty() {
+                let (count, wanted) = self.next_batch(rest.iter().map(|(places, _)| places.clone()));
+                let mut batch: Vec<TraceId> = rest[..count].iter().map(|(_, trace)| *trace).collect();
+                batch.sort_unstable();
+                rest = &rest[count..];
+                groups.open_only(&wanted, self);
+                self.join_batch(&batch, &mut groups, &mut visit)?;
+            }
         }
         groups.open_only(&BTreeSet::new(), self);
         Ok(groups.cost)
     }
 
-    /// How many of the first traces are scanned together, and the row groups that may hold parts of them.
-    fn next_groups(&self, traces: &[TraceId]) -> (usize, BTreeSet<Group>) {
+    /// The row groups that may hold a trace, by filters and indexes.
+    fn candidates(&self, trace: &TraceId) -> Vec<Group> {
+        let blocks = self.blocks.iter().enumerate();
+        blocks
+            .filter(|(_, block)| block.may_contain_trace(trace))
+            .flat_map(|(number, block)| block.index().groups_of_trace(trace).map(move |group| (number, group)))
+            .collect()
+    }
+
+    /// Orders `traces`, which ascend, by the row groups that hold them. Trace ids decide, because the false positives of many
+    /// filters would bring unrelated row groups into every batch.
+    fn locate(&self, traces: &[TraceId], groups: &mut Groups) -> query::Result<Vec<(Vec<Group>, TraceId)>> {
+        let mut candidates = Vec::new();
+        for (number, block) in self.blocks.iter().enumerate() {
+            for (group, fence) in block.index().fences().iter().enumerate() {
+                let from = traces.partition_point(|trace| *trace < fence.first_trace);
+                let mut within = traces[from..].iter().take_while(|trace| **trace <= fence.last_trace);
+                if within.any(|trace| block.may_contain_trace(trace)) {
+                    candidates.push((number, group));
+                }
+            }
+        }
+        let mut located: Vec<_> = traces.iter().map(|trace| (Vec::new(), *trace)).collect();
+        for some in candidates.chunks(LOCATED_AT_ONCE) {
+            groups.open_only(&some.iter().copied().collect(), self);
+            for (group, runs) in groups.find(traces, &self.fetching.budget)? {
+                runs.iter().for_each(|run| located[run.trace as usize].0.extend(group));
+            }
+        }
+        located.sort_unstable();
+        Ok(located)
+    }
+
+    /// Given the row groups of each trace: how many of the first traces are joined together, and all their row groups.
+    fn next_batch(&self, traces: impl ExactSizeIterator<Item = Vec<Group>>) -> (usize, BTreeSet<Group>) {
         let memory = self.fetching.budget.limits().memory_max / (2 * self.at_once.max(1) as u64);
         let cost = |(block, group): &Group| {
             let fence = self.blocks[*block].index().fences().get(*group);
             GROUP_BYTES + fence.map_or(0, |fence| fence.length.max(u64::from(fence.rows) * ROW_BYTES))
         };
-        let (mut groups, mut taken) = (BTreeSet::new(), 0);
-        for (count, trace) in traces.iter().enumerate() {
-            let blocks = self.blocks.iter().enumerate();
-            let of_trace: Vec<Group> = blocks
-                .filter(|(_, block)| block.may_contain_trace(trace))
-                .flat_map(|(number, block)| block.index().groups_of_trace(trace).map(move |group| (number, group)))
-                .collect();
+        let (mut groups, mut taken, all) = (BTreeSet::new(), 0, traces.len());
+        for (count, of_trace) in traces.enumerate() {
             let added: u64 = of_trace.iter().filter(|group| !groups.contains(*group)).map(cost).sum();
             if count > 0 && added > 0 && taken + added > memory {
                 return (count, groups);
@@ -158,7 +199,7 @@ impl Joiner<'_> {
             taken += added;
             groups.extend(of_trace);
         }
-        (traces.len(), groups)
+        (all, groups)
     }
 
     fn join_batch(
@@ -284,21 +325,33 @@ fn number_traces(sources: &mut [Source<'_>], traces: &[TraceId]) -> Vec<TraceId>
 fn runs_in(chunk: &RowGroupChunk, traces: &[TraceId]) -> query::Result<Vec<Run>> {
     let TraceRows { ordinals, ids, .. } = chunk.traces()?;
     let mut runs = Vec::new();
-    let mut from = 0;
-    for (trace, id) in (0..).zip(traces) {
-        from += ids[from..].partition_point(|known| known < id);
-        if ids.get(from) != Some(id) {
+    // A merge join that skips ahead on both sides, since either may be far longer than the other.
+    let (mut trace, mut from) = (0, 0);
+    while let (Some(wanted), Some(known)) = (traces.get(trace), ids.get(from)) {
+        if wanted != known {
+            trace += count_below(&traces[trace..], known);
+            from += count_below(&ids[from..], wanted);
             continue;
         }
         let ordinal = from as u32;
         let start = ordinals.partition_point(|known| *known < ordinal);
         let end = start + ordinals[start..].partition_point(|known| *known == ordinal);
         runs.push(Run {
-            trace,
+            trace: trace as u32,
             rows: start as u32..end as u32,
         });
+        trace += 1;
     }
     Ok(runs)
+}
+
+/// Exponential search in ascending ids: quick when the count is small.
+fn count_below(ids: &[TraceId], bound: &TraceId) -> usize {
+    let (bound, mut end) = (bound.to_u128(), 1);
+    while end < ids.len() && ids[end - 1].to_u128() < bound {
+        end *= 2;
+    }
+    end / 2 + ids[end / 2..end.min(ids.len())].partition_point(|id| id.to_u128() < bound)
 }
 
 /// The runs of `traces` among live spans, which are in arrival order.

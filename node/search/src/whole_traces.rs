@@ -26,13 +26,14 @@ pub type Visitor =
     Box<dyn Fn(&dyn Chunk, &dyn Fn(&TraceId) -> bool, &Budget) -> query::Result<Vec<TraceId>> + Send + Sync>;
 
 /// Memory of a trace that waits to be joined.
-const JOIN_BYTES: usize = 64;
+const JOIN_BYTES: usize = 160;
 
 struct WholeTraces {
     visitor: Visitor,
     window: TimeRange,
     stages: Stages,
-    joins: Mutex<BTreeMap<TraceId, StageRange>>,
+    /// With the latest start in any chunk that holds the trace, by which the traces of neighbouring blocks go to one thread.
+    joins: Mutex<BTreeMap<TraceId, (StageRange, u64)>>,
 }
 
 /// Calls `visitor` for every chunk that overlaps `window`, and then for the traces that it asked to have joined.
@@ -59,13 +60,13 @@ pub async fn scan(
         planner.check_projected_bytes(&context.budget)?;
     }
     let mut joins: Vec<_> = std::mem::take(&mut *scan.joins.lock()).into_iter().collect();
-    joins.sort_by_key(|(_, stages)| stages.first());
-    let by_stage = joins.chunk_by(|one, next| one.1.first() == next.1.first());
+    joins.sort_by_key(|(_, (stages, latest_start))| (stages.first(), *latest_start));
+    let by_stage = joins.chunk_by(|(_, (one, _)), (_, (next, _))| one.first() == next.first());
     let by_thread = by_stage.flat_map(|traces| traces.chunks(traces.len().div_ceil(context.scheduler.at_once())));
     let jobs = by_thread.map(|traces| Job::Whole {
         traces: traces.iter().map(|(trace, _)| *trace).collect(),
         latest_start: u64::MAX,
-        places: scan.stages.places(traces.iter().map(|(_, stages)| *stages)),
+        places: scan.stages.places(traces.iter().map(|(_, (stages, _))| *stages)),
     });
     let jobs: Vec<Job> = jobs.collect();
     if !jobs.is_empty() {
@@ -88,11 +89,13 @@ impl ScanOperator for WholeTraces {
         }
         let stage = self.stages.current();
         let split = (self.visitor)(chunk, &|trace| stage.may_be_split(trace, job), budget)?;
-        let seen_in = StageRange::of(stage.number);
+        let (seen_in, latest_start) = (StageRange::of(stage.number), chunk.start_range().end_unix_nanos);
         let mut joins = self.joins.lock();
         let before = joins.len();
         for trace in split {
-            joins.entry(trace).or_insert(seen_in).add(seen_in);
+            let (stages, latest) = joins.entry(trace).or_insert((seen_in, 0));
+            stages.add(seen_in);
+            *latest = latest_start.max(*latest);
         }
         let added = joins.len() - before;
         drop(joins);

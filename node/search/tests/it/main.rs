@@ -17,6 +17,7 @@ mod fixture;
 mod frozen;
 mod full_store;
 mod generations;
+mod joins;
 mod leadership;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
