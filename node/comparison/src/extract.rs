@@ -17,13 +17,18 @@ use query::{Result, SearchPlan};
 
 use crate::facts::{Operation, Request, Requests, text};
 use crate::pods::Pod;
-use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit};
+use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of};
 use crate::{is_incoming, is_within};
 
 #[derive(Default)]
 pub(crate) struct Extracted {
     pub(crate) requests: Requests,
+    /// The traces that were read.
+    pub(crate) whole: Vec<TraceId>,
+    /// The traces that were passed over, because they may have parts in other chunks.
     pub(crate) split: Vec<TraceId>,
+    /// Every pod of the chunk.
+    pub(crate) pods: Vec<Pod>,
     pub(crate) skipped_keys: Vec<String>,
 }
 
@@ -62,7 +67,12 @@ pub(crate) fn extract(
         ..Expected::default()
     })?;
     let reader = TraceReader::new(chunk, budget);
-    let resources = reader.resources(&Pod::columns())?;
+    let reader = if scan.cache_name().is_some() {
+        reader.uncached()
+    } else {
+        reader
+    };
+    let resources = reader.resources(&Pod::keys())?;
     let pods = resources.values.iter().map(|values| Pod::of(values));
     let mut extraction = Extraction {
         chunk,
@@ -95,6 +105,7 @@ pub(crate) fn extract(
             }
         }
     }
+    extraction.found.pods = extraction.pods.into_iter().map(|(_, pod)| pod).collect();
     Ok(extraction.found)
 }
 
@@ -113,7 +124,10 @@ impl Extraction<'_> {
             if !std::mem::replace(&mut is_seen[ordinal as usize], true) && is_sampled(id) {
                 match (self.is_split)(id) {
                     true => self.found.split.push(*id),
-                    false => whole.push(ordinal),
+                    false => {
+                        self.found.whole.push(*id);
+                        whole.push(ordinal);
+                    }
                 }
             }
         }
@@ -129,12 +143,7 @@ impl Extraction<'_> {
     }
 
     fn find_requests(&mut self, sides: &[Option<Side>; 2]) -> Result<()> {
-        let sides_of = |pod| {
-            sides
-                .each_ref()
-                .map(|side| side.as_ref().is_some_and(|side| side.pods.contains(pod)))
-        };
-        let is_on_side: Vec<[bool; 2]> = self.pods.iter().map(|(_, pod)| sides_of(pod)).collect();
+        let is_on_side: Vec<[bool; 2]> = self.pods.iter().map(|(_, pod)| sides_of(sides, pod)).collect();
         let filters = sides
             .iter()
             .map(|side| side.as_ref().and_then(|side| side.filter.as_ref()));

@@ -106,6 +106,7 @@ pub struct Requests {
 }
 
 impl Requests {
+    #[inline]
     pub fn values_of(&self, request: &Request) -> &[(u32, f32)] {
         &self.values[request.values.clone()]
     }
@@ -116,10 +117,11 @@ impl Requests {
         let mut facts = vec![None; other.facts.entries.len()];
         for request in other.rows.iter().filter(|request| keep(request)) {
             let from = self.values.len();
-            for &(fact, value) in other.values_of(request) {
-                let fact = facts[fact as usize].get_or_insert_with(|| self.facts.intern(&other.facts[fact]));
-                self.values.push((*fact, value));
-            }
+            self.values
+                .extend(other.values_of(request).iter().map(|&(fact, value)| {
+                    let number = facts[fact as usize].get_or_insert_with(|| self.facts.intern(&other.facts[fact]));
+                    (*number, value)
+                }));
             let intern = || self.operations.intern(&other.operations[request.operation]);
             self.rows.push(Request {
                 operation: *operations[request.operation as usize].get_or_insert_with(intern),
@@ -129,10 +131,22 @@ impl Requests {
         }
     }
 
-    /// An estimate that includes the tables which a comparison builds.
+    /// Removes the requests that `keep` rejects, in place. Their names stay.
+    pub(crate) fn retain(&mut self, keep: impl Fn(&Request) -> bool) {
+        self.rows.retain(keep);
+        let mut end = 0;
+        for request in &mut self.rows {
+            self.values.copy_within(request.values.clone(), end);
+            request.values = end..end + request.values.len();
+            end = request.values.end;
+        }
+        self.values.truncate(end);
+    }
+
+    /// An estimate.
     pub(crate) fn heap_bytes(&self) -> usize {
         let names = self.operations.entries.len() + self.facts.entries.len();
-        2 * (size_of_val(&*self.rows) + size_of_val(&*self.values) + names * TEXT_BYTES_MAX)
+        size_of_val(&*self.rows) + size_of_val(&*self.values) + names * TEXT_BYTES_MAX
     }
 }
 

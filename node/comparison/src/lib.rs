@@ -13,6 +13,7 @@
 //! - nothing here does I/O or reads a clock. The caller brings the chunks, and must not judge if one could not be read.
 
 pub mod answer;
+mod cache;
 mod critical_path;
 mod differences;
 mod extract;

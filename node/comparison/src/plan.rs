@@ -147,6 +147,7 @@ impl Question {
         let scan = |window, old, new| Scan {
             window,
             unit: Unit::Requests(Box::new([old, new])),
+            service: Some(heading.service.clone()),
         };
         let Some(ago) = self.ago else {
             return Ok((checkpoint, vec![scan(window, old, new)]));

@@ -31,7 +31,7 @@ const KEYS: [&str; 12] = [
 ];
 
 /// Estimated memory of a pod in an inventory.
-const POD_BYTES: usize = 512;
+pub(crate) const POD_BYTES: usize = 512;
 /// Name of a row group's cached inventory.
 const NOTE: &str = "pods";
 
@@ -51,11 +51,15 @@ pub struct Pod {
 }
 
 impl Pod {
+    pub(crate) fn keys() -> Vec<Arc<str>> {
+        KEYS.map(Arc::from).into()
+    }
+
     pub(crate) fn columns() -> Vec<ColumnRef> {
         KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())).into()
     }
 
-    /// From the values of [`Pod::columns`].
+    /// From the values of [`Pod::keys`].
     pub(crate) fn of(values: &[Static]) -> Self {
         let (deployment, replica_set, name) = (text(&values[3]), text(&values[4]), first_text(&values[5..8]));
         let of_name = name.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 5);
@@ -180,7 +184,7 @@ impl Inventory {
         let found = match cached.and_then(|note| note.downcast::<Self>().ok()) {
             Some(cached) => cached,
             None => {
-                let found = Arc::new(Self::read(chunk, window, filter, budget)?);
+                let found = Arc::new(Self::read(chunk, window, filter, is_cacheable, budget)?);
                 if is_cacheable {
                     chunk.remember(NOTE, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
                 }
@@ -201,14 +205,21 @@ impl Inventory {
         }
     }
 
-    fn read(chunk: &dyn Chunk, window: TimeRange, filter: Option<&SearchPlan>, budget: &Budget) -> query::Result<Self> {
+    fn read(
+        chunk: &dyn Chunk,
+        window: TimeRange,
+        filter: Option<&SearchPlan>,
+        is_cacheable: bool,
+        budget: &Budget,
+    ) -> query::Result<Self> {
         let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind]].concat();
         chunk.expect(&Expected {
             columns,
             ..Expected::default()
         })?;
         let reader = TraceReader::new(chunk, budget);
-        let resources = reader.resources(&Pod::columns())?;
+        let reader = if is_cacheable { reader.uncached() } else { reader };
+        let resources = reader.resources(&Pod::keys())?;
         let (starts, kinds) = (reader.numbers(&ColumnRef::Start)?, reader.numbers(&ColumnRef::Kind)?);
         let matches = filter.map(|filter| reader.matches(filter)).transpose()?;
         let mut activities = vec![Activity::NEVER; resources.values.len()];

@@ -13,7 +13,7 @@ use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 use twox_hash::XxHash3_64;
 
-use crate::extract::extract;
+use crate::cache::cached_or_extracted;
 use crate::facts::{Operation, Request, Requests};
 use crate::pods::Pod;
 
@@ -30,14 +30,13 @@ pub(crate) const STRATA_PER_ROOT: u8 = 3;
 pub(crate) const ROOTS_MAX: usize = 8;
 const STRATA: usize = ROOTS_MAX * STRATA_PER_ROOT as usize;
 
-/// Temporary memory for each row of the chunk that is being read.
-const ROW_BYTES: usize = 80;
-
 /// One pass over the traces of a window.
 #[derive(Debug, Clone)]
 pub struct Scan {
     pub window: TimeRange,
     pub(crate) unit: Unit,
+    /// Chunks cache the requests of one scan for each service. `None`: nothing is cached.
+    pub(crate) service: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -74,9 +73,26 @@ impl PodSet {
     }
 }
 
+/// Whether a pod is old, and whether it is new.
+pub(crate) fn sides_of(sides: &[Option<Side>; 2], pod: &Pod) -> [bool; 2] {
+    let contains = |side: &Option<Side>| side.as_ref().is_some_and(|side| side.pods.contains(pod));
+    sides.each_ref().map(contains)
+}
+
 impl Scan {
+    /// The name under which chunks cache the requests of this scan, and its sides. Results of filters are not cached.
+    pub(crate) fn cache_name(&self) -> Option<(String, &[Option<Side>; 2])> {
+        match (&self.service, &self.unit) {
+            (Some(service), Unit::Requests(sides)) if sides.iter().flatten().all(|side| side.filter.is_none()) => {
+                Some((format!("requests of {service}"), sides))
+            }
+            _ => None,
+        }
+    }
+
     /// All requests to the pods beside `like`, as old ones.
     pub fn of_service(like: Pod, window: TimeRange) -> Self {
+        let service = Some(like.service.clone());
         let old = Side {
             pods: PodSet::Beside(like, None),
             filter: None,
@@ -84,6 +100,7 @@ impl Scan {
         Self {
             window,
             unit: Unit::Requests(Box::new([Some(old), None])),
+            service,
         }
     }
 }
@@ -93,6 +110,12 @@ impl Scan {
 pub(crate) struct Levels([u32; STRATA]);
 
 impl Levels {
+    /// Whether these levels keep every trace that `other` keeps.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        self.0.iter().zip(&other.0).all(|(own, other)| own <= other)
+    }
+
+    #[inline]
     pub(crate) fn keeps(&self, stratum: u8, trace: &TraceId) -> bool {
         let level = self.0[usize::from(stratum)];
         level == 0 || XxHash3_64::oneshot(&trace.0).leading_zeros() >= level
@@ -120,9 +143,23 @@ impl Sample {
         let (levels, from) = (self.levels, self.requests.rows.len());
         self.requests
             .append(requests, |request| levels.keeps(request.stratum, &request.trace));
+        self.count(from);
+    }
+
+    fn count(&mut self, from: usize) {
         for Request { stratum, .. } in &self.requests.rows[from..] {
             self.counts[usize::from(*stratum)] += 1;
         }
+    }
+
+    /// Halves the traces that a stratum keeps.
+    fn raise_level(&mut self, stratum: usize) {
+        self.levels.0[stratum] += 1;
+        let levels = self.levels;
+        self.requests
+            .retain(|request| levels.keeps(request.stratum, &request.trace));
+        self.counts = [0; STRATA];
+        self.count(0);
     }
 }
 
@@ -153,24 +190,20 @@ impl Collector {
         budget: &Budget,
     ) -> query::Result<Vec<TraceId>> {
         let levels = self.sample.lock().levels;
-        budget.hold(chunk.row_count() * ROW_BYTES)?;
-        let extracted = extract(scan, chunk, is_split, &levels, budget);
-        budget.release(chunk.row_count() * ROW_BYTES);
-        let extracted = extracted?;
+        let extracted = cached_or_extracted(scan, chunk, is_split, levels, budget)?;
 
         let sample = &mut *self.sample.lock();
-        sample.skipped_keys.extend(extracted.skipped_keys);
+        sample.skipped_keys.extend(extracted.skipped_keys.iter().cloned());
         sample.append(&extracted.requests);
         while let Some(full) = sample.counts.iter().position(|count| *count > self.requests_max) {
-            sample.levels.0[full] += 1;
-            sample.counts = [0; STRATA];
-            let all = std::mem::take(&mut sample.requests);
-            sample.append(&all);
+            sample.raise_level(full);
         }
         budget.release(std::mem::take(&mut sample.held_bytes));
-        budget.hold(sample.requests.heap_bytes())?;
-        sample.held_bytes = sample.requests.heap_bytes();
-        Ok(extracted.split)
+        // The tables that the comparison builds take as much again.
+        let bytes = 2 * sample.requests.heap_bytes();
+        budget.hold(bytes)?;
+        sample.held_bytes = bytes;
+        Ok(extracted.split.clone())
     }
 
     /// Takes the sample out.

@@ -47,6 +47,7 @@ impl Roots {
             .rows
             .iter()
             .for_each(|request| counts[request.operation as usize].1 += 1);
+        counts.retain(|(_, count)| *count > 0);
         counts.sort_by_key(|(root, count)| (Reverse(*count), *root));
         let share =
             |(root, count): &(&Operation, u32)| ((*root).clone(), f64::from(*count) / requests.rows.len() as f64);
@@ -81,6 +82,7 @@ impl Selection {
                 selected: self.window,
                 roots,
             },
+            service: None,
         }
     }
 

@@ -9,10 +9,10 @@ pub(crate) struct Count {
 
 impl Count {
     pub(crate) fn reaching(values: &[f32], limit: f32) -> Self {
-        let mut hits = 0;
-        for value in values {
-            hits += usize::from(*value >= limit);
-        }
+        // Without overflow checks, which would keep the loop from being vectorized.
+        let hits = values
+            .iter()
+            .fold(0_u32, |hits, value| hits.wrapping_add(u32::from(*value >= limit))) as usize;
         Self { hits, of: values.len() }
     }
 

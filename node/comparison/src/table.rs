@@ -11,6 +11,7 @@ pub(crate) const OPERATIONS_MAX: usize = 200;
 /// Facts of each measure in one operation.
 const FACTS_MAX: usize = 64;
 const ATTRIBUTES_MAX: usize = 1_000;
+const SIZING_REQUESTS: usize = 1_000;
 
 /// Early and late are the halves of the time since minute 0. A selection has only `Before` and `NewLate`.
 #[derive(Debug, Clone, Copy)]
@@ -83,8 +84,15 @@ pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>
 impl<'a> Table<'a> {
     /// Returns the number of facts that were left out. `by_fact` is a buffer of empty lists.
     fn fill(&mut self, all: &'a Requests, by_fact: &mut [Vec<(u32, f32)>]) -> usize {
-        let mut used = Vec::new();
+        let (mut used, sample) = (Vec::<u32>::new(), SIZING_REQUESTS);
         for (at, request) in (0..).zip(&self.requests) {
+            // The first requests predict the length of each column, which saves copying it as it grows.
+            if at as usize == sample {
+                for fact in &used {
+                    let values = &mut by_fact[*fact as usize];
+                    values.reserve_exact(values.len() * (self.requests.len() - sample) / sample);
+                }
+            }
             for &(fact, value) in all.values_of(request) {
                 let values = &mut by_fact[fact as usize];
                 if values.is_empty() {

@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use model::column::{ColumnCow, DictView, Seconds, Sorted, Verdict};
+use model::column::{ColumnCow, Dict, DictView, Seconds, Sorted, Verdict};
 pub use model::column::{ColumnRef, Note};
 use model::{Scope, TraceId};
 
@@ -90,6 +90,15 @@ pub struct Expected {
     pub structure: bool,
     /// Whether [`Chunk::start_seconds`] will be read.
     pub seconds: bool,
+}
+
+/// Some attributes of a chunk's resources.
+#[derive(Clone, Debug)]
+pub struct Resources {
+    /// Per row: the number of its resource, which indexes each dictionary.
+    pub ids: Vec<u32>,
+    /// Per key: the value of each resource; `None` if no resource has the key.
+    pub values: Vec<Option<Arc<Dict>>>,
 }
 
 /// One head table or one row group.
@@ -186,6 +195,12 @@ pub trait Chunk: Send + Sync {
     fn listed_values(&self, column: &ColumnRef) -> Option<Vec<Static>> {
         let _ = column;
         None
+    }
+
+    /// Reads many attributes of resources for the price of one column. `None`: the caller reads them as columns.
+    fn resources(&self, keys: &[Arc<str>]) -> Result<Option<Resources>> {
+        let _ = keys;
+        Ok(None)
     }
 
     /// The note cached under this name, if any.

@@ -4,16 +4,18 @@
 //! per distinct value; rows get small numbers.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use model::column::{ColumnCow, Rows, Values};
+use model::Scope;
+use model::column::{ColumnCow, Dict, Rows, Values};
 
 use crate::SearchPlan;
 use crate::budget::Budget;
 use crate::engine::context::{Context, TraceRun};
-use crate::engine::physical::{Meaning, dict_value, value_at};
+use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
-use crate::source::{Chunk, ColumnRef, TraceRows};
+use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
 use crate::value::Static;
 
 /// No group, and no parent.
@@ -25,6 +27,7 @@ const CACHE_SLOTS: usize = 1 << 12;
 /// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
 pub struct TraceReader<'c> {
     ctx: Context<'c>,
+    is_cached: bool,
 }
 
 impl std::fmt::Debug for TraceReader<'_> {
@@ -38,7 +41,7 @@ impl std::fmt::Debug for TraceReader<'_> {
 pub struct Groups {
     /// By row: an index into `values`; [`NONE`] for rows that were not asked for.
     pub of_row: Vec<u32>,
-    /// By group: a value for each column. Two groups may have equal values.
+    /// By group: a value for each column. Two groups may have equal values, and a group may have no rows.
     pub values: Vec<Vec<Static>>,
 }
 
@@ -55,7 +58,24 @@ impl<'c> TraceReader<'c> {
     /// Reads nothing yet.
     pub fn new(chunk: &'c dyn Chunk, budget: &'c Budget) -> Self {
         let ctx = Context::new(chunk, budget);
-        Self { ctx }
+        Self { ctx, is_cached: true }
+    }
+
+    /// For a caller that caches its result in the chunk ([`Chunk::remember`]): the columns are not cached beside it.
+    #[must_use]
+    pub fn uncached(self) -> Self {
+        Self {
+            is_cached: false,
+            ..self
+        }
+    }
+
+    fn read(&self, column: &ColumnRef) -> Result<Physical<'c>> {
+        self.ctx.budget.check()?;
+        self.ctx.checked(match self.is_cached {
+            true => self.ctx.chunk.columns_once(column)?,
+            false => self.ctx.chunk.columns_uncached(column)?,
+        })
     }
 
     /// The trace of each row.
@@ -121,7 +141,7 @@ impl<'c> TraceReader<'c> {
     /// By row: start, duration, kind or status; 0 where it is absent or negative.
     pub fn numbers(&self, column: &ColumnRef) -> Result<Vec<u64>> {
         let mut numbers = vec![0; self.ctx.rows];
-        for column in self.ctx.columns(column)?.iter() {
+        for column in self.read(column)?.iter() {
             let view = column.view();
             match view.values {
                 Values::Int(values) => scatter(view.rows, values.iter().copied(), &mut numbers),
@@ -146,8 +166,7 @@ impl<'c> TraceReader<'c> {
     /// Calls `each` with the row and the number of every value at `rows` (ascending), and returns the distinct values by these
     /// numbers. The column is not kept in memory.
     pub fn values(&self, column: &ColumnRef, rows: &[u32], each: &mut dyn FnMut(u32, u32)) -> Result<Vec<Static>> {
-        self.ctx.budget.check()?;
-        Ok(encode(&self.ctx.chunk.columns_once(column)?, rows, each))
+        Ok(encode(&self.read(column)?, rows, each))
     }
 
     /// Groups `rows` (ascending). Of several values of one row, as events have, the last one counts.
@@ -162,18 +181,25 @@ impl<'c> TraceReader<'c> {
         groups.values.push(Vec::new());
         rows.iter().for_each(|row| groups.of_row[*row as usize] = 0);
         let mut codes = vec![NONE; self.ctx.rows];
+        let mut with_value = Vec::with_capacity(rows.len());
         for column in columns {
-            self.ctx.budget.check()?;
-            let physical = self.ctx.chunk.columns_once(column)?;
-            let values = encode(&physical, rows, |row, code| codes[row as usize] = code);
-            if values.is_empty() {
-                groups.values.iter_mut().for_each(|group| group.push(Static::Nil));
+            with_value.clear();
+            let values = encode(&self.read(column)?, rows, |row, code| {
+                if std::mem::replace(&mut codes[row as usize], code) == NONE {
+                    with_value.push(row);
+                }
+            });
+            // Rows without a value stay in their groups, so a sparse column costs only its own rows.
+            let coarse = std::mem::take(&mut groups.values);
+            if with_value.len() < rows.len() {
+                groups.values = coarse.iter().map(|key| [key, &[Static::Nil][..]].concat()).collect();
+            }
+            if with_value.is_empty() {
                 continue;
             }
-            let coarse = std::mem::take(&mut groups.values);
             let mut known = HashMap::new();
             let mut cache = vec![((NONE, NONE), NONE); CACHE_SLOTS];
-            for row in rows {
+            for row in &with_value {
                 let group = &mut groups.of_row[*row as usize];
                 let pair = (*group, std::mem::replace(&mut codes[*row as usize], NONE));
                 let slot = &mut cache[pair.0.wrapping_mul(61).wrapping_add(pair.1) as usize % CACHE_SLOTS];
@@ -192,37 +218,37 @@ impl<'c> TraceReader<'c> {
         Ok(groups)
     }
 
-    /// [`TraceReader::group`] for all rows and attributes of resources. These columns usually share their dictionary ids, so
-    /// one pass serves all of them.
-    pub fn resources(&self, columns: &[ColumnRef]) -> Result<Groups> {
-        let by_values = || self.group(columns, &(0..self.ctx.rows as u32).collect::<Vec<_>>());
+    /// [`TraceReader::group`] for all rows and these attributes of resources.
+    pub fn resources(&self, keys: &[Arc<str>]) -> Result<Groups> {
         self.ctx.budget.check()?;
-        let physical = columns.iter().map(|column| self.ctx.chunk.columns_once(column));
-        let physical = physical.collect::<Result<Vec<_>>>()?;
-        let mut shared = None;
-        for column in physical.iter().flatten() {
-            let view = column.view();
-            match (view.rows, view.values) {
-                (Rows::All, Values::Dict { ids, dict })
-                    if *shared.get_or_insert((ids, dict.len())) == (ids, dict.len()) => {}
-                _ => return by_values(),
-            }
-        }
-        let Some((ids, count)) = shared.filter(|(ids, _)| ids.len() == self.ctx.rows) else {
-            return by_values();
+        let Some(Resources { mut ids, values }) = self.ctx.chunk.resources(keys)? else {
+            let columns = keys
+                .iter()
+                .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
+            return self.group(
+                &columns.collect::<Vec<_>>(),
+                &(0..self.ctx.rows as u32).collect::<Vec<_>>(),
+            );
         };
-        let (mut values, mut group_of_id) = (Vec::new(), vec![NONE; count + 1]);
-        let of_row = ids.iter().enumerate().map(|(row, id)| {
+        // A block lists the resources of all its row groups; only those of this chunk become groups.
+        let count = values.iter().flatten().map(|dict| dict.view().len()).max().unwrap_or(0);
+        let (mut groups, mut group_of_id) = (Vec::new(), vec![NONE; count + 1]);
+        for id in &mut ids {
             let group = &mut group_of_id[count.min(*id as usize)];
             if *group == NONE {
-                *group = values.len() as u32;
-                let value = |columns: &Vec<_>| crate::engine::physical::row_values(columns, row as u32, Meaning::Plain);
-                values.push(physical.iter().map(value).collect());
+                *group = groups.len() as u32;
+                let value = |dict: &Option<Arc<Dict>>| match dict {
+                    Some(dict) => dict_value(&dict.view(), *id as usize, Meaning::Plain),
+                    None => Static::Nil,
+                };
+                groups.push(values.iter().map(value).collect());
             }
-            *group
-        });
-        let of_row = of_row.collect();
-        Ok(Groups { of_row, values })
+            *id = *group;
+        }
+        Ok(Groups {
+            of_row: ids,
+            values: groups,
+        })
     }
 }
 

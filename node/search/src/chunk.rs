@@ -15,10 +15,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use model::column::{Column, ColumnCow, ColumnView, DictView, OwnedValues, Rows, Values};
+use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, Rows, Values};
 use model::proto::Malformed;
-use model::{Scope, SpanTable, ValueType};
-use query::source::{Chunk, ColumnRef, TimeRange, TraceRows};
+use model::{Scope, SpanTable, Value, ValueType};
+use query::source::{Chunk, ColumnRef, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
 use self::nested::{Nested, RawRows, ResourceField};
@@ -86,12 +86,7 @@ impl<'a> TableChunk<'a> {
                 nested::nested_attribute(self.links(), Nested::Links, key.as_bytes())?
             }
             ColumnRef::Attribute(Scope::Resource, key) => {
-                let wanted = ResourceField::Attribute {
-                    number: RESOURCE_ATTRIBUTES,
-                    key: key.as_bytes(),
-                };
-                let values = nested::resource_values(interned(table.resources()), wanted)?;
-                nested::resource_column(table.resource().to_vec(), values)
+                nested::resource_column(table.resource().to_vec(), self.resource_values(key)?)
                     .into_iter()
                     .collect()
             }
@@ -148,6 +143,15 @@ impl<'a> TableChunk<'a> {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// By resource.
+    fn resource_values(&self, key: &str) -> Result<Vec<Option<Value>>, Malformed> {
+        let wanted = ResourceField::Attribute {
+            number: RESOURCE_ATTRIBUTES,
+            key: key.as_bytes(),
+        };
+        nested::resource_values(interned(self.table.resources()), wanted)
     }
 
     fn scope_column(&self, wanted: ResourceField<'_>) -> Result<Vec<Column>, Malformed> {
@@ -220,6 +224,15 @@ impl Chunk for TableChunk<'_> {
         Ok(borrowed
             .chain(gathered.into_iter().map(|column| ColumnCow::Owned(Arc::new(column))))
             .collect())
+    }
+
+    fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
+        let dict = |key: &Arc<str>| Ok(Some(Arc::new(Dict::Values(self.resource_values(key)?))));
+        let values: Result<_, Malformed> = keys.iter().map(dict).collect();
+        Ok(Some(Resources {
+            ids: self.table.resource().to_vec(),
+            values: values.map_err(|error| corrupt("live spans", error))?,
+        }))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

@@ -219,7 +219,12 @@ impl Extraction<'_> {
         ];
         let mut groups = self.reader.group(&columns(described.clone()), &rows)?;
         // Events hold stack traces, so they are read only if a span does not name its error itself.
-        if groups.values.iter().any(|values| first_text(&values[3..]).is_empty()) {
+        let is_named: Vec<bool> = groups
+            .values
+            .iter()
+            .map(|values| !first_text(&values[3..]).is_empty())
+            .collect();
+        if !rows.iter().all(|row| is_named[groups.of_row[*row as usize] as usize]) {
             let of_event = ColumnRef::Attribute(Scope::Event, "exception.type".into());
             groups = self
                 .reader

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod caching;
 mod fixture;
 mod ground_truth;
 mod planning;

@@ -126,8 +126,12 @@ pub struct Key {
 struct ByBytes;
 
 impl Weighter<Key, CachedItem> for ByBytes {
-    fn weight(&self, _: &Key, kept: &CachedItem) -> u64 {
-        (kept.decoded.heap_bytes() + ENTRY_BYTES) as u64
+    fn weight(&self, key: &Key, kept: &CachedItem) -> u64 {
+        let rows = match &key.part {
+            Part::Rows(_, rows) => size_of_val(&**rows),
+            _ => 0,
+        };
+        (kept.decoded.heap_bytes() + rows + ENTRY_BYTES) as u64
     }
 }
 

@@ -72,6 +72,18 @@ impl ColumnGather {
     }
 }
 
+/// The values of a chunk's `columns` at `rows`, which ascend and keep their numbers.
+pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc<Column>]> {
+    let run = |rows: &[u32]| RowRun {
+        rows: rows[0]..rows[0] + rows.len() as u32,
+        at: rows[0],
+    };
+    let runs: Vec<RowRun> = rows.chunk_by(|row, next| row + 1 == *next).map(run).collect();
+    let mut gather = ColumnGather::default();
+    columns.iter().for_each(|column| gather.add(&column.view(), &runs));
+    gather.finish(row_count).map(Arc::new).collect()
+}
+
 /// The output rows of a column's values at `runs`, and the positions of those values.
 fn picked(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>) {
     let (mut rows, mut at) = (Vec::new(), Vec::new());

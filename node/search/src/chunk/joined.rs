@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Column, ColumnCow, ColumnView, DictView, OwnedValues, Rows, Values};
+use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, Rows, Values};
 use model::{Scope, TraceId, Value};
 use parking_lot::Mutex;
 use query::budget::{BATCH, Budget};
-use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::TableChunk;
@@ -62,6 +62,13 @@ impl Place<'_> {
         match self {
             Place::Group(chunk) => *chunk,
             Place::Table(chunk) => chunk,
+        }
+    }
+
+    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
+        match self {
+            Place::Group(chunk) => chunk.columns_once_at(column, rows),
+            Place::Table(chunk) => chunk.columns(column),
         }
     }
 }
@@ -238,7 +245,7 @@ impl<'a> JoinedChunk<'a> {
     }
 
     fn span_ids(&self, rows: &[u32]) -> query::Result<Vec<SpanName>> {
-        let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Again)?;
+        let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Once)?;
         match columns.first().map(|column| &column.values) {
             Some(OwnedValues::Fixed8(ids)) if ids.len() == rows.len() => {
                 let name = |(row, id): (&u32, &[u8; 8])| (self.ordinals[*row as usize], *id);
@@ -300,7 +307,7 @@ impl<'a> JoinedChunk<'a> {
     fn each_source(
         &self,
         wanted: Option<&[u32]>,
-        mut visit: impl FnMut(&dyn Chunk, &[RowRun], &[u32]) -> query::Result<()>,
+        mut visit: impl FnMut(&Place<'_>, &[RowRun], &[u32]) -> query::Result<()>,
     ) -> query::Result<()> {
         for (number, source) in self.sources.iter().enumerate() {
             let runs = self.runs(number, wanted);
@@ -308,7 +315,7 @@ impl<'a> JoinedChunk<'a> {
                 continue;
             }
             let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
-            visit(source.chunk(), &runs, &rows).inspect_err(|error| {
+            visit(&source.place, &runs, &rows).inspect_err(|error| {
                 if is_unreadable(error) {
                     *self.unreadable.lock() = Some(number);
                 }
@@ -323,10 +330,10 @@ impl<'a> JoinedChunk<'a> {
             ..Expected::default()
         })?;
         let mut gather = ColumnGather::default();
-        self.each_source(wanted, |chunk, runs, rows| {
+        self.each_source(wanted, |place, runs, rows| {
             let columns = match use_of {
-                Use::Once => chunk.columns_once(column)?,
-                Use::Again => chunk.columns_at(column, rows)?,
+                Use::Once => place.columns_once_at(column, rows)?,
+                Use::Again => place.chunk().columns_at(column, rows)?,
             };
             columns.iter().for_each(|column| gather.add(&column.view(), runs));
             Ok(())
@@ -342,7 +349,8 @@ impl<'a> JoinedChunk<'a> {
             ..Expected::default()
         })?;
         let (mut rows, mut parents) = (Vec::new(), Vec::new());
-        self.each_source(wanted, |chunk, runs, rows_there| {
+        self.each_source(wanted, |place, runs, rows_there| {
+            let chunk = place.chunk();
             rows.extend(runs.iter().flat_map(|run| (run.at..).take(run.rows.len())));
             let Some(trees) = chunk.preorder()? else {
                 let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
@@ -357,7 +365,11 @@ impl<'a> JoinedChunk<'a> {
             let mut above: Vec<u32> = rows_there.iter().map(|row| row - distance(*row)).collect();
             above.sort_unstable();
             above.dedup();
-            let ids = chunk.columns_at(&ColumnRef::SpanId, &above)?;
+            // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
+            let ids = match above.iter().all(|row| rows_there.binary_search(row).is_ok()) {
+                true => place.columns_once_at(&ColumnRef::SpanId, rows_there)?,
+                false => chunk.columns_at(&ColumnRef::SpanId, &above)?,
+            };
             let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
             let parent = |row: &u32| {
                 let named = id_at(named.iter().map(ColumnCow::view), *row);
@@ -462,6 +474,40 @@ impl Chunk for JoinedChunk<'_> {
         Ok(owned(columns))
     }
 
+    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        match column {
+            ColumnRef::ParentSpanId => self.columns(column),
+            _ => self.columns_once(column),
+        }
+    }
+
+    fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
+        let (mut ids, mut values) = (Vec::with_capacity(self.ordinals.len()), vec![Vec::new(); keys.len()]);
+        let mut count = 0;
+        self.each_source(None, |place, _, rows| {
+            let Some(theirs) = place.chunk().resources(keys)? else {
+                return Ok(());
+            };
+            let mut numbers = HashMap::new();
+            for id in rows.iter().filter_map(|row| theirs.ids.get(*row as usize)) {
+                ids.push(*numbers.entry(*id).or_insert_with(|| {
+                    for (values, dict) in values.iter_mut().zip(&theirs.values) {
+                        values.push(match dict.as_deref() {
+                            Some(Dict::Values(theirs)) => theirs.get(*id as usize).cloned().flatten(),
+                            _ => None,
+                        });
+                    }
+                    count += 1;
+                    count - 1
+                }));
+            }
+            Ok(())
+        })?;
+        let values = values.into_iter().map(|values| Some(Arc::new(Dict::Values(values))));
+        let values = values.collect();
+        Ok((ids.len() == self.ordinals.len()).then_some(Resources { ids, values }))
+    }
+
     fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
         self.read(column, Some(rows))
     }
@@ -474,8 +520,8 @@ impl Chunk for JoinedChunk<'_> {
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let mut keys = BTreeSet::new();
-        self.each_source(None, |chunk, _, _| {
-            keys.extend(chunk.attribute_keys(scope)?);
+        self.each_source(None, |place, _, _| {
+            keys.extend(place.chunk().attribute_keys(scope)?);
             Ok(())
         })?;
         Ok(keys.into_iter().collect())

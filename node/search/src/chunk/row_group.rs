@@ -24,11 +24,12 @@ use model::column::{Column, ColumnCow, ColumnView, Dict, OwnedValues, Rows, Seco
 use model::{Scope, Value};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows};
 use query::value::Static;
 use shard::blocks::OpenBlock;
 
 pub(crate) use self::prefetch::prefetch_all;
+use super::gather::only_rows;
 use super::{SCOPE_NAME, SCOPE_VERSION};
 use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
@@ -389,6 +390,41 @@ impl RowGroupChunk {
         Ok(read)
     }
 
+    /// Only these rows of a column, from the cache or from their pages; `None` if the whole column has to be read.
+    fn few_rows(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Arc<[Arc<Column>]>>> {
+        let part = Part::Rows(column.clone(), rows.into());
+        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
+            return Ok(Some(columns));
+        }
+        let before = self.decoded_bytes();
+        let Some(read) = self.read_at(column, rows)? else {
+            return Ok(None);
+        };
+        let read: Arc<[Arc<Column>]> = read.into_iter().map(Arc::new).collect();
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
+        Ok(Some(read))
+    }
+
+    /// [`Chunk::columns_once`] for a caller that reads only the values at `rows`. If these are few, only they are cached.
+    pub(super) fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
+        let is_at_hand = self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()));
+        if is_at_hand || 2 * rows.len() > self.row_count() {
+            return self.columns_once(column);
+        }
+        let before = self.decoded_bytes();
+        let columns = match self.few_rows(column, rows)? {
+            Some(columns) => columns,
+            None => {
+                let columns = only_rows(&self.read(column)?, rows, self.row_count());
+                let part = Part::Rows(column.clone(), rows.into());
+                self.store_in_cache(&part, Decoded::Columns(Arc::clone(&columns)), before);
+                columns
+            }
+        };
+        self.drop_prefetched(column)?;
+        Ok(owned(&columns))
+    }
+
     fn is_cached(&self, part: &Part) -> bool {
         let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
@@ -578,20 +614,13 @@ impl Chunk for RowGroupChunk {
         if let Some(ids) = self.parent_ids(column) {
             return Ok(vec![ids]);
         }
-        if let Some(whole) = self.cached_column(column)? {
-            return Ok(owned(&whole));
+        match self.cached_column(column)? {
+            Some(whole) => Ok(owned(&whole)),
+            None => match self.few_rows(column, rows)? {
+                Some(columns) => Ok(owned(&columns)),
+                None => self.columns(column),
+            },
         }
-        let part = Part::Rows(column.clone(), rows.into());
-        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
-            return Ok(owned(&columns));
-        }
-        let before = self.decoded_bytes();
-        let Some(read) = self.read_at(column, rows)? else {
-            return self.columns(column);
-        };
-        let read: Arc<[Arc<Column>]> = read.into_iter().map(Arc::new).collect();
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
-        Ok(owned(&read))
     }
 
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
@@ -635,6 +664,24 @@ impl Chunk for RowGroupChunk {
 
     fn listed_values(&self, column: &ColumnRef) -> Option<Vec<Static>> {
         self.values_in_index(column)
+    }
+
+    fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
+        let values = keys.iter().map(|key| self.owner_values(Scope::Resource, key));
+        let values = values.collect::<query::Result<Vec<_>>>()?;
+        let Some(any) = values.iter().flatten().next() else {
+            return Ok(None);
+        };
+        Ok(
+            match self
+                .resource_field(Field::Resource, any)?
+                .pop()
+                .map(|column| column.values)
+            {
+                Some(OwnedValues::Dict { ids, .. }) => Some(Resources { ids, values }),
+                _ => None,
+            },
+        )
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {

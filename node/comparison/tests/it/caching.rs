@@ -1,0 +1,135 @@
+//! A row group's requests are extracted once, and again whenever the result could differ.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use comparison::pods::Pod;
+use comparison::scan::{Collector, Scan};
+use model::column::ColumnCow;
+use model::{Scope, TraceId};
+use parking_lot::Mutex;
+use query::budget::Budget;
+use query::source::{Chunk, ColumnRef, Expected, Note, TimeRange, TraceRows};
+use search::chunk::TableChunk;
+
+use crate::fixture::{NOW, SECOND, pod, table, trace};
+
+/// A table that keeps notes as a row group does, and counts how often its columns are announced.
+struct CachingChunk<'a> {
+    table: TableChunk<'a>,
+    notes: Mutex<BTreeMap<String, Note>>,
+    reads: AtomicUsize,
+}
+
+impl Chunk for CachingChunk<'_> {
+    fn row_count(&self) -> usize {
+        self.table.row_count()
+    }
+
+    fn time_range(&self) -> TimeRange {
+        self.table.time_range()
+    }
+
+    fn expect(&self, expected: &Expected) -> query::Result<()> {
+        self.reads.fetch_add(expected.traces.into(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn traces(&self) -> query::Result<TraceRows<'_>> {
+        self.table.traces()
+    }
+
+    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        self.table.columns(column)
+    }
+
+    fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
+        self.table.attribute_keys(scope)
+    }
+
+    fn recall(&self, name: &str) -> query::Result<Option<Note>> {
+        Ok(self.notes.lock().get(name).cloned())
+    }
+
+    fn remember(&self, name: &str, note: Note, _: usize) {
+        self.notes.lock().insert(name.to_owned(), note);
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Ask {
+    until_seconds: u64,
+    namespace: &'static str,
+    split_trace: u128,
+    requests_max: usize,
+}
+
+const USUAL: Ask = Ask {
+    until_seconds: 500,
+    namespace: "",
+    split_trace: 0,
+    requests_max: 1_000,
+};
+
+#[test]
+fn cached_requests_are_used_only_while_they_are_right() {
+    let requests = |ids: std::ops::Range<u128>| {
+        let lines: Vec<_> = ids
+            .map(|id| (id, format!("1 0 cart server Get {id}000 {id}001")))
+            .collect();
+        table(lines.iter().flat_map(|(id, line)| trace(*id, line)))
+    };
+    let (earlier, spans) = (requests(101..200), requests(1..100));
+    let sample = |chunk: &dyn Chunk, ask: Ask| {
+        let like = Pod {
+            namespace: ask.namespace.to_owned(),
+            ..pod("cart")
+        };
+        let window = TimeRange {
+            start_unix_nanos: 0,
+            end_unix_nanos: NOW + ask.until_seconds * SECOND,
+        };
+        let (scan, collector) = (Scan::of_service(like, window), Collector::new(ask.requests_max));
+        let add = |chunk| {
+            let is_split = |trace: &TraceId| trace.to_u128() == ask.split_trace;
+            collector
+                .add_chunk(&scan, chunk, &is_split, &Budget::default())
+                .unwrap()
+        };
+        // The first chunk raises the sampling level at which the second is read.
+        let first = TableChunk::new(&earlier);
+        add(&first);
+        (add(chunk), collector.finish().requests.rows)
+    };
+    let with = |change: fn(&mut Ask)| {
+        let mut ask = USUAL;
+        change(&mut ask);
+        ask
+    };
+    let (split, sampled) = (with(|ask| ask.split_trace = 7), with(|ask| ask.requests_max = 40));
+    for (first, second, reads) in [
+        (USUAL, USUAL, 1),
+        (USUAL, with(|ask| ask.until_seconds = 900), 1),
+        (USUAL, with(|ask| ask.until_seconds = 50), 2),
+        (USUAL, with(|ask| ask.namespace = "other"), 2),
+        (split, split, 1),
+        (USUAL, split, 2),
+        (split, USUAL, 2),
+        (USUAL, sampled, 1),
+        (sampled, USUAL, 2),
+    ] {
+        let chunk = CachingChunk {
+            table: TableChunk::new(&spans),
+            notes: Mutex::default(),
+            reads: AtomicUsize::new(0),
+        };
+        sample(&chunk, first);
+        assert_eq!(
+            sample(&chunk, second),
+            sample(&chunk.table, second),
+            "{first:?} {second:?}"
+        );
+        assert_eq!(chunk.reads.into_inner(), reads, "{first:?} {second:?}");
+    }
+}
