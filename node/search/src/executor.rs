@@ -291,7 +291,7 @@ impl<W: ScanOperator> Shared<W> {
         let slot = self
             .context
             .scheduler
-            .of_one_who_calls(&self.snapshot.tenant, start_replacement);
+            .of_with_wait_hook(&self.snapshot.tenant, start_replacement);
         let budget = {
             let slot = Arc::clone(&slot);
             self.context.budget.pausing(Arc::new(move || slot.yield_if_due()))

@@ -24,6 +24,7 @@ use hashbrown::HashMap;
 use model::{Clock, TenantId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 /// How long a thread computes before it lets others go first. Far above the cost of a handover (some 10 µs), far below
@@ -32,8 +33,10 @@ pub const QUANTUM: Duration = Duration::from_millis(2);
 
 /// See the module's documentation.
 pub struct FairScheduler {
-    /// The runtime whose blocking pool runs the scans; `None`: the caller's runtime.
+    /// The runtime for threads beyond `foreground`; `None`: the caller's runtime.
     threads: Option<Handle>,
+    /// One permit for each CPU: threads that run on the caller's runtime, at its priority.
+    foreground: Arc<Semaphore>,
     clock: Arc<dyn Clock>,
     at_once: usize,
     state: Mutex<State>,
@@ -58,7 +61,7 @@ struct State {
 #[derive(Default)]
 struct Present {
     /// Nanoseconds computed, on the scale of [`State::level`].
-    had: u64,
+    cpu_nanos: u64,
     computing: usize,
     waiting: VecDeque<Arc<Waiter>>,
 }
@@ -82,7 +85,7 @@ impl Waiter {
         }
     }
 
-    fn go_on(&self) {
+    fn grant(&self) {
         self.granted.store(true, Ordering::Release);
         self.thread.unpark();
     }
@@ -91,9 +94,9 @@ impl Waiter {
 impl State {
     fn present(&mut self, tenant: &TenantId) -> &mut Present {
         if !self.present.contains_key(tenant) {
-            let least = self.present.values().map(|present| present.had).min();
+            let least = self.present.values().map(|present| present.cpu_nanos).min();
             let new = Present {
-                had: self.level.max(least.unwrap_or(0)),
+                cpu_nanos: self.level.max(least.unwrap_or(0)),
                 ..Present::default()
             };
             self.present.insert(tenant.clone(), new);
@@ -110,25 +113,25 @@ impl State {
     fn next(&self, at_once: usize) -> Option<TenantId> {
         let waiting = self.present.iter().filter(|(_, tenant)| !tenant.waiting.is_empty());
         let may = waiting.filter(|(_, tenant)| self.has_room_for(tenant.computing, at_once));
-        may.min_by_key(|(id, tenant)| (tenant.had, *id))
+        may.min_by_key(|(id, tenant)| (tenant.cpu_nanos, *id))
             .map(|(id, _)| id.clone())
     }
 
     /// Whether another tenant has had less CPU time than `mine` and is held up while `tenant` continues.
-    fn is_owed(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
+    fn should_yield(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
         // Stepping back from the only CPU slot would be answered by a CPU slot beyond the CPUs.
         let is_crowded = self.computing > at_once && mine.computing > 1;
         let others = self.present.iter().filter(|(id, _)| *id != tenant);
         others
             .into_iter()
-            .any(|(_, other)| other.had < mine.had && (is_crowded || !other.waiting.is_empty()))
+            .any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_crowded || !other.waiting.is_empty()))
     }
 
     /// Releases a CPU slot and wakes the next waiter.
     fn hand_over(&mut self, tenant: &TenantId, nanos: u64, at_once: usize) {
         self.computing -= 1;
         if let Some(present) = self.present.get_mut(tenant) {
-            present.had = present.had.saturating_add(nanos);
+            present.cpu_nanos = present.cpu_nanos.saturating_add(nanos);
             present.computing -= 1;
             if present.computing == 0 && present.waiting.is_empty() {
                 self.present.remove(tenant);
@@ -143,22 +146,24 @@ impl State {
             };
             present.computing += 1;
             self.computing += 1;
-            self.level = self.level.max(present.had);
-            waiter.go_on();
+            self.level = self.level.max(present.cpu_nanos);
+            waiter.grant();
         }
     }
 }
 
 impl FairScheduler {
-    /// Turns for `at_once` threads, at least one.
+    /// A scheduler with `at_once` CPU slots, at least one.
     pub fn new(at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Self::on(None, at_once, clock)
     }
 
-    /// A scheduler on a separate runtime's threads, which may have a lower OS priority.
+    /// A scheduler that starts threads on a runtime of lower OS priority once there is one for each CPU. So a single query gets
+    /// an equal share beside other programs, and writes go first in a storm of queries.
     pub fn on(threads: Option<Handle>, at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
             threads,
+            foreground: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
             clock,
             at_once: at_once.max(1),
             state: Mutex::default(),
@@ -167,9 +172,12 @@ impl FairScheduler {
 
     /// Runs on a thread that will take CPU slots.
     pub fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-        match &self.threads {
-            Some(threads) => threads.spawn_blocking(work),
-            None => tokio::task::spawn_blocking(work),
+        match (&self.threads, Arc::clone(&self.foreground).try_acquire_owned()) {
+            (Some(threads), Err(_)) => threads.spawn_blocking(work),
+            (_, permit) => tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                work()
+            }),
         }
     }
 
@@ -185,22 +193,22 @@ impl FairScheduler {
             tenant: tenant.clone(),
             since: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
-            stand_in: None,
+            before_wait: None,
         })
     }
 
-    /// A CPU slot handle that calls `stand_in` whenever the thread is about to wait for anything but the slot.
-    pub fn of_one_who_calls(
+    /// A CPU slot handle that calls `before_wait` whenever the thread is about to wait for anything but the slot.
+    pub fn of_with_wait_hook(
         self: &Arc<Self>,
         tenant: &TenantId,
-        stand_in: Box<dyn Fn() + Send + Sync>,
+        before_wait: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<CpuSlot> {
         Arc::new(CpuSlot {
             scheduler: Arc::clone(self),
             tenant: tenant.clone(),
             since: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
-            stand_in: Some(stand_in),
+            before_wait: Some(before_wait),
         })
     }
 
@@ -208,7 +216,7 @@ impl FairScheduler {
         u64::try_from(self.clock.monotonic().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Pieces of work that wait for their CPU slot.
+    /// Threads that wait for a CPU slot.
     pub fn waiting(&self) -> usize {
         self.state
             .lock()
@@ -226,12 +234,12 @@ pub struct CpuSlot {
     /// When it was last taken or confirmed.
     since: AtomicU64,
     is_held: AtomicBool,
-    stand_in: Option<Box<dyn Fn() + Send + Sync>>,
+    before_wait: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl std::fmt::Debug for CpuSlot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Turn")
+        f.debug_struct("CpuSlot")
             .field("tenant", &self.tenant)
             .finish_non_exhaustive()
     }
@@ -275,7 +283,7 @@ impl CpuSlot {
 
     /// Does `work` without holding the CPU slot, and takes it again if it was held.
     pub fn outside<T>(&self, work: impl FnOnce() -> T) -> T {
-        if let Some(call) = &self.stand_in {
+        if let Some(call) = &self.before_wait {
             call();
         }
         if !self.is_held.load(Ordering::Relaxed) {
@@ -290,19 +298,19 @@ impl CpuSlot {
     /// Yields to waiting threads once the quantum is used up.
     pub fn yield_if_due(&self) {
         let (now, since) = (self.scheduler.now(), self.since.load(Ordering::Relaxed));
-        let had = now.saturating_sub(since);
-        if u128::from(had) < QUANTUM.as_nanos() || !self.is_held.load(Ordering::Relaxed) {
+        let used = now.saturating_sub(since);
+        if u128::from(used) < QUANTUM.as_nanos() || !self.is_held.load(Ordering::Relaxed) {
             return;
         }
         let waiter = {
             let mut state = self.scheduler.state.lock();
             let mine = state.present(&self.tenant);
-            mine.had = mine.had.saturating_add(had);
-            let is_owed = state
+            mine.cpu_nanos = mine.cpu_nanos.saturating_add(used);
+            let should_yield = state
                 .present
                 .get(&self.tenant)
-                .is_some_and(|mine| state.is_owed(&self.tenant, mine, self.scheduler.at_once));
-            if !is_owed {
+                .is_some_and(|mine| state.should_yield(&self.tenant, mine, self.scheduler.at_once));
+            if !should_yield {
                 drop(state);
                 self.since.store(now, Ordering::Relaxed);
                 return;

@@ -182,3 +182,28 @@ fn who_has_several_turns_steps_back_when_there_are_more_than_cpus() {
     thread.join().unwrap();
     assert_eq!(scheduler.state.lock().computing, 1);
 }
+
+#[test]
+fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
+    let runtime = |name| {
+        tokio::runtime::Builder::new_current_thread()
+            .thread_name(name)
+            .build()
+            .unwrap()
+    };
+    let (usual, lower) = (runtime("usual"), runtime("lower"));
+    let scheduler = FairScheduler::on(Some(lower.handle().clone()), 2, Arc::new(ManualClock::at(0)));
+    let names_of = |count| {
+        let barrier = Arc::new(std::sync::Barrier::new(count));
+        let start = |_| {
+            let barrier = Arc::clone(&barrier);
+            scheduler.spawn(move || {
+                barrier.wait();
+                std::thread::current().name().unwrap().to_owned()
+            })
+        };
+        usual.block_on(async { futures::future::try_join_all((0..count).map(start)).await.unwrap() })
+    };
+    assert_eq!(names_of(4), ["usual", "usual", "lower", "lower"]);
+    assert_eq!(names_of(2), ["usual", "usual"]);
+}

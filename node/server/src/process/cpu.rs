@@ -12,44 +12,39 @@ use tokio::sync::Semaphore;
 
 use crate::api_error::{ApiError, Kind};
 
-/// Turns on the CPU, cheap to clone.
+/// Bounds how many CPU-bound jobs run at once. Clones share the bound.
 #[derive(Debug, Clone)]
 pub struct CpuPool {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The runtime whose blocking pool does the work; `None`: the caller's runtime.
     threads: Option<Handle>,
 }
 
-/// How much nicer than the rest of the process a thread is that computes for a query. 2 weighs two thirds, which is
-/// enough for a waking receiver thread to go first most of the time.
+/// The niceness of the query pool, above that of the process. 2 weighs two thirds, which is enough for a waking receiver thread
+/// to go first most of the time. A scan uses this pool only when queries have a thread for every CPU already
+/// ([`search::fair_scheduler::FairScheduler::on`]).
 ///
-/// Niceness counts against other programs too. With 5, a third, queries took twice as long there; and since they hold
-/// live spans while they look at them, writes waited for them: 2 s instead of 60 ms for one in ten, with four busy
-/// programs on two CPUs.
+/// Niceness counts against other programs too. With 5, a third, queries took twice as long there; and since they lock live spans
+/// while they scan them, writes waited for them: 2 s instead of 60 ms for one in ten, with four busy programs on two CPUs.
 const NICENESS: i32 = 2;
-/// The nicest that there is.
 const NICENESS_MAX: i32 = 19;
 
-/// Threads for queries.
+/// The runtime whose threads do query work at a lower priority.
 pub fn computing() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("query")
-        .on_thread_start(|| {
-            #[cfg(target_os = "linux")]
-            if let Err(error) = be_nicer() {
-                tracing::debug!(%error, "threads for queries are as important as all others");
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    // Linux keeps a niceness for each thread, and a thread inherits that of its parent: so the value is computed once.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{getpriority_process, setpriority_process};
+        use rustix::thread::gettid;
+        let niceness = getpriority_process(Some(gettid())).map(|own| (own + NICENESS).min(NICENESS_MAX));
+        builder.on_thread_start(move || {
+            if let Err(error) = niceness.and_then(|niceness| setpriority_process(Some(gettid()), niceness)) {
+                tracing::debug!(%error, "cannot lower the priority of a query thread");
             }
-        })
-        .build()
-}
-
-/// Lets other threads of the process go first.
-#[cfg(target_os = "linux")]
-fn be_nicer() -> rustix::io::Result<()> {
-    use rustix::process::{getpriority_process, setpriority_process};
-    let thread = Some(rustix::thread::gettid());
-    setpriority_process(thread, (getpriority_process(thread)? + NICENESS).min(NICENESS_MAX))
+        });
+    }
+    builder.worker_threads(1).thread_name("query").build()
 }
 
 impl CpuPool {
@@ -61,12 +56,12 @@ impl CpuPool {
     /// A pool on a separate runtime's threads, such as those of [`computing`] for query work.
     pub fn on(threads: Option<Handle>, at_once: usize) -> Self {
         Self {
-            turns: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
+            permits: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
             threads,
         }
     }
 
-    /// Turns of their own on the same threads.
+    /// A pool with its own bound on the same threads.
     pub fn apart(&self, at_once: usize) -> Self {
         Self::on(self.threads.clone(), at_once)
     }
@@ -75,21 +70,18 @@ impl CpuPool {
     ///
     /// Cancel: work that has begun ends and its result is dropped.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-        let lost = |_| ApiError::new(Kind::Internal, "work was lost");
-        let turn = Arc::clone(&self.turns)
-            .acquire_owned()
-            .await
-            .map_err(|_| ApiError::new(Kind::Internal, "work was lost"))?;
+        let lost = || ApiError::new(Kind::Internal, "work was lost");
+        let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| lost())?;
         let work = move || {
             let done = work();
-            drop(turn);
+            drop(permit);
             done
         };
         let working = match &self.threads {
             Some(threads) => threads.spawn_blocking(work),
             None => tokio::task::spawn_blocking(work),
         };
-        working.await.map_err(lost)
+        working.await.map_err(|_| lost())
     }
 }
 
@@ -105,8 +97,14 @@ mod tests {
     fn queries_have_more_than_half_the_weight_of_writes() {
         let niceness = || getpriority_process(Some(gettid())).unwrap();
         let runtime = computing().unwrap();
-        let of_queries = runtime.block_on(runtime.spawn_blocking(niceness)).unwrap();
+        // A scan thread that waits for the object store starts the next one.
+        let nested = move || {
+            Handle::current()
+                .block_on(tokio::task::spawn_blocking(niceness))
+                .unwrap()
+        };
+        let of_queries = runtime.block_on(runtime.spawn_blocking(nested)).unwrap();
         let nicer = of_queries - niceness();
-        assert!((1..=3).contains(&nicer) || of_queries == NICENESS_MAX, "{nicer}");
+        assert!(nicer == NICENESS || of_queries == NICENESS_MAX, "{nicer}");
     }
 }

@@ -169,12 +169,12 @@ impl Comparison<'_> {
         Ok(collector.finish())
     }
 
-    /// Runs the statistics on a thread for queries, in the tenant's turn.
+    /// Runs the statistics on a thread for queries, with one of the tenant's CPU slots.
     async fn compute(&self, work: impl FnOnce() -> Answer + Send + 'static) -> Result<Answer, Stop> {
         let scheduler = &self.context.scheduler;
         let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));
         let running = scheduler.spawn(move || {
-            let _turn = slot.inspect(|slot| slot.take());
+            let _slot = slot.inspect(|slot| slot.take());
             work()
         });
         Ok(running
