@@ -13,7 +13,7 @@ use vivace_span_metrics::{Memory, Now, Options, ShardKey, TableNotes, TenantCoun
 const RUNS: usize = 7;
 /// Tables in a run, each with the traffic of four busy seconds: enough for recent spans to reach their limit.
 const TABLES: u64 = 6;
-/// As a node counts them.
+/// Rows per slice, as on a node.
 const SLICE: u32 = 8192;
 const BEGIN_UNIX_MS: u64 = 1_800_000_000_000;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::combinations::Facts;
+use crate::label_cache::SpanValues;
 use crate::source_values::Source;
 
-/// An attribute that is asked for.
+/// An attribute that a label, filter or edge reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Attribute {
     pub(crate) key: Box<str>,
@@ -14,13 +14,13 @@ pub(crate) struct Attribute {
 }
 
 impl Attribute {
-    pub(crate) fn of(&self, facts: &Facts<'_>) -> Option<Arc<str>> {
-        let of_resource = facts.resource.get(&self.key).cloned();
-        of_resource.or_else(|| facts.source(self.source))
+    pub(crate) fn of(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {
+        let of_resource = span_values.resource.get(&self.key).cloned();
+        of_resource.or_else(|| span_values.source(self.source))
     }
 
-    pub(crate) fn of_span(&self, facts: &Facts<'_>) -> Option<Arc<str>> {
-        facts.source(self.source)
+    pub(crate) fn of_span(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {
+        span_values.source(self.source)
     }
 }
 

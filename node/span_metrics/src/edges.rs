@@ -1,8 +1,8 @@
 //! The service graph (requests between services): the metrics `traces_service_graph_*`.
 //!
 //! Every parent and child of different services are an edge, whatever their kinds: a gateway may have a single span. So are a
-//! client span and the server span below it, in one service too. Where it is clear that one side will not come, the other tells
-//! its name: databases, callers of a root span, and peers that send no spans ("virtual nodes").
+//! client span and the server span below it, in one service too. If one endpoint sends no span, the other one
+//! names it: databases, callers of a root span, and uninstrumented peers ("virtual nodes").
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,8 +12,10 @@ use hashbrown::HashMap;
 use model::TraceId;
 use settings::span_metrics::processors::{Processor, ServiceGraphsProcessor, label_of};
 
-use crate::combinations::{Combinations, Facts};
+use crate::endpoint_slots::{EndpointSlots, Slot, SlottedEndpoint};
+use crate::endpoints::{EdgeEndpoint, EndpointInterner, EndpointRules, Role};
 use crate::histogram::{Durations, HistogramForm, seconds};
+use crate::label_cache::{LabelCache, SpanValues};
 use crate::label_sets::{LabelSets, Now, SeriesStart, SetId, SetSize};
 use crate::memory::{Budgets, Memory};
 use crate::operations::Operations;
@@ -21,34 +23,32 @@ use crate::options::Options;
 use crate::page_text::PageText;
 use crate::recent_spans::{Millis, Outcome, RecentSpan, RecentSpans};
 use crate::series::{Exemplar, Labels, Series, Value};
-use crate::sides::{Role, Side, SideRules, Sides};
 use crate::slice::Slice;
-use crate::waiting_sides::{Place, PlacedSide, WaitingSides};
 use crate::weights::{PackedParts, Weights, spans};
 
 /// The client name for an unknown caller.
 const USER: &str = "user";
-/// Pairs of sides whose label set is remembered.
+/// Pairs of endpoints whose label set is remembered.
 const KNOWN_MAX: usize = 20_000;
 
 /// Flags of a span that say whether its parent is in another process: a validity bit and the value.
 const REMOTE_KNOWN: u32 = 0x100;
 const REMOTE: u32 = 0x200;
 
-/// A span that is one side of an edge. `S` is the place of its side in one that is kept, and a reference in others.
+/// One span of an edge whose other span is not paired with it yet. `S` is a [`Slot`] while it is stored, else a reference.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Half<S> {
-    side: S,
+pub(crate) struct PendingEdge<S> {
+    endpoint: S,
     start: u64,
     nanos: u64,
     parts: PackedParts,
 }
 
-impl<S> Half<S> {
-    /// The same span, with its side held in another way.
-    fn with<T>(&self, side: T) -> Half<T> {
-        Half {
-            side,
+impl<S> PendingEdge<S> {
+    /// The same span, with its endpoint held in another way.
+    fn with<T>(&self, endpoint: T) -> PendingEdge<T> {
+        PendingEdge {
+            endpoint,
             start: self.start,
             nanos: self.nanos,
             parts: self.parts,
@@ -56,30 +56,29 @@ impl<S> Half<S> {
     }
 }
 
-/// A half that is kept.
-type KeptHalf = Half<Place>;
+type StoredEdge = PendingEdge<Slot>;
 
-impl KeptHalf {
-    fn found<'a>(&self, sides: &'a WaitingSides) -> Option<Half<&'a Side>> {
-        Some(self.with(sides.get(self.side)?))
+impl StoredEdge {
+    fn found<'a>(&self, endpoints: &'a EndpointSlots) -> Option<PendingEdge<&'a EdgeEndpoint>> {
+        Some(self.with(endpoints.get(self.endpoint)?))
     }
 }
 
-// There are many, and each is looked for by its children: it is in one line of the cache.
-const _: () = assert!(RecentSpans::<KeptHalf>::BYTES == 64);
+// Pairing visits spans at random, so each has the size of one cache line.
+const _: () = assert!(RecentSpans::<StoredEdge>::BYTES == 64);
 
-/// Recent spans of one shard, with their sides.
+/// Recent spans of one shard, with their endpoints.
 #[derive(Debug)]
 pub(crate) struct ShardSpans {
-    recent: RecentSpans<KeptHalf>,
-    sides: WaitingSides,
+    recent: RecentSpans<StoredEdge>,
+    endpoints: EndpointSlots,
 }
 
 impl ShardSpans {
     pub(crate) fn new(memory: &Arc<Memory>) -> Self {
         Self {
             recent: RecentSpans::new(memory),
-            sides: WaitingSides::default(),
+            endpoints: EndpointSlots::default(),
         }
     }
 
@@ -89,15 +88,64 @@ impl ShardSpans {
     }
 }
 
-/// Whether a parent and its child are two sides of a request or message.
-fn is_edge(parent: &Side, child: &Side) -> bool {
+/// A row of a slice whose endpoint is known.
+struct ClassifiedRow {
+    offset: u32,
+    slot: Slot,
+    serves: bool,
+    may_be_alone: bool,
+}
+
+/// Copies ids and times. This loop is apart from the look-ups of endpoints, whose mispredicted branches would stall its loads.
+fn recent_spans(
+    slice: &Slice<'_>,
+    rows: &[ClassifiedRow],
+    weights: &Weights,
+    arrived: Millis,
+) -> impl Iterator<Item = RecentSpan<StoredEdge>> {
+    let table = slice.table;
+    let (traces, trace_of_row, flags) = (
+        table.traces(),
+        slice.rows_of(table.trace()),
+        slice.rows_of(table.flags()),
+    );
+    let (span_ids, parent_ids) = (slice.rows_of(table.span_id()), slice.rows_of(table.parent_span_id()));
+    let (starts, durations) = (
+        slice.rows_of(table.start_unix_nanos()),
+        slice.rows_of(table.duration_nanos()),
+    );
+    rows.iter().map(move |row| {
+        let at = row.offset as usize;
+        // The span's parent is in the same process, so there is no edge between them.
+        let is_local = (flags[at] & (REMOTE_KNOWN | REMOTE) == REMOTE_KNOWN) & !row.serves;
+        RecentSpan {
+            trace: traces[trace_of_row[at] as usize],
+            own: span_ids[at],
+            parent: if is_local { [0; 8] } else { parent_ids[at] },
+            arrived,
+            serves: row.serves,
+            may_be_alone: row.may_be_alone,
+            edge: PendingEdge {
+                endpoint: row.slot,
+                start: starts[at],
+                nanos: durations[at].max(0).cast_unsigned(),
+                parts: PackedParts::new(weights.of(at)),
+            },
+        }
+    })
+}
+
+/// Whether a parent and its child are two endpoints of a request or message.
+fn is_edge(parent: &EdgeEndpoint, child: &EdgeEndpoint) -> bool {
     let is_call = parent.role == Role::Calls && child.role == Role::Serves;
     is_call || parent.service != child.service
 }
 
 /// Whether the edge is a message rather than a request. A consumer's own calls are not messages.
-fn is_message(client: Option<&Side>, server: Option<&Side>) -> bool {
-    let is = |side: Option<&Side>, role| side.is_some_and(|side| side.is_messaging && side.role == role);
+fn is_message(client: Option<&EdgeEndpoint>, server: Option<&EdgeEndpoint>) -> bool {
+    let is = |endpoint: Option<&EdgeEndpoint>, role| {
+        endpoint.is_some_and(|endpoint| endpoint.is_messaging && endpoint.role == role)
+    };
     is(client, Role::Calls) || is(server, Role::Serves)
 }
 
@@ -106,7 +154,7 @@ fn is_message(client: Option<&Side>, server: Option<&Side>) -> bool {
 struct Totals {
     /// Weighted.
     requests: u64,
-    /// The weighted count of requests that failed on either side.
+    /// The weighted count of requests that failed on either endpoint.
     failed: Option<(SeriesStart, u64)>,
     server: Durations,
     client: Durations,
@@ -117,8 +165,8 @@ struct Totals {
 /// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct EdgeSets {
-    rules: SideRules,
-    sides: Sides,
+    rules: EndpointRules,
+    endpoints: EndpointInterner,
     wait: Duration,
     labels: EdgeLabels,
     form: HistogramForm,
@@ -126,7 +174,7 @@ pub(crate) struct EdgeSets {
     form_since: Option<SeriesStart>,
     has_messaging: bool,
     sets: LabelSets<Totals>,
-    /// Sets by the ids of both sides, 0 for one without spans; good for one version of the sets.
+    /// Sets by the ids of both endpoints, 0 for one without spans; good for one version of the sets.
     known: HashMap<(u64, u64), SetId>,
     known_version: u64,
     /// When they were last forgotten because of their age, on the monotonic clock.
@@ -202,15 +250,15 @@ impl EdgeLabels {
         }
     }
 
-    fn of(&self, client: Option<&Side>, server: Option<&Side>) -> Labels {
+    fn of(&self, client: Option<&EdgeEndpoint>, server: Option<&EdgeEndpoint>) -> Labels {
         let pair = |name: &str, value: &str| (Arc::from(name), Arc::from(value));
         let database = client
             .and_then(|client| client.database.as_ref())
             .filter(|_| server.is_none());
-        let of_peer = |other: Option<&Side>| other.and_then(|other| other.peer.clone());
-        let client_name = client.map(|side| Arc::clone(&side.service));
+        let of_peer = |other: Option<&EdgeEndpoint>| other.and_then(|other| other.peer.clone());
+        let client_name = client.map(|endpoint| Arc::clone(&endpoint.service));
         let client_name = client_name.or_else(|| of_peer(server)).unwrap_or_else(|| USER.into());
-        let server_name = server.map(|side| Arc::clone(&side.service));
+        let server_name = server.map(|endpoint| Arc::clone(&endpoint.service));
         let server_name = server_name.or_else(|| database.cloned()).or_else(|| of_peer(client));
         let mut pairs = vec![(Arc::from("client"), client_name)];
         pairs.extend(server_name.map(|name| (Arc::from("server"), name)));
@@ -235,7 +283,9 @@ impl EdgeLabels {
             }
         }
         for (position, dimension) in self.dimensions.iter().enumerate() {
-            let of = |side: Option<&Side>| side.and_then(|side| side.dimensions.get(position)?.clone());
+            let of = |endpoint: Option<&EdgeEndpoint>| {
+                endpoint.and_then(|endpoint| endpoint.dimensions.get(position)?.clone())
+            };
             let mut push = |name: &Arc<str>, value: Option<Arc<str>>| {
                 pairs.extend(value.map(|value| (Arc::clone(name), value)));
             };
@@ -261,8 +311,8 @@ impl EdgeSets {
         let names = Names::new(options);
         let is_wanted = names.requests.is_some() || names.server.is_some() || names.info.is_some();
         is_wanted.then(|| Self {
-            rules: SideRules::new(processor),
-            sides: Sides::default(),
+            rules: EndpointRules::new(processor),
+            endpoints: EndpointInterner::default(),
             wait: processor.wait.duration(),
             labels: EdgeLabels::new(processor),
             form: HistogramForm::new(options.generator.histograms, &processor.histogram_buckets),
@@ -278,7 +328,7 @@ impl EdgeSets {
     }
 
     /// Takes over the counts of those before, whose options were others. Histograms of another form begin at 0.
-    pub(crate) fn go_on_from(&mut self, before: Self, now: Now) {
+    pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.edges, self.form_since) = (before.sets, before.edges, before.form_since);
         if before.form != self.form {
             let form = &self.form;
@@ -317,120 +367,103 @@ impl EdgeSets {
         }
     }
 
-    pub(crate) fn combinations(&self) -> Combinations<Option<PlacedSide>> {
-        Combinations::new(Arc::clone(&self.rules.sources))
+    pub(crate) fn label_cache(&self) -> LabelCache<Option<SlottedEndpoint>> {
+        LabelCache::new(Arc::clone(&self.rules.sources))
     }
 
-    /// Takes note of a slice, whose rows came at `arrived`. Most of it is counted by [`Self::settle`].
+    /// Buffers the spans of a slice. Their edges are counted by [`Self::settle`].
     #[expect(
         clippy::too_many_arguments,
-        reason = "what is kept for the table, the shard and the node"
+        reason = "the state of the table, the shard and the node"
     )]
     pub(crate) fn count(
         &mut self,
         slice: &Slice<'_>,
         operations: &Operations,
-        combinations: &mut Combinations<Option<PlacedSide>>,
+        label_cache: &mut LabelCache<Option<SlottedEndpoint>>,
         weights: &Weights,
         spans: &mut ShardSpans,
         arrived: Duration,
         options: &Options,
         now: Now,
     ) {
-        let table = slice.table;
         if spans.recent.is_full() {
             self.settle(spans, arrived, options, now);
         }
-        let ShardSpans { recent, sides } = spans;
-        let arrived = Millis::new(arrived);
-        let mut values = combinations.look_at(slice, operations);
-        for (offset, operation) in operations.of_rows().iter().enumerate() {
-            let row = slice.start as usize + offset;
-            let Some(timing) = slice.timing(row).filter(|timing| timing.is_timely) else {
+        let ShardSpans { recent, endpoints } = spans;
+        let (mut values, are_all_timely) = (label_cache.begin_slice(slice, operations), slice.late_spans() == 0);
+        let mut rows = Vec::with_capacity(operations.of_rows().len());
+        for (row, operation) in (slice.start..slice.end).zip(operations.of_rows()) {
+            if !are_all_timely && !slice.timing(row as usize).is_some_and(|timing| timing.is_timely) {
                 continue;
-            };
-            let place = (*operation, row as u32);
-            let combination = combinations.find(place, &mut values).or_else(|| {
-                let once = |side| PlacedSide::new(self.sides.once(side));
-                let make = |facts: &Facts<'_>| self.rules.of(facts).map(once);
-                combinations.add(slice, operations, place, &mut values, make)
-            });
-            let side = combination.and_then(|combination| combinations.made_mut(combination)?.as_mut());
-            let trace = table.trace().get(row);
-            let trace = trace.and_then(|trace| table.traces().get(*trace as usize));
-            let ids = table.span_id().get(row).zip(table.parent_span_id().get(row));
-            let (Some(placed), Some(trace), Some((own, parent))) = (side, trace, ids) else {
-                continue;
-            };
-            let flags = table.flags().get(row).copied().unwrap_or_default();
-            let half = Half {
-                side: (),
-                start: timing.start,
-                nanos: timing.nanos,
-                parts: PackedParts::new(weights.of(offset)),
-            };
-            let side = &*placed.side;
-            let role = side.role;
-            if role == Role::Serves && *parent == [0; 8] {
-                self.count_edge(*trace, None, Some(half.with(side)), options, now);
             }
-            // The span's parent is in the same process, so there is no edge between them.
-            let is_local = flags & (REMOTE_KNOWN | REMOTE) == REMOTE_KNOWN && role != Role::Serves;
-            let may_be_alone = role == Role::Calls && (side.database.is_some() || side.peer.is_some());
-            let place = sides.hold(placed, recent.next_number(), |number| recent.has_gone(number));
-            let span = RecentSpan {
-                trace: *trace,
-                own: *own,
-                parent: if is_local { [0; 8] } else { *parent },
-                arrived,
-                serves: role == Role::Serves,
-                may_be_alone,
-                half: half.with(place),
+            let place = (*operation, row);
+            let combination = label_cache.find(place, &mut values).or_else(|| {
+                let intern = |endpoint| SlottedEndpoint::new(self.endpoints.intern(endpoint));
+                let make = |span_values: &SpanValues<'_>| self.rules.of(span_values).map(intern);
+                label_cache.add(slice, operations, place, &mut values, make)
+            });
+            let Some(slotted) = combination.and_then(|combination| label_cache.value_mut(combination)?.as_mut()) else {
+                continue;
             };
-            recent.push(span);
+            let number = recent.next_number().wrapping_add(rows.len() as u32);
+            let slot = endpoints.hold(slotted, number, |number| recent.has_gone(number));
+            let EdgeEndpoint {
+                role, database, peer, ..
+            } = &*slotted.endpoint;
+            rows.push(ClassifiedRow {
+                offset: row - slice.start,
+                slot,
+                serves: *role == Role::Serves,
+                may_be_alone: (*role == Role::Calls) & (database.is_some() | peer.is_some()),
+            });
+        }
+        let added = recent.extend(recent_spans(slice, &rows, weights, Millis::new(arrived)));
+        for root in added.iter().filter(|span| span.parent == [0; 8] && span.serves) {
+            self.count_edge(root.trace, None, root.edge.found(endpoints), options, now);
         }
     }
 
-    /// Counts the edges of spans that have come, and of those whose other side had not come at `when`: all that came before
-    /// is there.
+    /// Counts the edges of buffered spans, and the virtual nodes of those whose wait is over. Every span that arrived before
+    /// `when` must be buffered.
     pub(crate) fn settle(&mut self, spans: &mut ShardSpans, when: Duration, options: &Options, now: Now) {
-        let ShardSpans { recent, sides } = spans;
+        let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done = |trace, outcome: Outcome<'_, KeptHalf>| self.found(trace, outcome, sides, options, now);
-        recent.settle(when, wait, is_edge_of(sides), done);
-        sides.shrink(|number| recent.has_gone(number));
+        let done = |trace, outcome: Outcome<'_, StoredEdge>| self.found(trace, outcome, endpoints, options, now);
+        recent.settle(when, wait, is_edge_of(endpoints), done);
+        endpoints.shrink(|number| recent.has_gone(number));
     }
 
     /// Settles all remaining spans once no more will arrive.
     pub(crate) fn finish(&mut self, spans: &mut ShardSpans, options: &Options, now: Now) {
-        let ShardSpans { recent, sides } = spans;
+        let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done = |trace, outcome: Outcome<'_, KeptHalf>| self.found(trace, outcome, sides, options, now);
-        recent.finish(wait, is_edge_of(sides), done);
-        sides.shrink(|number| recent.has_gone(number));
+        let done = |trace, outcome: Outcome<'_, StoredEdge>| self.found(trace, outcome, endpoints, options, now);
+        recent.finish(wait, is_edge_of(endpoints), done);
+        endpoints.shrink(|number| recent.has_gone(number));
     }
 
     fn found(
         &mut self,
         trace: TraceId,
-        outcome: Outcome<'_, KeptHalf>,
-        sides: &WaitingSides,
+        outcome: Outcome<'_, StoredEdge>,
+        endpoints: &EndpointSlots,
         options: &Options,
         now: Now,
     ) {
         match outcome {
             Outcome::Paired(client, server) => {
-                let (client, server) = (client.found(sides), server.found(sides));
+                let (client, server) = (client.found(endpoints), server.found(endpoints));
                 if let Some(client) = client {
-                    client.side.is_answered.store(true, Ordering::Relaxed);
+                    client.endpoint.is_answered.store(true, Ordering::Relaxed);
                 }
                 self.count_edge(trace, client, server, options, now);
             }
-            Outcome::Alone { half, is_early } => {
-                let Some(client) = half.found(sides) else { return };
-                // Before its time only databases count, of which no span ever came: of them hardly any will.
-                let side = client.side;
-                let is_silent = side.database.is_some() && !side.is_answered.load(Ordering::Relaxed);
+            Outcome::Alone { edge, is_early } => {
+                let Some(client) = edge.found(endpoints) else { return };
+                // A span that is evicted early counts only if it called a database that has never sent a span.
+                let endpoint = client.endpoint;
+                let is_silent = endpoint.database.is_some() && !endpoint.is_answered.load(Ordering::Relaxed);
                 if !is_early || is_silent {
                     self.count_edge(trace, Some(client), None, options, now);
                 }
@@ -441,37 +474,42 @@ impl EdgeSets {
     fn count_edge(
         &mut self,
         trace: TraceId,
-        client: Option<Half<&Side>>,
-        server: Option<Half<&Side>>,
+        client: Option<PendingEdge<&EdgeEndpoint>>,
+        server: Option<PendingEdge<&EdgeEndpoint>>,
         options: &Options,
         now: Now,
     ) {
-        let is_filtered = |half: Half<&Side>| half.side.is_filtered;
+        let is_filtered = |edge: PendingEdge<&EdgeEndpoint>| edge.endpoint.is_filtered;
         if client.is_some_and(is_filtered) || server.is_some_and(is_filtered) {
             return;
         }
-        let set = self.set_of(client.map(|half| half.side), server.map(|half| half.side), options, now);
+        let set = self.set_of(
+            client.map(|edge| edge.endpoint),
+            server.map(|edge| edge.endpoint),
+            options,
+            now,
+        );
         self.edges += 1;
         let form = &self.form;
         let Some(totals) = self.sets.count(set, now) else {
             return;
         };
-        let parts_of = |half: Option<Half<&Side>>| half.map_or(0, |half| half.parts.get());
+        let parts_of = |edge: Option<PendingEdge<&EdgeEndpoint>>| edge.map_or(0, |edge| edge.parts.get());
         let parts = parts_of(client).max(parts_of(server));
         totals.requests = totals.requests.saturating_add(parts);
-        let is_error = |half: Half<&Side>| half.side.is_error;
+        let is_error = |edge: PendingEdge<&EdgeEndpoint>| edge.endpoint.is_error;
         if client.is_some_and(is_error) || server.is_some_and(is_error) {
             let (_, failed) = totals.failed.get_or_insert_with(|| (SeriesStart::new(now), 0));
             *failed = failed.saturating_add(parts);
         }
         // A database that sends no spans took as long as the call.
-        let of_server = server.or(client.filter(|client| client.side.database.is_some()));
-        let nanos_of = |half: Option<Half<&Side>>| half.map_or(0, |half| half.nanos);
+        let of_server = server.or(client.filter(|client| client.endpoint.database.is_some()));
+        let nanos_of = |edge: Option<PendingEdge<&EdgeEndpoint>>| edge.map_or(0, |edge| edge.nanos);
         observe(&mut totals.client, form, nanos_of(client), parts, trace, now);
         observe(&mut totals.server, form, nanos_of(of_server), parts, trace, now);
         if self.has_messaging
             && let (Some(client), Some(server)) = (client, server)
-            && is_message(Some(client.side), Some(server.side))
+            && is_message(Some(client.endpoint), Some(server.endpoint))
             && let Some(nanos) = server.start.checked_sub(client.start.saturating_add(client.nanos))
             && nanos > 0
         {
@@ -481,12 +519,18 @@ impl EdgeSets {
         }
     }
 
-    fn set_of(&mut self, client: Option<&Side>, server: Option<&Side>, options: &Options, now: Now) -> SetId {
+    fn set_of(
+        &mut self,
+        client: Option<&EdgeEndpoint>,
+        server: Option<&EdgeEndpoint>,
+        options: &Options,
+        now: Now,
+    ) -> SetId {
         if self.known_version != self.sets.version() || self.known.len() >= KNOWN_MAX {
             self.known.clear();
             self.known_version = self.sets.version();
         }
-        let id = |side: Option<&Side>| side.map_or(0, |side| side.id);
+        let id = |endpoint: Option<&EdgeEndpoint>| endpoint.map_or(0, |endpoint| endpoint.id);
         let key = (id(client), id(server));
         if let Some(set) = self.known.get(&key) {
             return *set;
@@ -574,10 +618,10 @@ impl EdgeSets {
 }
 
 /// The same as [`is_edge`] for spans that are kept.
-fn is_edge_of(sides: &WaitingSides) -> impl Fn(&KeptHalf, &KeptHalf) -> bool {
+fn is_edge_of(endpoints: &EndpointSlots) -> impl Fn(&StoredEdge, &StoredEdge) -> bool {
     move |parent, child| {
-        let sides = sides.get(parent.side).zip(sides.get(child.side));
-        sides.is_some_and(|(parent, child)| is_edge(parent, child))
+        let endpoints = endpoints.get(parent.endpoint).zip(endpoints.get(child.endpoint));
+        endpoints.is_some_and(|(parent, child)| is_edge(parent, child))
     }
 }
 

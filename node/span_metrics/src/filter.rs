@@ -6,10 +6,10 @@ use regex::Regex;
 use settings::span_metrics::processors::{FilterPolicy, MatchType, PolicyMatch, PolicyValue};
 
 use crate::attributes::{Attribute, Sources};
-use crate::combinations::Facts;
+use crate::label_cache::SpanValues;
 use crate::names::{KINDS, STATUSES};
 
-/// Policies in the form in which spans are held against them.
+/// Filter policies, compiled for matching spans.
 #[derive(Debug, Default)]
 pub(crate) struct Filter(Vec<Policy>);
 
@@ -39,7 +39,7 @@ enum Field {
 enum Wanted {
     Text(Box<str>),
     Pattern(Regex),
-    /// A pattern that settings would not have let through.
+    /// An invalid pattern, which the validation of settings rejects.
     Nothing,
 }
 
@@ -55,8 +55,8 @@ impl Filter {
     }
 
     /// Whether a span counts: every policy must let it through.
-    pub(crate) fn admits(&self, facts: &Facts<'_>) -> bool {
-        let holds = |condition: &Condition| condition.holds(facts);
+    pub(crate) fn admits(&self, span_values: &SpanValues<'_>) -> bool {
+        let holds = |condition: &Condition| condition.holds(span_values);
         self.0.iter().all(|policy| {
             policy.include.as_ref().is_none_or(|all| all.iter().all(holds))
                 && policy.include_any.as_ref().is_none_or(|any| any.iter().any(holds))
@@ -92,17 +92,17 @@ fn read(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
 }
 
 impl Condition {
-    fn holds(&self, facts: &Facts<'_>) -> bool {
+    fn holds(&self, span_values: &SpanValues<'_>) -> bool {
         let text = |text: Option<&Arc<str>>| text.is_some_and(|text| self.wanted.is(text));
         match &self.field {
-            Field::Resource(key) => text(facts.resource.get(key)),
-            Field::Span(attribute) => text(attribute.of_span(facts).as_ref()),
-            Field::Name => self.wanted.is(facts.name),
+            Field::Resource(key) => text(span_values.resource.get(key)),
+            Field::Span(attribute) => text(attribute.of_span(span_values).as_ref()),
+            Field::Name => self.wanted.is(span_values.name),
             Field::Kind => KINDS
-                .get(usize::from(facts.kind))
+                .get(usize::from(span_values.kind))
                 .is_some_and(|kind| self.wanted.is(kind)),
             Field::Status => STATUSES
-                .get(usize::from(facts.status))
+                .get(usize::from(span_values.status))
                 .is_some_and(|status| self.wanted.is(status)),
         }
     }

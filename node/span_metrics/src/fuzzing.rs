@@ -7,7 +7,7 @@ use model::SpanTable;
 
 use crate::{Memory, Now, Options, ShardKey, TableNotes, TenantCounters, Value};
 
-/// Everything that looks at a span's texts.
+/// Enables every feature that reads a span's strings.
 const SETTINGS: &str = "
 span_metrics:
   remote_write: [{url: 'http://localhost/'}]

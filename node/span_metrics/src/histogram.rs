@@ -34,7 +34,7 @@ impl HistogramForm {
         }
     }
 
-    /// Lines of one histogram as text, which has no native ones: of those it shows sum, count and the last bucket.
+    /// Lines of one histogram in the text format. A native histogram appears there as sum, count and the last bucket.
     pub(crate) fn lines(&self) -> usize {
         match self.kind {
             HistogramKind::Classic | HistogramKind::Both => self.nanos.len() + 3,
@@ -51,7 +51,7 @@ impl HistogramForm {
     }
 }
 
-/// Durations that were observed.
+/// The observations of one histogram.
 #[derive(Debug, Clone)]
 pub(crate) struct Durations {
     /// Weights by classic bucket, one more than there are bounds; none without classic buckets.
@@ -91,7 +91,7 @@ impl Durations {
         self.exemplar = Some(exemplar);
     }
 
-    /// As series show it, one for each kind; all zero if it is to be.
+    /// The series values, one for each histogram kind; all zero if `is_zero`.
     pub(crate) fn show(&self, form: &HistogramForm, is_zero: bool) -> impl Iterator<Item = Value> {
         let sum = match is_zero {
             true => 0.0,
@@ -116,7 +116,6 @@ impl Durations {
     }
 }
 
-/// A duration in seconds.
 pub(crate) fn seconds(nanos: u64) -> f64 {
     nanos as f64 / 1e9
 }

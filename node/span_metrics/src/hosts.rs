@@ -13,7 +13,6 @@ use crate::resource::Resource;
 use crate::series::{Labels, Series, Value};
 use crate::slice::Slice;
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct HostSets {
     metric: Arc<str>,
@@ -26,7 +25,7 @@ pub(crate) struct HostSets {
 pub(crate) type HostsByResource = HashMap<u32, Option<SetId>>;
 
 impl HostSets {
-    /// `None` if it is not wanted.
+    /// `None` if the host-info processor is disabled.
     pub(crate) fn new(options: &Options, budgets: &Budgets) -> Option<Self> {
         let settings = &options.generator.host_info;
         options.generator.makes(Processor::HostInfo).then(|| Self {
@@ -36,7 +35,7 @@ impl HostSets {
         })
     }
 
-    pub(crate) fn go_on_from(&mut self, before: Self) {
+    pub(crate) fn inherit_from(&mut self, before: Self) {
         self.sets = before.sets;
     }
 
@@ -94,7 +93,7 @@ impl HostSets {
         self.sets.admitted()
     }
 
-    /// How many label sets are in overflow. A host is of no service.
+    /// How many label sets are in overflow. Hosts have no service.
     pub(crate) fn overflowed(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
         self.sets.overflowed().map(|(_, sets)| (None, sets))
     }

@@ -4,7 +4,7 @@
 //! Label sets beyond the limit are counted in one overflow set per service, so that sums by service stay right.
 //! Invariants:
 //! - an admitted set stays until it is stale, regardless of newer sets;
-//! - whatever is counted is counted in exactly one set.
+//! - every increment is counted in exactly one set.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -20,20 +20,20 @@ use crate::series::Labels;
 const OVERFLOW: &str = "metric_overflow";
 /// Services that have an overflow set of their own; the others share one without the service.
 const OVERFLOW_SERVICES_MAX: usize = 1000;
-/// Label sets of overflow that are told apart, to say how many there are.
+/// The maximum number of distinct overflowed label sets that are tracked, to report their count.
 const OVERFLOWED_MAX: usize = 100_000;
 /// A set's overhead beside its labels and values: places in maps, allocations.
 const SET_BYTES: usize = 160;
 
-/// When something happens.
+/// The current wall-clock and monotonic time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     pub unix_ms: u64,
     pub monotonic: Duration,
 }
 
-/// Since when a series exists, and since when it is seen. Its first samples are 0, so that its first increments are in
-/// `increase()`.
+/// When a series started and when it was first collected. Its first samples are 0, so that `increase()` includes its
+/// first increments.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SeriesStart {
     pub(crate) started_ms: u64,
@@ -53,11 +53,11 @@ impl SeriesStart {
     /// Whether the series shows 0 in a sample taken now.
     pub(crate) fn is_zero(&mut self, now: Now, interval: Duration) -> bool {
         let first = *self.first_seen.get_or_insert(now.monotonic);
-        // Samples are not taken to the millisecond.
+        // Allows for jitter in the sampling times.
         now.monotonic.saturating_sub(first) < interval * 9 / 10
     }
 
-    /// The later one: of a set, or of a part that began anew in all sets at once.
+    /// The later of this set's start and that of `part`, a metric that was reset in all sets at once.
     pub(crate) fn latest<'a>(&'a mut self, part: &'a mut Option<Self>) -> &'a mut Self {
         match part {
             Some(part) if part.started_ms > self.started_ms => part,
@@ -87,11 +87,10 @@ pub(crate) struct Set<V> {
     page: Reservation,
 }
 
-/// Names a set until [`LabelSets::version`] changes.
+/// Identifies a set until [`LabelSets::version`] changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SetId(u32);
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct LabelSets<V> {
     /// The label that overflow sets keep.
@@ -122,7 +121,7 @@ impl<V> LabelSets<V> {
         }
     }
 
-    /// Changes whenever a [`SetId`] may have lost its meaning.
+    /// Changes whenever a [`SetId`] may have become invalid.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -190,7 +189,7 @@ impl<V> LabelSets<V> {
         SetId(position)
     }
 
-    /// Takes note of a label set that is not admitted; gives the service under which it is counted.
+    /// Records a label set that is not admitted. Returns the service under which it is counted.
     fn note_overflow(&mut self, labels: &Labels, now: Now) -> Option<Arc<str>> {
         let mut service = labels.value(self.service);
         if service.is_some()
@@ -240,7 +239,7 @@ impl<V> LabelSets<V> {
         self.reindex();
     }
 
-    /// Changes all values, each of which is of this size afterwards. Sets end for which there is no room then.
+    /// Changes all values, each of which has `size` afterwards. Sets that no longer fit the budgets are removed.
     pub(crate) fn change_values(&mut self, size: SetSize, change: impl Fn(&mut V)) {
         self.sets.retain_mut(|set| {
             change(&mut set.value);
@@ -250,7 +249,7 @@ impl<V> LabelSets<V> {
         self.reindex();
     }
 
-    /// Some sets are gone.
+    /// Invalidates the ids of sets after some were removed.
     fn reindex(&mut self) {
         self.overflow_sets = self.sets.iter().filter(|set| set.is_overflow).count();
         self.index = (0..)
@@ -260,7 +259,6 @@ impl<V> LabelSets<V> {
         self.version += 1;
     }
 
-    /// All sets, to be shown.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Set<V>> {
         self.sets.iter_mut()
     }

@@ -4,21 +4,23 @@
 //! generator writes, because Grafana reads them.
 //!
 //! ```text
-//! rows of a span table ─► operations ─► combinations (rows with the same labels) ─► label sets ─► series
-//!                                            └► sides ─► recent spans ─► edges ─┘
+//! rows of a span table ─► operations ─► label cache (rows with the same labels) ─► label sets ─► series
+//!                                            └► endpoints ─► recent spans ─► edges ─┘
 //! ```
 //! Counts are integers (see [`model::weight`]), so totals do not depend on the order in which spans are counted.
 //!
 //! Out of scope: which spans a node counts (`shard::span_counter`), and exporting the series (`server::span_metrics`).
 
 mod attributes;
-mod combinations;
 mod edges;
+mod endpoint_slots;
+mod endpoints;
 mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
 mod histogram;
 mod hosts;
+mod label_cache;
 mod label_sets;
 mod memory;
 mod names;
@@ -29,7 +31,6 @@ mod page_text;
 mod recent_spans;
 mod resource;
 mod series;
-mod sides;
 mod slice;
 mod source_values;
 mod span_labels;
@@ -37,7 +38,6 @@ mod span_sets;
 mod tenant;
 #[cfg(test)]
 mod tests;
-mod waiting_sides;
 mod weights;
 
 pub use self::label_sets::Now;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How much may be held, and is.
+/// A byte budget and its current usage.
 #[derive(Debug)]
 pub struct Memory {
     bytes: AtomicUsize,
@@ -21,7 +21,6 @@ impl Memory {
         })
     }
 
-    /// Bytes held now.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -36,13 +35,13 @@ impl Memory {
         self.bytes() <= self.bytes_max - self.bytes_max / 8
     }
 
-    /// Takes a share for a label set; `None` if it does not fit any more.
+    /// Reserves bytes for a label set; `None` if they do not fit.
     pub(crate) fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let share = self.take_anyway(bytes);
         self.has_room().then_some(share)
     }
 
-    /// Takes a share whether or not it fits: for data that has a bound of its own.
+    /// Reserves bytes even beyond the limit, for data that has a bound of its own.
     pub(crate) fn take_anyway(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Reservation {
@@ -61,7 +60,7 @@ pub(crate) struct Budgets {
     pub(crate) page: Arc<Memory>,
 }
 
-/// A part of the memory, given back when dropped.
+/// Reserved bytes, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     memory: Arc<Memory>,
@@ -73,7 +72,7 @@ impl Reservation {
         self.memory.fits()
     }
 
-    /// Holds this much for a label set from now on; `false` if that is more, and there is no room for it.
+    /// Resizes a label set's reservation; `false` if it grew and the budget has no room for it.
     pub(crate) fn change(&mut self, bytes: usize) -> bool {
         let grows = bytes > self.bytes;
         self.resize(bytes);

@@ -24,7 +24,7 @@ static BOUNDS: LazyLock<Vec<u64>> = LazyLock::new(|| {
     fitting.map(|bound| bound as u64).chain([u64::MAX]).collect()
 });
 
-/// Durations that were observed.
+/// The observations of one native histogram.
 #[derive(Debug, Clone)]
 pub(crate) struct NativeDurations {
     schema: i8,
@@ -60,7 +60,7 @@ impl NativeDurations {
         }
     }
 
-    /// As a series shows it; all zero if it is to be.
+    /// The series value; all zero if `is_zero`.
     pub(crate) fn show(&self, is_zero: bool, sum: f64, exemplar: Option<Exemplar>) -> NativeHistogram {
         let buckets = self.buckets.iter().filter(|_| !is_zero);
         NativeHistogram {

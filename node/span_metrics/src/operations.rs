@@ -29,7 +29,7 @@ pub(crate) struct Operation {
     pub(crate) status: u8,
 }
 
-/// The operations of one table, as far as they were met.
+/// The operations seen so far in one table.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     ids: HashMap<Numbers, u32>,
@@ -39,8 +39,8 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
-    /// Looks at the rows of a slice; [`Self::of_rows`] is about them.
-    pub(crate) fn look_at(&mut self, slice: &Slice<'_>) {
+    /// Assigns an operation to each row of the slice; [`Self::of_rows`] returns them.
+    pub(crate) fn begin_slice(&mut self, slice: &Slice<'_>) {
         let table = slice.table;
         let named = slice.rows_of(table.resource()).iter().zip(slice.rows_of(table.name()));
         let packed = slice.rows_of(table.kind()).iter().zip(slice.rows_of(table.status()));

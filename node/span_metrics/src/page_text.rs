@@ -1,4 +1,4 @@
-//! How much text a label set is at `/metrics/spans`, where every line repeats its labels.
+//! Estimates the text size of a label set at `/metrics/spans`, where every line repeats its labels.
 //!
 //! Scrapers read that page whole or not at all, so its size is bounded where label sets are admitted: the excess goes
 //! to overflow sets. `server::span_metrics::page` writes it.

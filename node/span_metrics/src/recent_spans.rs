@@ -1,25 +1,25 @@
-//! Spans of one shard that came lately, to find every parent and child that belong together.
+//! Pairs parents with their children for the service graph, among the spans that one shard received recently.
 //!
-//! A span is only appended when it comes. Parents are looked for when the metrics are read, and when there are many
-//! spans: all at once, in an index that lives no longer than that. Invariants:
-//! - a parent and its child meet if they came within the wait of each other, in whichever order;
-//! - a child meets its parent once, and a span that came twice counts as one;
+//! An arriving span is only appended to a buffer. Pairing runs over the whole buffer when the metrics are read or the buffer is
+//! full, with a temporary index. Invariants:
+//! - a parent and its child are paired if they arrived within the wait of each other, in either order;
+//! - a child is paired once, and a duplicate span counts once;
 //! - where client and server have the same id, as Zipkin's do, the client is the server's parent, and further children are the
 //!   server's;
-//! - a span that ends its time without having met a child is told so once, if it asked for that.
+//! - a span with `may_be_alone` that is evicted without a child is reported once.
 
-use std::collections::VecDeque;
-use std::hash::BuildHasher;
+mod index;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use hashbrown::hash_table::Entry;
-use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use hashbrown::HashMap;
 use model::TraceId;
 
+use self::index::{BATCH, Index};
 use crate::memory::{Memory, Reservation};
 
-/// Spans that are kept at most; then the oldest go.
+/// Beyond this many spans the older half is evicted.
 const SPANS_MAX: usize = 300_000;
 /// Room for this many is always kept.
 const ROOM_MIN: usize = 1000;
@@ -33,13 +33,12 @@ pub(crate) struct RecentSpan<H> {
     pub(crate) own: [u8; 8],
     /// Zeros: it has none, or has met it.
     pub(crate) parent: [u8; 8],
-    /// When it came.
     pub(crate) arrived: Millis,
     /// Whether it serves or receives.
     pub(crate) serves: bool,
-    /// Whether it is told when no child came.
+    /// Whether it is reported if no child arrives.
     pub(crate) may_be_alone: bool,
-    pub(crate) half: H,
+    pub(crate) edge: H,
 }
 
 /// On the monotonic clock. They wrap around after seven weeks, long after a span has gone.
@@ -64,7 +63,7 @@ pub(crate) enum Outcome<'h, H> {
     Paired(&'h H, &'h H),
     /// No child came.
     Alone {
-        half: &'h H,
+        edge: &'h H,
         /// The wait is not over, so a counterpart may still arrive.
         is_early: bool,
     },
@@ -74,9 +73,8 @@ pub(crate) enum Outcome<'h, H> {
 #[derive(Debug)]
 pub(crate) struct RecentSpans<H> {
     /// In the order in which they came; the first one has the number `first`.
-    spans: VecDeque<RecentSpan<H>>,
+    spans: Vec<RecentSpan<H>>,
     first: u32,
-    hasher: DefaultHashBuilder,
     /// Spans that went before their time because there were too many.
     dropped: u64,
     memory: Reservation,
@@ -87,17 +85,18 @@ impl<H> RecentSpans<H> {
 
     pub(crate) fn new(memory: &Arc<Memory>) -> Self {
         Self {
-            spans: VecDeque::new(),
+            spans: Vec::new(),
             first: 0,
-            hasher: DefaultHashBuilder::default(),
             dropped: 0,
             memory: memory.take_anyway(0),
         }
     }
 
-    #[inline]
-    pub(crate) fn push(&mut self, span: RecentSpan<H>) {
-        self.spans.push_back(span);
+    /// Returns the added spans.
+    pub(crate) fn extend(&mut self, spans: impl IntoIterator<Item = RecentSpan<H>>) -> &[RecentSpan<H>] {
+        let from = self.spans.len();
+        self.spans.extend(spans);
+        &self.spans[from..]
     }
 
     /// The number of the next span.
@@ -116,8 +115,8 @@ impl<H> RecentSpans<H> {
         self.spans.len() > SPANS_MAX || !self.memory.fits()
     }
 
-    /// Lets parents and children meet, and those go whose time is over. `is_pair` says whether a parent and its child are told:
-    /// only then the parent is not alone.
+    /// Pairs the spans, and evicts those whose wait is over. A parent and child that `is_pair` rejects are not reported, and the
+    /// parent still counts as alone.
     pub(crate) fn settle(
         &mut self,
         now: Duration,
@@ -127,18 +126,10 @@ impl<H> RecentSpans<H> {
     ) {
         let (now, wait) = (Millis::new(now), in_millis(wait));
         self.pair(wait, is_pair, &mut done);
-        while self
-            .spans
-            .front()
-            .is_some_and(|oldest| now.since(oldest.arrived) > wait)
-            && let Some(oldest) = self.spans.pop_front()
-        {
-            self.first = self.first.wrapping_add(1);
-            oldest.end(false, &mut done);
-        }
+        let expired = self.spans.iter().take_while(|span| now.since(span.arrived) > wait);
+        self.evict(expired.count(), false, &mut done);
         if self.is_full() {
-            let kept = self.spans.len() / 2;
-            self.drop_until(kept, &mut done);
+            self.evict(self.spans.len().div_ceil(2), true, &mut done);
         }
         self.give_room_back();
     }
@@ -151,77 +142,77 @@ impl<H> RecentSpans<H> {
         mut done: impl FnMut(TraceId, Outcome<'_, H>),
     ) {
         self.pair(in_millis(wait), is_pair, &mut done);
-        self.drop_until(0, &mut done);
+        self.evict(self.spans.len(), true, &mut done);
         self.give_room_back();
     }
 
-    fn drop_until(&mut self, kept: usize, mut done: impl FnMut(TraceId, Outcome<'_, H>)) {
-        while self.spans.len() > kept
-            && let Some(oldest) = self.spans.pop_front()
-        {
-            self.first = self.first.wrapping_add(1);
-            self.dropped += u64::from(oldest.may_be_alone || oldest.parent != NONE);
-            oldest.end(true, &mut done);
+    /// Removes the oldest spans. `is_early`: their wait is not over.
+    fn evict(&mut self, count: usize, is_early: bool, mut done: impl FnMut(TraceId, Outcome<'_, H>)) {
+        for span in &self.spans[..count] {
+            self.dropped += u64::from(is_early & (span.may_be_alone | (span.parent != NONE)));
+            if span.may_be_alone {
+                let edge = &span.edge;
+                done(span.trace, Outcome::Alone { edge, is_early });
+            }
         }
+        self.spans.drain(..count);
+        self.first = self.first.wrapping_add(count as u32);
+    }
+
+    /// Indexes all spans by their ids. Also returns the twins: spans that share the id of an earlier one, by its position.
+    fn index(&mut self) -> (Index, HashMap<usize, usize>) {
+        let spans = self.spans.as_mut_slice();
+        let (mut index, mut twins) = (Index::with_capacity(spans.len()), HashMap::new());
+        for from in (0..spans.len()).step_by(BATCH) {
+            let hashes = index.prefetch(spans[from..].iter().map(RecentSpan::key));
+            for (at, hash) in (from..spans.len()).zip(hashes) {
+                let Some(known) = index.insert(hash, at, |known| spans[known].key() == spans[at].key()) else {
+                    continue;
+                };
+                if spans[known].serves != spans[at].serves && !twins.contains_key(&known) {
+                    twins.insert(known, at);
+                } else {
+                    // A duplicate, from a request that was sent again with others.
+                    (spans[at].parent, spans[at].may_be_alone) = (NONE, false);
+                }
+            }
+        }
+        (index, twins)
     }
 
     fn pair(&mut self, wait: i32, is_pair: impl Fn(&H, &H) -> bool, mut done: impl FnMut(TraceId, Outcome<'_, H>)) {
-        let (spans, hasher) = (&mut self.spans, &self.hasher);
-        let mut index: HashTable<u32> = HashTable::with_capacity(spans.len());
-        // Spans that have the id of another one, by that one's position.
-        let mut twins: HashMap<usize, usize> = HashMap::new();
-        for at in 0..spans.len() {
-            let key = spans[at].key();
-            let is_same = |known: &u32| spans[*known as usize].key() == key;
-            let rehash = |known: &u32| hash_of(hasher, spans[*known as usize].key());
-            match index.entry(hash_of(hasher, key), is_same, rehash) {
-                Entry::Vacant(place) => {
-                    place.insert(at as u32);
+        let (index, twins) = self.index();
+        let spans = self.spans.as_mut_slice();
+        for from in (0..spans.len()).step_by(BATCH) {
+            let hashes = index.prefetch(spans[from..].iter().map(|span| (span.trace, span.parent)));
+            for (at, hash) in (from..spans.len()).zip(hashes) {
+                let child = &spans[at];
+                if child.parent == NONE {
+                    continue;
                 }
-                Entry::Occupied(known) => {
-                    let known = *known.get() as usize;
-                    if spans[known].serves != spans[at].serves && !twins.contains_key(&known) {
-                        twins.insert(known, at);
-                        continue;
-                    }
-                    // In a request that was sent again with others.
-                    let again = &mut spans[at];
-                    (again.parent, again.may_be_alone) = (NONE, false);
+                let find = |hash, key| index.find(hash, |known| spans[known].key() == key);
+                let mut found = find(hash, (child.trace, child.parent));
+                if !twins.is_empty() {
+                    let twin_of = |first| twins.get(&first).copied();
+                    let own = find(index.hash(child.key()), child.key()).filter(|_| child.serves);
+                    let client = own.and_then(|one| twin_of(one).map(|other| if one == at { other } else { one }));
+                    let server = found.and_then(twin_of).filter(|other| spans[*other].serves);
+                    found = client.or(server).or(found);
                 }
+                // No span is its own parent.
+                let Some(found) = found.filter(|found| *found != at) else {
+                    continue;
+                };
+                let parent = &spans[found];
+                if child.arrived.since(parent.arrived).saturating_abs() > wait {
+                    continue;
+                }
+                if is_pair(&parent.edge, &child.edge) {
+                    done(child.trace, Outcome::Paired(&parent.edge, &child.edge));
+                    spans[found].may_be_alone = false;
+                }
+                spans[at].parent = NONE;
             }
-        }
-        for at in 0..spans.len() {
-            let child = &spans[at];
-            if child.parent == NONE {
-                continue;
-            }
-            let find = |key| index.find(hash_of(hasher, key), |known| spans[*known as usize].key() == key);
-            let with_twin = |found: &u32| {
-                let found = *found as usize;
-                (found, twins.get(&found).copied())
-            };
-            let mut found = None;
-            if !twins.is_empty() && child.serves {
-                let own = find(child.key()).map(with_twin);
-                found = own.and_then(|(one, other)| other.map(|other| if one == at { other } else { one }));
-            }
-            let found = found.or_else(|| {
-                let (one, other) = find((child.trace, child.parent)).map(with_twin)?;
-                Some(other.filter(|other| spans[*other].serves).unwrap_or(one))
-            });
-            // No span is its own parent.
-            let Some(found) = found.filter(|found| *found != at) else {
-                continue;
-            };
-            let parent = &spans[found];
-            if child.arrived.since(parent.arrived).saturating_abs() > wait {
-                continue;
-            }
-            if is_pair(&parent.half, &child.half) {
-                done(child.trace, Outcome::Paired(&parent.half, &child.half));
-                spans[found].may_be_alone = false;
-            }
-            spans[at].parent = NONE;
         }
     }
 
@@ -241,25 +232,14 @@ impl<H> RecentSpans<H> {
 }
 
 impl<H> RecentSpan<H> {
+    #[inline]
     fn key(&self) -> (TraceId, [u8; 8]) {
         (self.trace, self.own)
-    }
-
-    fn end(&self, is_early: bool, mut done: impl FnMut(TraceId, Outcome<'_, H>)) {
-        if self.may_be_alone {
-            let half = &self.half;
-            done(self.trace, Outcome::Alone { half, is_early });
-        }
     }
 }
 
 fn in_millis(time: Duration) -> i32 {
     i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
-}
-
-/// As numbers, because byte strings take longer.
-fn hash_of(hasher: &DefaultHashBuilder, (trace, span): (TraceId, [u8; 8])) -> u64 {
-    hasher.hash_one((u128::from_ne_bytes(trace.0), u64::from_ne_bytes(span)))
 }
 
 #[cfg(test)]
@@ -273,7 +253,7 @@ mod tests {
     /// A span that comes at some second, with its own id and its parent's. It is named by its position.
     type Coming = (u64, u8, u8);
 
-    fn recent((second, id, parent): Coming, half: usize) -> RecentSpan<usize> {
+    fn recent((second, id, parent): Coming, edge: usize) -> RecentSpan<usize> {
         RecentSpan {
             trace: TraceId([1; 16]),
             own: [id; 8],
@@ -281,7 +261,7 @@ mod tests {
             arrived: Millis::new(Duration::from_secs(second)),
             serves: false,
             may_be_alone: true,
-            half,
+            edge,
         }
     }
 
@@ -293,12 +273,12 @@ mod tests {
         let mut note = |_, outcome: Outcome<'_, usize>| {
             told.push(match outcome {
                 Outcome::Paired(parent, child) => format!("{parent}>{child}"),
-                Outcome::Alone { half, is_early } => format!("{half}{}", if is_early { "?" } else { "." }),
+                Outcome::Alone { edge, is_early } => format!("{edge}{}", if is_early { "?" } else { "." }),
             });
         };
         for (name, one) in coming.iter().enumerate() {
             let now = Duration::from_secs(one.0);
-            spans.push(recent(*one, name));
+            spans.extend([recent(*one, name)]);
             if settled.get(name).copied().unwrap_or_default() {
                 spans.settle(now, WAIT, |_, _| true, &mut note);
             }
@@ -337,8 +317,8 @@ mod tests {
             if is_server_first {
                 both.reverse();
             }
-            both.into_iter().for_each(|span| spans.push(span));
-            spans.push(recent((0, 3, 1), 3));
+            spans.extend(both);
+            spans.extend([recent((0, 3, 1), 3)]);
             let mut pairs = Vec::new();
             for _ in 0..2 {
                 spans.settle(
@@ -387,7 +367,7 @@ mod tests {
     fn the_oldest_go_when_there_is_no_room() {
         let mut spans = RecentSpans::new(&Memory::new(4 * RecentSpans::<usize>::BYTES));
         for id in 1..=6 {
-            spans.push(recent((10, id, 0), id.into()));
+            spans.extend([recent((10, id, 0), id.into())]);
         }
         assert!(spans.is_full());
         let mut gone = Vec::new();
@@ -396,10 +376,10 @@ mod tests {
             WAIT,
             |_, _| true,
             |_, outcome| {
-                let Outcome::Alone { half, is_early: true } = outcome else {
+                let Outcome::Alone { edge, is_early: true } = outcome else {
                     panic!("{outcome:?}")
                 };
-                gone.push(*half);
+                gone.push(*edge);
             },
         );
         assert_eq!((gone, spans.dropped(), spans.spans.len()), (vec![1, 2, 3], 3, 3));
@@ -410,7 +390,7 @@ mod tests {
     fn room_of_busier_times_is_given_back() {
         let mut spans = RecentSpans::new(&Memory::new(usize::MAX));
         for n in 0..50_000 {
-            spans.push(recent((if n < 49_900 { 0 } else { 10 }, 1, 0), n));
+            spans.extend([recent((if n < 49_900 { 0 } else { 10 }, 1, 0), n)]);
         }
         spans.settle(Duration::from_secs(15), WAIT, |_, _| true, |_, _| {});
         assert_eq!(spans.spans.len(), 100);

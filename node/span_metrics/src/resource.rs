@@ -1,4 +1,4 @@
-//! Attributes as labels: a resource's whole, and any value as text.
+//! Converts resource attributes, and attribute values of any type, to label text.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ pub(crate) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(VALUE_BYTES_MAX)]
 }
 
-/// Lists and maps as JSON writes them, but for the quotes of texts inside.
+/// Writes lists and maps like JSON, but without quotes around nested strings.
 fn write_nested(value: &Value, out: &mut String) {
     match value {
         Value::Empty => {}

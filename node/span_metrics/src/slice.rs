@@ -1,4 +1,4 @@
-//! Some rows of a span table that came together.
+//! A range of rows of a span table that arrived together.
 
 use model::SpanTable;
 
@@ -6,7 +6,6 @@ use crate::histogram::seconds;
 use crate::label_sets::Now;
 use crate::series::Exemplar;
 
-/// See the module's documentation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Slice<'t> {
     pub(crate) table: &'t SpanTable,
@@ -16,18 +15,16 @@ pub(crate) struct Slice<'t> {
     pub(crate) timely_ends: (u64, u64),
 }
 
-/// When a span was.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timing {
-    pub(crate) start: u64,
-    /// How long it took; 0 if it ended before it started.
+    /// The duration; 0 if the span ended before it started.
     pub(crate) nanos: u64,
     /// Whether it ended neither too long ago nor in the future.
     pub(crate) is_timely: bool,
 }
 
 impl<'t> Slice<'t> {
-    /// The part of a dense column of the table.
+    /// This slice's rows of a dense column.
     #[inline]
     pub(crate) fn rows_of<T>(&self, column: &'t [T]) -> &'t [T] {
         column.get(self.start as usize..self.end as usize).unwrap_or_default()
@@ -51,7 +48,6 @@ impl<'t> Slice<'t> {
         let nanos = u64::try_from(*self.table.duration_nanos().get(row)?).unwrap_or(0);
         let start = *self.table.start_unix_nanos().get(row)?;
         Some(Timing {
-            start,
             nanos,
             is_timely: (first..=last).contains(&start.saturating_add(nanos)),
         })

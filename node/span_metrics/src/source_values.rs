@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use model::table::{Interner, SparseBytes};
-use model::{AttributeColumn, AttributeData, SpanTable, ValueType};
+use model::{AttributeColumn, AttributeData, ValueType};
 
 use crate::resource;
+use crate::slice::Slice;
 
 /// Something that a span may say.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,15 @@ enum Form {
 #[derive(Debug)]
 pub(crate) struct SourceValues<'t> {
     columns: Vec<Columns<'t>>,
+    start: u32,
+    /// By row from `start` on: the [`bit_of`] each source that has a value. Most look-ups find none, and end here.
+    present: Vec<u32>,
+}
+
+/// Sources beyond the 32nd share bits with earlier ones.
+#[inline]
+fn bit_of(source: usize) -> u32 {
+    1 << (source % 32)
 }
 
 /// Where the values of a source are, each with the position that was reached.
@@ -63,8 +73,8 @@ pub(crate) enum SourceValue<'t> {
 }
 
 impl<'t> SourceValues<'t> {
-    /// For rows from `start` on.
-    pub(crate) fn new(table: &'t SpanTable, sources: &[Source], start: u32) -> Self {
+    pub(crate) fn new(slice: &Slice<'t>, sources: &[Source]) -> Self {
+        let Slice { table, start, end, .. } = *slice;
         let position = |rows: &[u32]| rows.partition_point(|row| *row < start);
         let columns = sources.iter().map(|source| match source {
             Source::Root => Columns::Parents(table.parent_span_id()),
@@ -86,14 +96,37 @@ impl<'t> SourceValues<'t> {
                 Columns::Attribute(columns.map(|column| (column, position(column.rows()))).collect())
             }
         });
+        let columns: Vec<Columns<'t>> = columns.collect();
+        let mut present = vec![0; end.saturating_sub(start) as usize];
+        for (source, columns) in columns.iter().enumerate() {
+            let mut mark = |rows: &[u32]| {
+                for row in rows.iter().take_while(|row| **row < end) {
+                    present[(row - start) as usize] |= bit_of(source);
+                }
+            };
+            match columns {
+                Columns::Messages(messages, at) => mark(&messages.rows()[*at..]),
+                Columns::Attribute(columns) => columns.iter().for_each(|(column, at)| mark(&column.rows()[*at..])),
+                Columns::Parents(parents) => {
+                    for (bits, parent) in present.iter_mut().zip(slice.rows_of(parents)) {
+                        *bits |= bit_of(source) * u32::from(*parent == [0; 8]);
+                    }
+                }
+            }
+        }
         Self {
-            columns: columns.collect(),
+            columns,
+            start,
+            present,
         }
     }
 
-    /// The source's value at `row`, if any. No later call may ask for a row above.
+    /// The source's value at `row`, if any. Rows must ascend from call to call.
     #[inline]
     pub(crate) fn get(&mut self, source: usize, row: u32) -> Option<SourceValue<'t>> {
+        if self.present.get((row - self.start) as usize)? & bit_of(source) == 0 {
+            return None;
+        }
         match self.columns.get_mut(source)? {
             Columns::Parents(parents) => (*parents.get(row as usize)? == [0; 8]).then_some(SourceValue::Root),
             Columns::Messages(messages, at) => {

@@ -6,8 +6,8 @@ use settings::span_metrics::processors::{SpanMetricsProcessor, label_of};
 use settings::span_metrics::{GeneratorSettings, SpanNames, is_label_name};
 
 use crate::attributes::{Attribute, Sources};
-use crate::combinations::Facts;
 use crate::filter::Filter;
+use crate::label_cache::SpanValues;
 use crate::names::{self, KINDS, STATUSES};
 use crate::resource::{Resource, cut};
 use crate::series::Labels;
@@ -33,7 +33,7 @@ pub(crate) struct SpanLabels {
     kinds: Vec<Pair>,
     statuses: Vec<Pair>,
     status_message: Option<(Arc<str>, usize)>,
-    /// The last one first: of equal names it counts.
+    /// In reverse order, because the last of several dimensions with the same name wins.
     dimensions: Vec<(Arc<str>, Attribute)>,
     mappings: Vec<Mapping>,
     target: Option<Target>,
@@ -102,9 +102,9 @@ impl SpanLabels {
         }
     }
 
-    /// The labels of a span; `None` if a policy keeps it out.
-    pub(crate) fn of(&self, facts: &Facts<'_>) -> Option<Labels> {
-        if !self.filter.admits(facts) {
+    /// The labels of a span; `None` if a filter policy excludes it.
+    pub(crate) fn of(&self, span_values: &SpanValues<'_>) -> Option<Labels> {
+        if !self.filter.admits(span_values) {
             return None;
         }
         let mut pairs = Vec::with_capacity(8);
@@ -112,19 +112,19 @@ impl SpanLabels {
             pairs.extend(value.map(|value| (Arc::clone(name), value)));
         };
         if let Some(name) = &self.service {
-            push(name, facts.resource.get("service.name").cloned());
+            push(name, span_values.resource.get("service.name").cloned());
         }
         if let Some(name) = &self.span_name {
             let text = match self.has_patterns {
-                true => cut(&names::pattern(facts.name)).into(),
-                false => cut(facts.name).into(),
+                true => cut(&names::pattern(span_values.name)).into(),
+                false => cut(span_values.name).into(),
             };
             push(name, Some(text));
         }
         let of_number = |pairs: &[Pair], number: u8| pairs.get(usize::from(number)).cloned();
         for (name, value) in [
-            of_number(&self.kinds, facts.kind),
-            of_number(&self.statuses, facts.status),
+            of_number(&self.kinds, span_values.kind),
+            of_number(&self.statuses, span_values.status),
         ]
         .into_iter()
         .flatten()
@@ -132,26 +132,29 @@ impl SpanLabels {
             push(&name, Some(value));
         }
         if let Some((name, source)) = &self.status_message {
-            push(name, facts.source(*source));
+            push(name, span_values.source(*source));
         }
         if let Some(target) = &self.target {
-            push(&target.job, job(facts.resource));
+            push(&target.job, job(span_values.resource));
             if let Some(name) = &target.instance {
-                push(name, facts.resource.get("service.instance.id").cloned());
+                push(name, span_values.resource.get("service.instance.id").cloned());
             }
         }
         for mapping in &self.mappings {
-            let values = mapping.attributes.iter().filter_map(|attribute| attribute.of(facts));
+            let values = mapping
+                .attributes
+                .iter()
+                .filter_map(|attribute| attribute.of(span_values));
             let values: Vec<Arc<str>> = values.collect();
             push(&mapping.name, Some(cut(&values.join(&*mapping.join)).into()));
         }
         for (name, attribute) in &self.dimensions {
-            push(name, attribute.of(facts));
+            push(name, attribute.of(span_values));
         }
         Some(Labels::new(pairs))
     }
 
-    /// The labels of `traces_target_info`; `None` if it is off or would say nothing.
+    /// The labels of `traces_target_info`; `None` if that metric is disabled or would carry no information.
     pub(crate) fn of_target(&self, resource: &Resource) -> Option<Labels> {
         const NOT_REPEATED: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
         let target = self.target.as_ref()?;
@@ -164,7 +167,7 @@ impl SpanLabels {
         }
         let identity = pairs.len();
         for (key, value) in resource.iter() {
-            // A second `__name__` would have the whole page refused, and senders write any key.
+            // A second `__name__` would make scrapers reject the whole page, and senders may use any key.
             let label = label_of(key);
             let is_excluded = NOT_REPEATED.contains(&key) || target.excluded.iter().any(|excluded| excluded == key);
             if !is_label_name(&label) || is_excluded {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use settings::span_metrics::processors::Processor;
 
-use crate::combinations::{Combinations, Facts};
 use crate::histogram::{Durations, HistogramForm};
+use crate::label_cache::{LabelCache, SpanValues};
 use crate::label_sets::{LabelSets, Now, SeriesStart, SetId, SetSize};
 use crate::memory::Budgets;
 use crate::operations::Operations;
@@ -35,7 +35,6 @@ pub(crate) struct Target {
     last_row: Option<u32>,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct SpanSets {
     labels: SpanLabels,
@@ -44,12 +43,12 @@ pub(crate) struct SpanSets {
     form_since: Option<SeriesStart>,
     sets: LabelSets<Totals>,
     infos: LabelSets<()>,
-    /// Combinations of the slice that is being counted.
+    /// The label cache entries used by the slice that is being counted.
     counted: Vec<u32>,
     names: Names,
 }
 
-/// Names of metrics; those that are not wanted are `None`.
+/// Metric names; `None` for a disabled metric.
 #[derive(Debug)]
 struct Names {
     calls: Option<Arc<str>>,
@@ -71,7 +70,7 @@ impl Names {
 }
 
 impl SpanSets {
-    /// `None` if no part of it is wanted.
+    /// `None` if all of its metrics are disabled.
     pub(crate) fn new(options: &Options, operations: &Budgets, others: &Budgets) -> Option<Self> {
         let processor = &options.generator.span_metrics;
         let names = Names::new(options);
@@ -87,8 +86,8 @@ impl SpanSets {
         })
     }
 
-    /// Takes over the counts of those before, whose options were others. Histograms of another form begin at 0.
-    pub(crate) fn go_on_from(&mut self, before: Self, now: Now) {
+    /// Inherits the counts from before a change of options. Histograms whose form changed restart at 0.
+    pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.infos, self.form_since) = (before.sets, before.infos, before.form_since);
         if before.form != self.form {
             let form = &self.form;
@@ -116,8 +115,8 @@ impl SpanSets {
         }
     }
 
-    pub(crate) fn combinations(&self) -> Combinations<Option<Target>> {
-        Combinations::new(Arc::clone(&self.labels.sources))
+    pub(crate) fn label_cache(&self) -> LabelCache<Option<Target>> {
+        LabelCache::new(Arc::clone(&self.labels.sources))
     }
 
     /// Counts a slice.
@@ -125,12 +124,12 @@ impl SpanSets {
         &mut self,
         slice: &Slice<'_>,
         operations: &Operations,
-        combinations: &mut Combinations<Option<Target>>,
+        label_cache: &mut LabelCache<Option<Target>>,
         weights: &Weights,
         options: &Options,
         now: Now,
     ) {
-        let mut values = combinations.look_at(slice, operations);
+        let mut values = label_cache.begin_slice(slice, operations);
         let sizes = slice.rows_of(slice.table.span_bytes()).iter().zip(operations.of_rows());
         for (offset, (bytes, operation)) in sizes.enumerate() {
             let row = slice.start + offset as u32;
@@ -138,12 +137,12 @@ impl SpanSets {
                 continue;
             };
             let place = (*operation, row);
-            let combination = combinations.find(place, &mut values).or_else(|| {
-                let admit = |facts: &Facts<'_>| self.admit(facts, options, now);
-                combinations.add(slice, operations, place, &mut values, admit)
+            let combination = label_cache.find(place, &mut values).or_else(|| {
+                let admit = |span_values: &SpanValues<'_>| self.admit(span_values, options, now);
+                label_cache.add(slice, operations, place, &mut values, admit)
             });
             let Some(combination) = combination else { continue };
-            let Some(Some(target)) = combinations.made_mut(combination) else {
+            let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
             };
             if target.last_row.replace(row).is_none() {
@@ -158,7 +157,7 @@ impl SpanSets {
             totals.latency.observe(&self.form, timing.nanos, parts);
         }
         for combination in self.counted.drain(..) {
-            let Some(Some(target)) = combinations.made_mut(combination) else {
+            let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
             };
             let example = target.last_row.take().and_then(|row| slice.exemplar(row, now));
@@ -171,8 +170,8 @@ impl SpanSets {
         }
     }
 
-    fn admit(&mut self, facts: &Facts<'_>, options: &Options, now: Now) -> Option<Target> {
-        let labels = self.labels.of(facts)?;
+    fn admit(&mut self, span_values: &SpanValues<'_>, options: &Options, now: Now) -> Option<Target> {
+        let labels = self.labels.of(span_values)?;
         let (form, size) = (&self.form, self.size());
         let new = || Totals {
             calls: 0,
@@ -181,7 +180,7 @@ impl SpanSets {
         };
         let sets_max = options.label_sets_max();
         let set = self.sets.admit(labels, sets_max, size, now, new);
-        let info = self.labels.of_target(facts.resource);
+        let info = self.labels.of_target(span_values.resource);
         let info_size = SetSize {
             heap: 0,
             text: PageText::default().single(&self.names.info),
@@ -233,7 +232,7 @@ impl SpanSets {
         self.infos.expire(now, stale_after);
     }
 
-    /// Changes whenever the results of [`Self::combinations`] become invalid.
+    /// Changes whenever the results of [`Self::label_cache`] become invalid.
     pub(crate) fn version(&self) -> u64 {
         self.sets.version() + self.infos.version()
     }
@@ -244,7 +243,7 @@ impl SpanSets {
 
     /// How many label sets are in overflow, by service.
     pub(crate) fn overflowed(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
-        // A job is no service: its namespace may be part of it.
+        // The job label cannot serve as the service: it may include the namespace.
         let infos = self.infos.overflowed().map(|(_, sets)| (None, sets));
         self.sets.overflowed().chain(infos)
     }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use model::SpanTable;
 
-use crate::combinations::Combinations;
 use crate::edges::{EdgeSets, ShardSpans};
+use crate::endpoint_slots::SlottedEndpoint;
 use crate::hosts::{HostSets, HostsByResource};
+use crate::label_cache::LabelCache;
 use crate::label_sets::Now;
 use crate::memory::{Budgets, Memory};
 use crate::operations::Operations;
@@ -20,13 +21,12 @@ use crate::series::{Labels, Series, Value};
 use crate::slice::Slice;
 use crate::span_labels::SERVICE;
 use crate::span_sets::{SpanSets, Target};
-use crate::waiting_sides::PlacedSide;
 use crate::weights::{WeightRule, Weights};
 
-/// Says how many label sets are in overflow, of all metrics together.
+/// The gauge of label sets in overflow, over all metrics.
 const OVERFLOW: &str = "traces_spanmetrics_overflow_label_sets";
 
-/// Names a shard of this node. All spans of a trace are in one.
+/// Identifies a shard of this node. All spans of a trace are in the same shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ShardKey(pub u64);
 
@@ -60,8 +60,8 @@ pub struct TenantCounters {
 #[derive(Debug, Default)]
 pub struct TableNotes {
     operations: Operations,
-    spans: Option<Combinations<Option<Target>>>,
-    edges: Option<Combinations<Option<PlacedSide>>>,
+    spans: Option<LabelCache<Option<Target>>>,
+    edges: Option<LabelCache<Option<SlottedEndpoint>>>,
     hosts: HostsByResource,
     weights: Weights,
     /// The versions of the counters and their label sets for which these notes are valid.
@@ -96,10 +96,10 @@ impl TenantCounters {
         &self.options
     }
 
-    /// Goes on with other options. Series that still exist keep their values; histograms of another form begin at 0. Edges of
-    /// which one side has not come are not counted if their dimensions are others now.
+    /// Applies new options. Series that still exist keep their values; histograms whose form changed restart at 0. If
+    /// the dimensions changed, edges that still wait for a span are not counted.
     pub fn set_options(&mut self, options: Options, now: Now) {
-        // Recent spans have the values of the dimensions before, by position.
+        // Recent spans store the values of the previous dimensions by position.
         let is_same = options.generator.service_graphs.dimensions == self.options.generator.service_graphs.dimensions;
         if !is_same && let Some(edges) = &mut self.edges {
             for spans in self.recent.values_mut() {
@@ -108,15 +108,15 @@ impl TenantCounters {
         }
         let mut spans = SpanSets::new(&options, &self.operations, &self.others);
         if let (Some(spans), Some(before)) = (&mut spans, self.spans.take()) {
-            spans.go_on_from(before, now);
+            spans.inherit_from(before, now);
         }
         let mut edges = EdgeSets::new(&options, &self.others);
         if let (Some(edges), Some(before)) = (&mut edges, self.edges.take()) {
-            edges.go_on_from(before, now);
+            edges.inherit_from(before, now);
         }
         let mut hosts = HostSets::new(&options, &self.others);
         if let (Some(hosts), Some(before)) = (&mut hosts, self.hosts.take()) {
-            hosts.go_on_from(before);
+            hosts.inherit_from(before);
         }
         (self.spans, self.edges, self.hosts) = (spans, edges, hosts);
         if self.edges.is_none() || !is_same {
@@ -159,16 +159,16 @@ impl TenantCounters {
         let TableNotes {
             operations, weights, ..
         } = notes;
-        operations.look_at(&slice);
+        operations.begin_slice(&slice);
         let options = &self.options;
         let (of_spans, of_edges) = &self.weights;
         if let Some(spans) = &mut self.spans {
-            let combinations = notes.spans.get_or_insert_with(|| spans.combinations());
+            let label_cache = notes.spans.get_or_insert_with(|| spans.label_cache());
             weights.read(of_spans, slice.table, slice.start, slice.end);
-            spans.count(&slice, operations, combinations, weights, options, now);
+            spans.count(&slice, operations, label_cache, weights, options, now);
         }
         if let Some(edges) = &mut self.edges {
-            let combinations = notes.edges.get_or_insert_with(|| edges.combinations());
+            let label_cache = notes.edges.get_or_insert_with(|| edges.label_cache());
             let recent = self
                 .recent
                 .entry(shard)
@@ -176,7 +176,7 @@ impl TenantCounters {
             if self.spans.is_none() || of_edges != of_spans {
                 weights.read(of_edges, slice.table, slice.start, slice.end);
             }
-            edges.count(&slice, operations, combinations, weights, recent, arrived, options, now);
+            edges.count(&slice, operations, label_cache, weights, recent, arrived, options, now);
         }
         if let Some(hosts) = &mut self.hosts {
             hosts.count(&slice, &mut notes.hosts, options, now);
@@ -257,7 +257,7 @@ impl TenantCounters {
         of_spans.chain(of_edges).chain(of_hosts)
     }
 
-    /// Another node leads the shard: edges of which one side has not come are not counted.
+    /// Called when this node loses the shard's leadership. Edges that still wait for a span are not counted.
     pub fn let_go(&mut self, shard: ShardKey, now: Now) {
         if let Some(mut spans) = self.recent.remove(&shard) {
             self.dropped_spans += spans.dropped();
@@ -267,7 +267,7 @@ impl TenantCounters {
         }
     }
 
-    /// The node is about to stop: series that are new show their values at once, because there is no next time.
+    /// Called before shutdown: new series report their values at once, because no later sample will be taken.
     pub fn end(&mut self) {
         self.is_ending = true;
     }

@@ -380,7 +380,7 @@ fn observations(world: &mut World, now: Now) -> BTreeMap<String, f64> {
     observations
 }
 
-/// As a new series does, so that their first increments are in `increase()`.
+/// Like a new series, so that `increase()` includes their first increments.
 #[test]
 fn other_buckets_begin_with_an_interval_of_zeros() {
     let mut options = options(&[Processor::SpanMetrics, Processor::ServiceGraphs]);

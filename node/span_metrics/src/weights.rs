@@ -26,7 +26,7 @@ impl WeightRule {
 /// Weights of the rows of one slice, in parts of [`ONE`].
 #[derive(Debug, Default)]
 pub(crate) struct Weights {
-    /// Empty: every span stands for itself.
+    /// Empty if every span has weight one.
     parts: Vec<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Weights {
     }
 
     fn read_multipliers(&mut self, key: &str, table: &SpanTable, start: u32, end: u32) {
-        // Most tables have few resources, and rows of one stand together.
+        // Most tables have few resources, and a resource's rows are adjacent.
         let mut last = None;
         for row in start..end {
             let resource = table.resource().get(row as usize).copied().unwrap_or_default();
@@ -96,13 +96,14 @@ impl Weights {
     }
 }
 
-/// Parts in four bytes: a span has at least one, and at most 2^32, so one less is kept.
+/// A weight in four bytes. Weights range from 1 to 2^32 parts, so the weight minus one is stored.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PackedParts(u32);
 
 const _: () = assert!(HEAVIEST - 1 <= u32::MAX as u64);
 
 impl PackedParts {
+    #[inline]
     pub(crate) fn new(parts: u64) -> Self {
         Self(u32::try_from(parts.saturating_sub(1)).unwrap_or(u32::MAX))
     }

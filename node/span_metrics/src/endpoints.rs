@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use hashbrown::hash_table::Entry;
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::{DefaultHashBuilder, HashSet, HashTable};
 use settings::span_metrics::processors::ServiceGraphsProcessor;
 
 use crate::attributes::{Attribute, Sources};
-use crate::combinations::Facts;
 use crate::filter::Filter;
+use crate::label_cache::SpanValues;
 use crate::source_values::Source;
 
 const SERVER: u8 = 2;
@@ -18,7 +18,7 @@ const CLIENT: u8 = 3;
 const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 const ERROR: u8 = 2;
-/// The minimum number of sides at which unused ones are evicted.
+/// The minimum number of endpoints at which unused ones are evicted.
 const KNOWN_MIN: usize = 10_000;
 
 /// A span's role in edges, derived from its kind.
@@ -28,22 +28,22 @@ pub(crate) enum Role {
     Calls,
     /// A server or consumer.
     Serves,
-    /// Nothing: its parent and children are of its own service, if they do not say otherwise.
+    /// Any other kind: its parent and children are assumed to be in its own service unless their spans show otherwise.
     Neither,
 }
 
-/// One side of an edge, as far as it is the same for all spans of a combination.
+/// One endpoint of an edge, as far as it is the same for all spans of a combination.
 #[derive(Debug)]
-pub(crate) struct Side {
-    /// Differs from that of any other side; never 0.
+pub(crate) struct EdgeEndpoint {
+    /// Differs from that of any other endpoint; never 0.
     pub(crate) id: u64,
     pub(crate) service: Arc<str>,
     pub(crate) role: Role,
     pub(crate) is_messaging: bool,
     pub(crate) is_error: bool,
-    /// A policy keeps it out, and the edge with it.
+    /// A filter policy excludes the span, and therefore its edge.
     pub(crate) is_filtered: bool,
-    /// The database that it called, as it is named if it sends no spans.
+    /// The name of the called database, used if the database sends no spans.
     pub(crate) database: Option<Arc<str>>,
     /// Whether a span of the callee was ever seen.
     pub(crate) is_answered: AtomicBool,
@@ -53,8 +53,8 @@ pub(crate) struct Side {
     pub(crate) dimensions: Box<[Option<Arc<str>>]>,
 }
 
-impl Side {
-    /// All but its number.
+impl EdgeEndpoint {
+    /// Every field that identifies the endpoint, except `id`.
     fn meaning(&self) -> impl Hash + Eq {
         let flags = [self.is_messaging, self.is_error, self.is_filtered];
         (
@@ -68,39 +68,43 @@ impl Side {
     }
 }
 
-/// The sides that are in use, each once: so an edge is known by two numbers, whichever tables its halves came from.
+/// Interns endpoints, so that two ids identify an edge, whichever tables its spans came from.
 #[derive(Debug, Default)]
-pub(crate) struct Sides {
-    known: HashTable<Arc<Side>>,
+pub(crate) struct EndpointInterner {
+    known: HashTable<Arc<EdgeEndpoint>>,
+    /// Names of services, shared so that comparing equal ones takes only their addresses.
+    services: HashSet<Arc<str>>,
     hasher: DefaultHashBuilder,
-    /// At this many sides, those without other references are evicted.
+    /// At this many endpoints, those without other references are evicted.
     known_max: usize,
 }
 
-impl Sides {
-    pub(crate) fn once(&mut self, side: Side) -> Arc<Side> {
+impl EndpointInterner {
+    pub(crate) fn intern(&mut self, mut endpoint: EdgeEndpoint) -> Arc<EdgeEndpoint> {
         if self.known.len() >= self.known_max {
-            self.known.retain(|side| Arc::strong_count(side) > 1);
+            self.known.retain(|endpoint| Arc::strong_count(endpoint) > 1);
             self.known_max = KNOWN_MIN.max(self.known.len() * 2);
+            self.services.clear();
         }
-        let hash = |side: &Side| self.hasher.hash_one(side.meaning());
-        let is_same = |known: &Arc<Side>| known.meaning() == side.meaning();
-        match self.known.entry(hash(&side), is_same, |side| hash(side)) {
+        endpoint.service = Arc::clone(self.services.get_or_insert(endpoint.service));
+        let hash = |endpoint: &EdgeEndpoint| self.hasher.hash_one(endpoint.meaning());
+        let is_same = |known: &Arc<EdgeEndpoint>| known.meaning() == endpoint.meaning();
+        match self.known.entry(hash(&endpoint), is_same, |endpoint| hash(endpoint)) {
             Entry::Occupied(known) => Arc::clone(known.get()),
-            Entry::Vacant(place) => Arc::clone(place.insert(Arc::new(side)).get()),
+            Entry::Vacant(place) => Arc::clone(place.insert(Arc::new(endpoint)).get()),
         }
     }
 }
 
-/// How sides are found.
+/// The attributes and filters from which an endpoint is derived.
 #[derive(Debug)]
-pub(crate) struct SideRules {
+pub(crate) struct EndpointRules {
     pub(crate) sources: Arc<[Source]>,
     filter: Filter,
     dimensions: Vec<Attribute>,
     peers: Vec<Attribute>,
     databases: Vec<Attribute>,
-    /// Better names of a database than its attribute.
+    /// Attributes that are preferred to the database attribute as its name.
     database_hosts: [Attribute; 2],
     peer_address: Attribute,
     peer_port: Attribute,
@@ -108,7 +112,7 @@ pub(crate) struct SideRules {
     root: usize,
 }
 
-impl SideRules {
+impl EndpointRules {
     pub(crate) fn new(processor: &ServiceGraphsProcessor) -> Self {
         let mut sources = Sources::default();
         Self {
@@ -125,49 +129,53 @@ impl SideRules {
     }
 
     /// `None` for spans of no service.
-    pub(crate) fn of(&self, facts: &Facts<'_>) -> Option<Side> {
+    pub(crate) fn of(&self, span_values: &SpanValues<'_>) -> Option<EdgeEndpoint> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
-        let (role, is_messaging) = match facts.kind {
+        let (role, is_messaging) = match span_values.kind {
             CLIENT => (Role::Calls, false),
             PRODUCER => (Role::Calls, true),
             SERVER => (Role::Serves, false),
             CONSUMER => (Role::Serves, true),
             _ => (Role::Neither, false),
         };
-        let service = Arc::clone(facts.resource.get("service.name")?);
-        let first = |attributes: &[Attribute]| attributes.iter().find_map(|attribute| attribute.of(facts));
-        let is_filtered = !self.filter.admits(facts);
+        let service = Arc::clone(span_values.resource.get("service.name")?);
+        let first = |attributes: &[Attribute]| attributes.iter().find_map(|attribute| attribute.of(span_values));
+        let is_filtered = !self.filter.admits(span_values);
         let database = || {
             let name = first(&self.databases)?;
-            let host = first(&self.database_hosts).or_else(|| self.peer(facts));
+            let host = first(&self.database_hosts).or_else(|| self.peer(span_values));
             Some(host.unwrap_or(name))
         };
         let database = if role == Role::Calls { database() } else { None };
         // A server that is no root has a client, and a database was named above.
         let may_be_alone = match role {
             Role::Calls => database.is_none(),
-            Role::Serves => facts.source(self.root).is_some(),
+            Role::Serves => span_values.source(self.root).is_some(),
             Role::Neither => false,
         };
         // Only span attributes count: a resource describes itself, not its peer.
-        let peer = || self.peers.iter().find_map(|attribute| attribute.of_span(facts));
-        Some(Side {
+        let peer = || self.peers.iter().find_map(|attribute| attribute.of_span(span_values));
+        Some(EdgeEndpoint {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             service,
             role,
             is_messaging,
-            is_error: facts.status == ERROR,
+            is_error: span_values.status == ERROR,
             is_filtered,
             database,
             is_answered: AtomicBool::new(false),
             peer: if may_be_alone { peer() } else { None },
-            dimensions: self.dimensions.iter().map(|attribute| attribute.of(facts)).collect(),
+            dimensions: self
+                .dimensions
+                .iter()
+                .map(|attribute| attribute.of(span_values))
+                .collect(),
         })
     }
 
-    fn peer(&self, facts: &Facts<'_>) -> Option<Arc<str>> {
-        let address = self.peer_address.of(facts)?;
-        Some(match self.peer_port.of(facts) {
+    fn peer(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {
+        let address = self.peer_address.of(span_values)?;
+        Some(match self.peer_port.of(span_values) {
             Some(port) => format!("{address}:{port}").into(),
             None => address,
         })

@@ -9,7 +9,7 @@
 //!                        │                         └─ "bank" ─► made
 //!                        └─ "items" ─► made
 //! ```
-//! Numbers are those of one table, and so are [`Combinations`].
+//! Numbers are those of one table, and so are [`LabelCache`].
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ const UNKNOWN: u32 = u32::MAX;
 
 #[derive(Debug)]
 enum Node<T> {
-    Made(T),
+    Leaf(T),
     /// A branch on a source's value; `otherwise` is for spans that lack it.
-    Asks {
+    Branch {
         source: usize,
         otherwise: u32,
     },
@@ -45,9 +45,9 @@ enum Step {
     With(u32, ValueId),
 }
 
-/// Combinations of one table, each with something of type `T` that was made of it.
+/// LabelCache of one table, each with something of type `T` that was made of it.
 #[derive(Debug)]
-pub(crate) struct Combinations<T> {
+pub(crate) struct LabelCache<T> {
     sources: Arc<[Source]>,
     nodes: Vec<Node<T>>,
     /// By operation.
@@ -58,7 +58,7 @@ pub(crate) struct Combinations<T> {
 }
 
 /// The values common to all spans of a combination.
-pub(crate) struct Facts<'a> {
+pub(crate) struct SpanValues<'a> {
     pub(crate) resource: &'a Resource,
     pub(crate) name: &'a str,
     /// `SpanKind`.
@@ -68,7 +68,7 @@ pub(crate) struct Facts<'a> {
     ask: &'a dyn Fn(usize) -> Option<Arc<str>>,
 }
 
-impl Facts<'_> {
+impl SpanValues<'_> {
     /// The text of a source, by its position. Every source that is read splits combinations, so read only the necessary
     /// ones.
     pub(crate) fn source(&self, position: usize) -> Option<Arc<str>> {
@@ -83,7 +83,7 @@ struct Answer {
     text: Option<Arc<str>>,
 }
 
-impl<T> Combinations<T> {
+impl<T> LabelCache<T> {
     pub(crate) fn new(sources: Arc<[Source]>) -> Self {
         Self {
             sources,
@@ -95,19 +95,19 @@ impl<T> Combinations<T> {
     }
 
     /// Begins with a slice; pass the result to [`Self::find`]. Invalidates earlier results.
-    pub(crate) fn look_at<'t>(&mut self, slice: &Slice<'t>, operations: &Operations) -> SourceValues<'t> {
+    pub(crate) fn begin_slice<'t>(&mut self, slice: &Slice<'t>, operations: &Operations) -> SourceValues<'t> {
         if self.nodes.len() > NODES_MAX {
             *self = Self::new(Arc::clone(&self.sources));
         }
         self.first.resize(operations.len(), UNKNOWN);
-        SourceValues::new(slice.table, &self.sources, slice.start)
+        SourceValues::new(slice, &self.sources)
     }
 
     /// Finds the combination of a row, which is given with its operation.
     #[inline]
     pub(crate) fn find(&mut self, (operation, row): (u32, u32), values: &mut SourceValues<'_>) -> Option<u32> {
         let mut node = *self.first.get(operation as usize)?;
-        while let Some(Node::Asks { source, otherwise }) = self.nodes.get(node as usize) {
+        while let Some(Node::Branch { source, otherwise }) = self.nodes.get(node as usize) {
             let value = values.get(*source, row);
             node = match value.and_then(|value| value.id(&mut self.texts)) {
                 None => *otherwise,
@@ -117,14 +117,14 @@ impl<T> Combinations<T> {
         (node != UNKNOWN).then_some(node)
     }
 
-    /// Adds the combination of a row, which was not found. `make` must ask the same for the same answers.
+    /// Adds the combination of a row, which was not found. `make` must read the same sources for the same values.
     pub(crate) fn add(
         &mut self,
         slice: &Slice<'_>,
         operations: &Operations,
         (operation, row): (u32, u32),
         values: &mut SourceValues<'_>,
-        make: impl FnOnce(&Facts<'_>) -> T,
+        make: impl FnOnce(&SpanValues<'_>) -> T,
     ) -> Option<u32> {
         let common = operations.get(operation)?;
         let answers = RefCell::new(Vec::<Answer>::new());
@@ -145,7 +145,7 @@ impl<T> Combinations<T> {
             });
             text
         };
-        let made = make(&Facts {
+        let made = make(&SpanValues {
             resource: &common.resource,
             name: std::str::from_utf8(slice.table.names().get(common.name)).unwrap_or_default(),
             kind: common.kind,
@@ -154,7 +154,7 @@ impl<T> Combinations<T> {
         });
         let mut step = Step::Operation(operation);
         for answer in answers.into_inner() {
-            let asks = Node::Asks {
+            let asks = Node::Branch {
                 source: answer.source,
                 otherwise: UNKNOWN,
             };
@@ -167,7 +167,7 @@ impl<T> Combinations<T> {
                 Some(id) => Step::With(node, id),
             };
         }
-        Some(self.push(step, Node::Made(made)))
+        Some(self.push(step, Node::Leaf(made)))
     }
 
     fn after(&self, step: Step) -> u32 {
@@ -175,7 +175,7 @@ impl<T> Combinations<T> {
             Step::Operation(operation) => self.first.get(operation as usize),
             Step::With(node, id) => self.next.get(&(node, id)),
             Step::Without(node) => match self.nodes.get(node as usize) {
-                Some(Node::Asks { otherwise, .. }) => Some(otherwise),
+                Some(Node::Branch { otherwise, .. }) => Some(otherwise),
                 _ => None,
             },
         };
@@ -195,7 +195,7 @@ impl<T> Combinations<T> {
                 self.next.insert((node, id), new);
             }
             Step::Without(node) => {
-                if let Some(Node::Asks { otherwise, .. }) = self.nodes.get_mut(node as usize) {
+                if let Some(Node::Branch { otherwise, .. }) = self.nodes.get_mut(node as usize) {
                     *otherwise = new;
                 }
             }
@@ -205,10 +205,10 @@ impl<T> Combinations<T> {
 
     /// The value cached for a combination.
     #[inline]
-    pub(crate) fn made_mut(&mut self, combination: u32) -> Option<&mut T> {
+    pub(crate) fn value_mut(&mut self, combination: u32) -> Option<&mut T> {
         match self.nodes.get_mut(combination as usize)? {
-            Node::Made(made) => Some(made),
-            Node::Asks { .. } => None,
+            Node::Leaf(made) => Some(made),
+            Node::Branch { .. } => None,
         }
     }
 }
