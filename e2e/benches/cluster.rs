@@ -6,8 +6,8 @@
 //! the finished block. Nodes speak TLS to each other.
 //!
 //! Then, with three copies, the pauses that a writer sees: spans arrive at a steady rate at one node while the node
-//! that leads the ring is killed, and while all that another one has moves to the others. The longest time from when a
-//! request was due to its acknowledgement is the gap.
+//! that leads the ring is killed, and while another node is drained. The gap is the longest time from when a request
+//! was due to its acknowledgement.
 //!
 //! `VIVACE_BENCH_SPANS` sends more or fewer, `VIVACE_BIN` names the binary (else the youngest build, which should be a
 //! release one). Nothing fails here: it is a measurement.
@@ -32,7 +32,7 @@ use authority::Authority;
 
 const NODES: usize = 3;
 const SHARDS: u64 = 8;
-/// For shards to be where they belong, and for the last block.
+/// Longest wait for shard placement to settle, and for the last block.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 /// Spans per second while gaps are measured: a fraction of the machine's capacity.
 const STEADY_RATE: &str = "10000";
@@ -70,7 +70,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     let gap = cluster.longest_gap((leader + 1) % NODES, Upset::Kill(leader)).await?;
     println!("longest time to an acknowledgement while the ring's leader is killed: {gap:.0} ms");
     cluster.restart(leader).await?;
-    // Three copies need three nodes: another one takes the place of the one that goes.
+    // Three copies need three nodes, so a new node replaces the one that is drained.
     cluster.grow().await?;
     cluster.settled().await?;
     let gap = cluster.longest_gap(leader, Upset::Empty((leader + 1) % NODES)).await?;
@@ -82,7 +82,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
 #[derive(Clone, Copy)]
 enum Upset {
     Kill(usize),
-    /// Everything of this node moves to the others.
+    /// Drains this node: all of its replicas move to the others.
     Empty(usize),
 }
 
@@ -147,7 +147,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds a node that joins those there are.
+    /// Adds a node to the cluster.
     async fn grow(&mut self) -> anyhow::Result<()> {
         let number = self.nodes.len();
         let (peer, admin) = (free_addr()?, free_addr()?);

@@ -9,8 +9,8 @@
 //! user and system, from the kernel's accounts; every goal is of a machine of two cores. Nothing fails here: it is a
 //! measurement.
 //!
-//! Machines differ, and one machine from minute to minute: decoding the same requests with prost, right after each round, is
-//! the measure that does not. The goal of 5 CPU-seconds was set where that took 1.1.
+//! Machine speed varies, so each round is followed by a baseline: decoding the same requests with prost. The goal of 5
+//! CPU-seconds was set where the baseline took 1.1.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -152,7 +152,7 @@ impl Measured {
     }
 }
 
-/// `more` is added to the node's settings; so many `strangers` show wrong tokens while spans are sent.
+/// `more` is added to the node's settings; `strangers` clients send wrong tokens during the load.
 async fn measure(
     spans: u64,
     round: u64,
@@ -254,7 +254,7 @@ async fn show_wrong_tokens(url: String, stranger: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Seconds that prost takes to decode and drop a million spans of `vivace load`; the best of several goes.
+/// Seconds that prost takes to decode and drop a million spans of `vivace load`; the best of several runs.
 async fn prost_seconds(bin: &std::path::Path) -> anyhow::Result<f64> {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let taken = Arc::clone(&requests);

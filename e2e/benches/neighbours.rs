@@ -17,7 +17,7 @@ use vivace_e2e::storm::{self, Asker, CALM, Neighbour, Storm, Waits};
 const SPANS: u32 = 60_000;
 const ROUNDS: usize = 5;
 const TURNS: usize = 100;
-/// Longest wait for the blocks, and for the storm to blow.
+/// Longest wait for the blocks, and for the overload to start.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
 fn main() -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! How quickly the page for browsers is there: `cargo bench -p vivace-e2e --bench page`.
+//! Load times of the web UI: `cargo bench -p vivace-e2e --bench page`.
 //!
 //! A node with the [`shop`] and one trace of [`SPANS`] spans, and Chromium without a window or a GPU on the same cores. For each
 //! screen: first paint, the moment when everything is drawn, requests to the API, elements, and the heap without garbage;

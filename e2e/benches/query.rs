@@ -1,11 +1,11 @@
-//! What answers cost over HTTP: `cargo bench -p vivace-e2e --bench query`.
+//! Query latency over HTTP: `cargo bench -p vivace-e2e --bench query`.
 //!
 //! A node takes in 2 million spans (`VIVACE_BENCH_SPANS`) and turns them into blocks; each question is asked again and again
 //! by one client, first of the blocks as they were cut, then of what they were merged into. The tables show:
 //! - the first answer of a node that was just started on that data, and how many reads of the object store it took;
 //! - warm: median and 95th percentile over [`ROUNDS`], beside the goal for the median on two cores;
-//! - what the answer says of itself: spans looked at, by the median per second, and bytes read or found in memory;
-//! - its length.
+//! - the response's statistics: spans inspected, spans per second at the median, and bytes read or found in memory;
+//! - the response's length.
 //!
 //! Questions about live spans go to a second node that has made no block yet. `VIVACE_BIN` names the binary, else the
 //! youngest build. `VIVACE_BENCH_QUESTION=p99` asks those alone whose names hold that word. On one core: `taskset -c 0 cargo bench …`. Nothing fails here but a wrong answer: it is a measurement.
@@ -24,7 +24,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(180);
 /// How often each question is asked once everything is warm.
 const ROUNDS: usize = 30;
 
-/// What `VIVACE_BENCH_ROUNDS` says instead, for whoever watches the node meanwhile.
+/// `VIVACE_BENCH_ROUNDS` overrides [`ROUNDS`], which leaves time to observe the node.
 fn rounds() -> usize {
     let said = std::env::var("VIVACE_BENCH_ROUNDS").ok();
     said.and_then(|text| text.parse().ok()).unwrap_or(ROUNDS)
@@ -35,7 +35,7 @@ fn is_asked(question: &Question) -> bool {
     std::env::var("VIVACE_BENCH_QUESTION").is_ok_and(|wanted| question.name.contains(&wanted))
         || std::env::var_os("VIVACE_BENCH_QUESTION").is_none()
 }
-/// How often before that.
+/// Unmeasured runs of each query before the measured ones.
 const WARM_UP: usize = 3;
 /// An attribute with a value per request, in the generated data.
 const NEEDLE: &str = "span.app.request.id";
@@ -73,7 +73,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     node.stop().await?;
 
     let node = start(&scratch, "blocks", json!({})).await?;
-    // What should be merged is counted before the first merge is chosen.
+    // Outstanding blocks are counted before the first merge is chosen.
     until(&node, "blocks are merged", |is| {
         is("vivace_compaction_outstanding_blocks") == 0.0 && is("vivace_compaction_merges_total") > 0.0
     })
@@ -99,7 +99,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     live.stop().await
 }
 
-/// Blocks stay as they are: a merge beside a question is another measurement.
+/// Compaction is off, because a concurrent merge would distort the query times.
 fn as_cut() -> Value {
     json!({"flush": {"tail_age": "3s"}, "compaction": {"enabled": false}})
 }
@@ -108,7 +108,7 @@ fn cpus() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A table over the blocks that this node has; the node that is given back was started on the same data.
+/// Prints the table for this node's blocks. Returns a node that was restarted on the same data.
 async fn ask_of_blocks(scratch: &Scratch, mut node: Node, spans: u64) -> anyhow::Result<Node> {
     let client = reqwest::Client::new();
     let count = counter(&client, &node, "vivace_blocks").await?.unwrap_or_default();
@@ -146,7 +146,7 @@ async fn load(node: &Node, spans: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the node's metrics say so.
+/// Waits until `holds` is true of the node's metrics.
 async fn until(node: &Node, what: &str, holds: impl Fn(&dyn Fn(&str) -> f64) -> bool) -> anyhow::Result<()> {
     let metrics = format!("{}/metrics", node.http_url());
     let settled = async {

@@ -416,7 +416,7 @@ async fn a_node_that_went_away_is_asked_until_it_is_back() {
             .await
             .unwrap();
     }
-    // What was asked in between had no answer, and the browser says so.
+    // Requests made in between failed, and the browser logged those failures.
     browser.complaints().await.unwrap();
     browser.end().await.unwrap();
     node.stop().await.unwrap();

@@ -148,7 +148,7 @@ fn main() {
         &format!("{:.0} ns/span", walk / n),
     );
 
-    // OTLP into live tables. Once before it counts, so that the allocator has its pages as a running node has.
+    // OTLP into live tables. One warm-up run, so that the allocator has its pages as on a running node.
     drop(append(&data.requests));
     let before = LIVE.load(Ordering::Relaxed);
     let (append, tables) = time(1, || append(&data.requests));
@@ -166,7 +166,7 @@ fn main() {
         &format!("{:.0} B/span", table_heap / n),
     );
 
-    // Tables into a block that streams out, as an upload does; once before it counts.
+    // Tables into a block that streams out, as an upload does; with one warm-up run.
     let tenant = TenantId::single();
     let (first_write, _) = time(1, || write(&tenant, &tables, std::io::sink()));
     let live = LIVE.load(Ordering::Relaxed);
@@ -335,7 +335,7 @@ fn walk(request: &[u8]) -> usize {
     walk.0
 }
 
-/// Appends spans when it is known whose they are.
+/// Appends spans once their resource and scope are known.
 struct Append<'t, 'a> {
     table: &'t mut SpanTable,
     spans: Vec<&'a [u8]>,
@@ -458,7 +458,7 @@ fn ids_of(column: &model::column::Column) -> (&[u32], &Dict) {
     }
 }
 
-/// For every dictionary value, whether it is an integer that `test` likes.
+/// For every dictionary value, whether it is an integer that satisfies `test`.
 fn matching(dict: &Dict, test: impl Fn(i64) -> bool) -> Vec<bool> {
     match dict {
         Dict::Values(values) => values

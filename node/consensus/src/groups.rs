@@ -260,7 +260,7 @@ impl Groups {
     }
 
     /// Closes a group and removes it from this node for good: a generation that was retired, or one whose log is damaged.
-    /// Whatever it had committed is applied first: its state machine must not find the log empty.
+    /// The group's committed entries are applied first: its state machine must not find the log empty.
     pub async fn forget(&self, id: GroupId) -> Result<(), ConsensusError> {
         self.close(id).await;
         let inner = &*self.inner;

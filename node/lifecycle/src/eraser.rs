@@ -1,11 +1,11 @@
-//! Removes found traces from the bucket, on the ring's leader, and says when their last byte has gone.
+//! Erases matched traces from the bucket and reports when none of their bytes remain. Runs on the ring's leader.
 //!
 //! ```text
 //! count ─► rewrite the blocks that hold them ─► none is left: note the objects that may still have their bytes
 //!       ─► move other blocks out of these ─► wait until retention and the collector have deleted them
 //! ```
-//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not say whose the
-//! replaced sections of an object were, so every object with such a section counts as one that may have the bytes.
+//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not record
+//! the tenant of a replaced section, so every object with such a section is assumed to contain the bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,17 +21,16 @@ use shard::compaction::{Compactor, Rewrite};
 use crate::erasures::{Erasures, Findings};
 use crate::{HOUR_NANOS, Host, is_held, percent};
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct Eraser {
     erasures: Arc<Erasures>,
     tenants: Mutex<BTreeMap<TenantId, Progress>>,
     queue: Mutex<Queue>,
-    /// Of the latest rewrite of each tenant that failed since the last round.
+    /// Per tenant, the error of the latest rewrite that failed since the last round.
     failures: Mutex<BTreeMap<TenantId, String>>,
 }
 
-/// Blocks to be written again, by the end of their latest span, with the traces that go. `None`: the block only moves.
+/// Blocks to rewrite, by the end of their latest span, with the traces to erase. `None`: the block is only moved.
 type Queue = BTreeMap<(u64, BlockId), Option<Arc<Findings>>>;
 
 #[derive(Debug, Default)]
@@ -51,7 +50,7 @@ struct Clean {
     since_unix_nanos: u64,
     /// Objects that had bytes outside of any block then.
     tainted: Arc<BTreeSet<ObjectId>>,
-    /// Whether they were gone a round ago, so that every node has dropped what it cached of them.
+    /// Whether those objects were already deleted a round ago, so that every node has evicted them from its caches.
     were_gone: bool,
 }
 
@@ -75,14 +74,14 @@ impl Eraser {
         }
     }
 
-    /// Another node leads from now on.
+    /// Discards all state when this node loses the ring's leadership.
     pub fn stand_down(&self) {
         self.tenants.lock().clear();
         self.queue.lock().clear();
         self.erasures.0.lock().bucket.clear();
     }
 
-    /// One round, each `retention.interval`: lists the blocks to be written again and judges the bucket.
+    /// One round, each `retention.interval`: lists the blocks to rewrite and checks whether the bucket is clean.
     pub async fn plan(&self, host: &dyn Host) {
         let findings = self.erasures.0.lock().findings.clone();
         let mut known = std::mem::take(&mut *self.tenants.lock());
@@ -121,7 +120,7 @@ impl Eraser {
         self.erasures.0.lock().bucket = bucket;
     }
 
-    /// Writes the newest listed block again; false if there is none.
+    /// Rewrites the newest listed block; false if there is none.
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
     pub async fn step(&self, host: &dyn Host, compactor: &Compactor) -> bool {
@@ -254,7 +253,8 @@ impl Round<'_> {
             .iter()
             .filter(|object| view.knows_object(**object))
             .count();
-        // A merge names its result before it reads, so one that began earlier has an earlier name, whenever it is announced.
+        // A merge chooses its output's id before it reads, so an earlier merge has an earlier id, whenever it is
+        // announced.
         let named_by = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
         let orphans = view
             .announced()

@@ -1,4 +1,4 @@
-//! One node's knowledge of erasure: the traces that it hides, and how far their bytes are from being gone.
+//! One node's erasure state: the traces that it hides, and the progress of their physical deletion.
 //!
 //! The scanner writes the findings, the eraser the state of the bucket, the server that of the log. Queries and `/status` read.
 
@@ -36,18 +36,17 @@ pub(crate) struct Findings {
     pub(crate) problem: Option<String>,
     /// Changes with the queries and with every match, also of a known trace.
     pub(crate) epoch: u64,
-    /// When it last did, by the monotonic clock.
+    /// When `epoch` last changed, by the monotonic clock.
     pub(crate) changed_at: Duration,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Erasures(pub(crate) Mutex<State>);
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) findings: BTreeMap<TenantId, Arc<Findings>>,
-    /// On the leader: the epoch that was judged, and why the bucket is not clean.
+    /// On the leader: the epoch that was checked, and why the bucket is not clean.
     pub(crate) bucket: BTreeMap<TenantId, (u64, Option<String>)>,
     /// When the last finished wipe of the log began.
     wiped_from: Option<Duration>,
@@ -58,7 +57,7 @@ pub(crate) struct State {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErasureStatus {
-    /// Whether it covers the bucket, as the ring's leader's does.
+    /// Whether this status covers the bucket, which only the ring's leader checks.
     pub checks_bucket: bool,
     /// Tenants whose `erase` is not done, with the reason.
     pub pending: BTreeMap<String, String>,
@@ -98,7 +97,7 @@ impl Erasures {
         let named = limits.tenants.keys().filter(|tenant| erases(tenant));
         let mut tenants: BTreeSet<_> = named.filter_map(|tenant| TenantId::new(tenant).ok()).collect();
         if !limits.defaults.erase.is_empty() {
-            // Always one: the bucket may hold objects of tenants that have no block any more.
+            // Always include one tenant: the bucket may hold objects of tenants that have no block any more.
             tenants.extend(stored().into_iter().chain([TenantId::single()]));
             tenants.extend(self.0.lock().findings.keys().cloned());
             tenants.retain(|tenant| erases(tenant.as_str()));
@@ -123,7 +122,7 @@ impl Erasures {
         state.wipe_problem = outcome.err();
     }
 
-    /// How far the erasure of `tenants` is, by the `limits` in effect.
+    /// The erasure progress of `tenants` under the `limits` in effect.
     pub fn status(
         &self,
         tenants: &BTreeSet<TenantId>,

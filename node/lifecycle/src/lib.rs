@@ -1,16 +1,17 @@
-//! Retention by rule: thinning keeps the traces that matter (tail sampling at rest), erasure removes those that must go.
+//! Retention by rule: thinning keeps the traces that `keep` matches (tail sampling at rest), erasure deletes those that
+//! `erase` matches.
 //!
 //! ```text
 //! every node      erase ─► Scanner ─► findings ─► hidden from every snapshot
 //! ring's leader                       findings ─► Eraser  ─┬► Compactor::rewrite ─► Replace
 //!                 thin_after, keep ─────────────► Thinner ─┘
 //! ```
-//! The settings say what is to happen and the blocks what has happened. Nothing else is stored, so any node may die at any
-//! point, and the next leader goes on.
+//! The settings are the desired state and the blocks record the progress. Nothing else is stored, so any node may crash
+//! at any point, and the next leader continues.
 //!
 //! Invariants:
-//! - Until `thin_after` is over, everything is there. By age nothing goes while a safeguard is on.
-//! - A trace whose spans lie within an hour, and came before its first block was due, stays whole or goes whole.
+//! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
+//! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped whole.
 //! - No block is thinned by a selection that could not read everything.
 //! - A rewrite changes no answer that summaries give.
 //! - Erasure is reported as done only when no object and no log holds a span that was found.
@@ -40,7 +41,7 @@ pub use self::erasures::{ErasureStatus, Erasures};
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
 
-/// A deletion of more than one part in so many waits for `retention.large_drop_wait`.
+/// A deletion of more than `1 / LARGE_PART` of the whole waits for `retention.large_drop_wait`.
 const LARGE_PART: u64 = 5;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 

@@ -13,12 +13,11 @@ use crate::{Host, rules, select};
 
 /// Blocks of one tenant in one pass, so that a long history holds up neither live spans nor other tenants.
 const BLOCKS_AT_ONCE: usize = 64;
-/// The rest of a block that could not be read.
+/// The delay before an unreadable block is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// A full set of findings is made anew after this time, in which the leader has erased some of it.
+/// A full set of findings is rebuilt after this time, during which the leader has erased some of its traces.
 const FULL_FOR: Duration = Duration::from_secs(3_600);
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct Scanner {
     erasures: Arc<Erasures>,
@@ -108,7 +107,7 @@ impl Progress {
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {
         let rules = rules(&self.findings.queries, None)?;
         let mut snapshot = host.unfiltered_snapshot(tenant).await?;
-        // A shard that is away must not make every block count as unreadable.
+        // An unreachable shard must not make every block count as unreadable.
         let away = std::mem::take(&mut snapshot.missing).pop();
         let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());
         self.seen.retain(|block| snapshot.view.block(*block).is_some());
@@ -137,7 +136,7 @@ impl Progress {
         Ok(has_more)
     }
 
-    /// The newest blocks that were not tried, else one that has rested.
+    /// The newest blocks that were not tried, else an unreadable one whose retry delay has passed.
     fn next_batch(&self, snapshot: &Snapshot, traces_max: usize, now: Duration) -> Vec<BlockId> {
         let is_new = |block: &BlockId| !self.seen.contains(block) && !self.unreadable.contains_key(block);
         let mut unseen: Vec<_> = snapshot.blocks().filter(|record| is_new(&record.id)).collect();

@@ -1,5 +1,5 @@
-//! Thinning: a block that is `thin_after` old is written again, once, with the traces that `keep` finds and a sample of the
-//! others.
+//! Thinning: a block that is `thin_after` old is rewritten once, with the traces that `keep` matches and a sample of
+//! the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ struct State {
     /// The oldest last.
     due: Vec<Arc<BlockRecord>>,
     large_since: BTreeMap<TenantId, Option<Duration>>,
-    /// Of the latest rewrite that failed since the last round.
+    /// The error of the latest rewrite that failed since the last round.
     failure: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Thinner {
         }
     }
 
-    /// Another node leads from now on.
+    /// Discards all state when this node loses the ring's leadership.
     pub fn stand_down(&self) {
         *self.state.lock() = State::default();
     }
@@ -64,7 +64,7 @@ impl Thinner {
         let (view, now, settings) = (host.catalog().view(), host.catalog().now(), host.limits());
         let before = std::mem::take(&mut *self.state.lock());
         self.safeguards.check(now).ok()?;
-        // Blocks that have been due for longer than this were not made so by time alone.
+        // A block that has been due for longer than this did not become due by ageing alone.
         let overdue = now
             .unix_nanos
             .saturating_sub(HOUR_NANOS + nanos(host.settings().interval.duration()));
@@ -159,7 +159,7 @@ impl Thinner {
     }
 }
 
-/// The traces of a block that stay, ascending. Never none: the summary needs a block to carry it.
+/// The traces of a block to keep, ascending. Never empty, because the summary needs a block to be stored in.
 async fn kept_traces(host: &dyn Host, record: &BlockRecord, limits: &Limits) -> anyhow::Result<Vec<TraceId>> {
     let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant).await?);
     let rules = rules(&limits.keep, Some(limits.keep_percent))?;

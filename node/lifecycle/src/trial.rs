@@ -17,10 +17,10 @@ use settings::retention_rules::RetentionRules;
 
 use crate::{percent, rules};
 
-/// The newest blocks are tried up to so many, or until they hold so many spans.
+/// The dry run takes the newest blocks until it reaches either of these limits.
 const BLOCKS_MAX: usize = 256;
 const SPANS_MAX: u64 = 10_000_000;
-/// Row groups are weighed until they hold so many spans.
+/// Row groups are sampled for trace sizes until they hold this many spans.
 const WEIGHED_SPANS: usize = 200_000;
 
 /// The outcome of [`run`]; prints as a table.

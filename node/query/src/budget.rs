@@ -1,4 +1,4 @@
-//! The memory limit of a query and its other resource bounds (spans, bytes read, series), with cancellation.
+//! The memory limit of a query (its memory bound), its other limits (spans, bytes read, series), and cancellation.
 //!
 //! One budget is shared by all threads that work on one query on this node. Loops over rows call
 //! [`Budget::spend_spans`] once per batch, so that cancelling takes effect within [`BATCH`] rows. The caller enforces

@@ -5,7 +5,7 @@
 //! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are cut into chunks: counts are integers, sums of integers
 //! and durations are exact, exemplars are chosen by hash, and when there are too many series the smallest labels stay.
 //!
-//! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample` and `extrapolate` ([`weight`]); others say nothing here.
+//! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample` and `extrapolate` ([`weight`]); others are ignored here.
 //!
 //! Spans count by their start alone. Sample `i` covers the right-closed interval that ends at its timestamp.
 
@@ -40,7 +40,7 @@ use weight::Sampling;
 
 pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk};
 
-/// The points in time a metrics query asks about.
+/// The time intervals of a metrics query, one per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intervals {
     /// Timestamp of the first sample; it covers the `step_nanos` up to and including itself.
@@ -49,7 +49,7 @@ pub struct Intervals {
     pub(crate) count: u32,
     /// Spans outside are not counted, even where an interval reaches further.
     pub(crate) bounds: TimeRange,
-    /// Whether it is one interval with both ends included.
+    /// Whether this is an instant query: one interval with both ends included.
     pub(crate) instant: bool,
 }
 
@@ -135,17 +135,15 @@ impl Intervals {
         round.map_or(SECOND, |unit| wanted / unit * unit)
     }
 
-    /// Number of samples per series.
+    /// Samples per series.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Length of an interval.
     pub fn step_nanos(&self) -> u64 {
         self.step_nanos
     }
 
-    /// When sample `index` is.
     pub fn timestamp_unix_nanos(&self, index: u32) -> u64 {
         self.first_unix_nanos
             .saturating_add(u64::from(index).saturating_mul(self.step_nanos))
@@ -208,7 +206,6 @@ impl Intervals {
 /// The parameters of a metrics query besides its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetricsRequest {
-    /// When.
     pub intervals: Intervals,
     /// Most exemplars per pipeline; 0 for none. The query's hint `exemplars` overrides it, up to
     /// [`limits::EXEMPLARS_MAX`]; instant queries never have any.
@@ -221,7 +218,7 @@ pub struct MetricsPlan {
     pub(crate) intervals: Intervals,
     pub(crate) exemplars: usize,
     pub(crate) sampling: Option<Sampling>,
-    /// Whether a span counts for those that its sender sampled away.
+    /// Whether counts are extrapolated to include the spans that the sender's sampler dropped.
     pub(crate) extrapolates: bool,
     /// The pipelines, in the order in which `expr` mentions them.
     pub(crate) legs: Vec<Leg>,
@@ -297,19 +294,18 @@ impl MetricsPlan {
         &self.text
     }
 
-    /// The points in time asked about.
     pub fn intervals(&self) -> Intervals {
         self.intervals
     }
 
-    /// How many series of each pipeline have to be kept for an answer of `series_max`: without a bound of their own where the
-    /// query chooses among them, since the one that is left out may be the one that is asked for. Then only memory and
-    /// samples are bounded, and a query that exceeds them is refused.
+    /// How many series of each pipeline must be kept for a result of `series_max`. Unlimited if the query selects among
+    /// series, because a dropped series could be the selected one. Then only memory and samples are bounded, and a
+    /// query that exceeds those limits is refused.
     pub fn kept_series_max(&self, series_max: usize) -> usize {
         if self.chooses_series() { usize::MAX } else { series_max }
     }
 
-    /// Whether which series are in the answer depends on their values, or on other series.
+    /// Whether a series' presence in the result depends on its values or on other series.
     pub(crate) fn chooses_series(&self) -> bool {
         fn chooses(expr: &MetricsExpr) -> bool {
             match expr {
@@ -325,8 +321,8 @@ impl MetricsPlan {
         chooses(&self.expr)
     }
 
-    /// Whether a series that is found late can take the place of another one at a point in time of which everything is known:
-    /// it has none there and counts as zero. So nothing is certain before the end.
+    /// Whether a series found late can displace another at a timestamp that is already complete (the late series counts
+    /// as zero there). If so, no sample is final before the query ends.
     pub fn ranks_series(&self) -> bool {
         fn ranks(expr: &MetricsExpr) -> bool {
             let any = |stages: &[SecondStage]| {

@@ -77,7 +77,7 @@ fn traces(
     })
 }
 
-/// A store with so many blocks, which nothing was read of yet.
+/// A store with `blocks` blocks and cold caches.
 async fn store(blocks: u64) -> Fixture {
     let mut world = Fixture::new();
     if blocks > 0 {

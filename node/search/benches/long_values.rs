@@ -1,6 +1,6 @@
 //! The cost of keeping long attribute values whole: stack traces, SQL and prompts, under several limits for a value.
 //!
-//! `cargo bench -p vivace-shard --bench long_values` prints, for each limit, bytes and CPU time per span on the way
+//! `cargo bench -p vivace-search --bench long_values` prints, for each limit, bytes and CPU time per span on the way
 //! into a block and of queries that do not touch these values, as ratios to the smallest limit; `VIVACE_BENCH_SPANS`
 //! for another number of spans than 200,000. The load is the layout's, with a stack trace of 5 to 60 KiB in one span of
 //! 200 (as 0.5 % of errors in a Java program make), SQL of 2 to 20 KiB in one of 400, and the prompt of a conversation

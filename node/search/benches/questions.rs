@@ -1,5 +1,5 @@
-//! The gates of the block layout's scans, held against the engine that ships: queries as text, planned, run by one thread
-//! over one block, each as a ratio to reading the same spans' OTLP from memory once.
+//! Checks the block layout's scan gates against the production query engine: queries as text, planned, run by one
+//! thread over one block, each as a ratio to reading the same spans' OTLP from memory once.
 //!
 //! `cargo bench -p vivace-search --bench questions` prints them for 4 M spans in one block, as merging makes them, in a
 //! minute and with 4 GB of memory; `VIVACE_BENCH_SPANS=1000000` for fewer. The displayed fields of a search's twenty
@@ -35,7 +35,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 struct Question {
     name: &'static str,
-    /// The largest ratio that is good enough; None where nobody has said.
+    /// The largest acceptable ratio; `None` if the query has no gate.
     gate: Option<f64>,
     ask: Ask,
     stored: Best,

@@ -1,5 +1,5 @@
-//! Authentication and authorization: checks the token, JWT or client certificate of each request before its body is
-//! read.
+//! Authentication and authorization (the token check): verifies the token, JWT or client certificate of each request
+//! before its body is read.
 //!
 //! Owns [`Access`]. Credentials are parsed by [`credential`], the grants in force are a [`policy`], and error responses
 //! are in [`denial`]; all three are pure. JWTs are verified by a [`verifier`] with the [`keys`] of their issuers. This

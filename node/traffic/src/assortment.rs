@@ -1,4 +1,4 @@
-//! What the shop sells, what people look for in it, and what they are shown on trial.
+//! The shop's products, search terms and feature flags.
 
 #[derive(Debug)]
 pub(crate) struct Product {
@@ -54,7 +54,7 @@ pub(crate) const SEARCHES: [&str; 10] = [
     "blanket",
 ];
 
-/// Switches that a product team turns on for some customers.
+/// Feature flags that are enabled for some customers.
 pub(crate) const FLAGS: [&str; 24] = [
     "one_page_checkout",
     "guest_checkout",

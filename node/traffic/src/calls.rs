@@ -1,14 +1,14 @@
 //! How services call each other and what they depend on: HTTP, gRPC, PostgreSQL, Redis, OpenSearch, Kafka.
 //!
-//! Each call is the spans that an instrumentation library makes of it, named and described by OpenTelemetry's semantic
-//! conventions. What is called and what happens then is in [`crate::requests`].
+//! Each call produces the spans that an instrumentation library would, following OpenTelemetry's semantic conventions.
+//! The call graph is in [`crate::requests`].
 
 use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder};
 use crate::scenarios::Fault;
 use crate::shop::{Library, Service};
 use crate::statements::Statement;
 
-/// Why something could not be done.
+/// The reason why a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
     NotFound,
@@ -43,7 +43,7 @@ impl Failure {
     }
 }
 
-/// Something outside of the shop that is called over HTTPS.
+/// A third-party API that is called over HTTPS.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Provider {
     pub(crate) host: &'static str,
@@ -97,7 +97,7 @@ impl Recorder<'_> {
         self.request();
     }
 
-    /// What the shop's own middleware says of each request that a pod takes, and where it came from.
+    /// Adds the attributes that the shop's middleware sets on each incoming request, including its origin.
     fn request(&mut self) {
         let number = self.number();
         self.unique("app.request.id", number);
@@ -201,12 +201,12 @@ impl Recorder<'_> {
         })
     }
 
-    /// One way between two pods.
+    /// The one-way network latency between two pods.
     fn network(&mut self) {
         self.pass(280 * MICROS);
     }
 
-    /// Calls somebody else's API; `answer` says what comes of it.
+    /// Calls a third-party API; `answer` records the outcome.
     pub(crate) fn provider<T>(&mut self, to: Provider, answer: impl FnOnce(&mut Self) -> T) -> T {
         let name = format!("POST {}", to.path);
         self.span(Library::HttpClient, Kind::Client, name, |run| {
@@ -262,7 +262,7 @@ impl Recorder<'_> {
         });
     }
 
-    /// Whether the cache has it, which it has so many times in a thousand.
+    /// Looks up `key` in the cache, with a hit rate of `per_mille`.
     pub(crate) fn is_cached(&mut self, key: &str, per_mille: u64) -> bool {
         let is_hit = self.dice.happens(per_mille) && self.fault() != Some(Fault::CacheMiss);
         self.redis("GET", key, |run| run.flag("app.cache.hit", is_hit));
@@ -292,7 +292,7 @@ impl Recorder<'_> {
         });
     }
 
-    /// A consumer takes a message `lag` after it was sent. Nobody waits for it.
+    /// A consumer receives a message `lag` after it was sent. The producer does not wait for it.
     pub(crate) fn consume(
         &mut self,
         by: Service,
@@ -317,7 +317,7 @@ impl Recorder<'_> {
         });
     }
 
-    /// What every span about a topic says.
+    /// Adds the attributes common to all messaging spans.
     pub(crate) fn queue(&mut self, topic: &str, operation: &str, operation_type: &str) {
         let partition = self.dice.below(12).to_string();
         self.text("messaging.system", "kafka");

@@ -1,16 +1,15 @@
-//! Exceptions with the text that the language's runtime prints of them.
+//! Exceptions with their stack traces, as each language's runtime prints them.
 //!
-//! Owns [`Exception`]. Stack traces are as long as they are in such programs, several KiB each: how a store takes them is
-//! part of what is measured, and of what people look for.
+//! Owns [`Exception`]. Stack traces have a realistic length of several KiB, because benchmarks measure the cost of
+//! storing them and users search them.
 
 use crate::recorder::Recorder;
 
-/// Something that was thrown.
 #[derive(Debug)]
 pub(crate) struct Exception {
     pub(crate) class: &'static str,
     pub(crate) message: &'static str,
-    /// What the runtime prints below the first line.
+    /// The stack frames, as the runtime prints them.
     frames: &'static [&'static str],
     /// Python prints the frames first.
     ends_with_message: bool,
@@ -39,7 +38,7 @@ impl Recorder<'_> {
     }
 }
 
-/// What the bank said, as often as banks say it.
+/// Reasons for a declined card, repeated according to their frequency.
 pub(crate) const DECLINED: [Exception; 4] = [
     declined("Your card has insufficient funds. (code: card_declined, decline_code: insufficient_funds)"),
     declined("Your card has insufficient funds. (code: card_declined, decline_code: insufficient_funds)"),

@@ -1,4 +1,4 @@
-//! Protobuf that remembers where its changing parts are.
+//! Encoded protobuf with the offsets of the fields that differ between copies.
 //!
 //! Owns [`Piece`] and [`Patch`]. Everything that differs between two copies of a template has a fixed width (ids,
 //! times, hex text), so lengths never change and a copy is a `memcpy` and a few writes at known places.
@@ -12,7 +12,7 @@ pub(crate) struct Patch {
     pub(crate) what: Change,
 }
 
-/// What is written over a changing part.
+/// The value that a patch writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     /// 16 bytes: the id of the trace with this number.
@@ -50,7 +50,7 @@ impl Piece {
     }
 
     pub(crate) fn time(&mut self, number: u32, after_base_nanos: u64) {
-        // Zero is what protobuf leaves out; the patch overwrites the placeholder anyway.
+        // Protobuf omits zero, so the placeholder is nonzero; the patch overwrites it.
         write_fixed64(&mut self.bytes, number, u64::MAX);
         self.patch_last(8, Change::Time(after_base_nanos));
     }
@@ -80,7 +80,7 @@ impl Piece {
         self.message(number, &pair);
     }
 
-    /// Moves all times by so much.
+    /// Moves all timestamps later by `nanos`.
     pub(crate) fn delay(&mut self, nanos: u64) {
         for patch in &mut self.patches {
             if let Change::Time(after) = &mut patch.what {
@@ -118,12 +118,12 @@ impl Piece {
     }
 }
 
-/// What makes one copy of the templates differ from the others.
+/// The parameters that distinguish one copy of the templates from the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Copy {
     /// Mixed into every id; differs for each copy and seed.
     pub(crate) salt: u64,
-    /// Times in the copy are this plus what the template says.
+    /// Added to every time offset in the template.
     pub(crate) base_unix_nanos: u64,
 }
 

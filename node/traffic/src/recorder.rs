@@ -1,10 +1,10 @@
 //! Records the spans of one trace while its request runs in virtual time.
 //!
-//! Owns [`Recorder`]. Whoever writes down what a service does ([`crate::requests`]) opens spans around it and lets time
-//! pass; that children lie inside their parents and that durations add up follows from that. What runs side by side starts
-//! together ([`Recorder::side_by_side`]); what nobody waits for ([`Recorder::later`]) may end after its parent.
+//! Owns [`Recorder`]. The simulated services ([`crate::requests`]) open spans around their work and advance the clock,
+//! so children lie inside their parents and durations add up. Concurrent branches start together
+//! ([`Recorder::side_by_side`]); asynchronous work ([`Recorder::later`]) may end after its parent.
 //!
-//! Times count from the start of the trace; [`crate::template`] puts traces into their places.
+//! Times are relative to the start of the trace; [`crate::template`] assigns each trace its start.
 
 use crate::piece::Piece;
 use crate::rollout::Visit;
@@ -72,9 +72,9 @@ pub(crate) struct Recorder<'a> {
     now: u64,
     open: Vec<Open>,
     pub(crate) ended: Vec<Recorded>,
-    /// What this trace leaves in the queue.
+    /// The messages that this trace has published.
     pub(crate) sent: Vec<Message>,
-    /// Whether a head sampler took every other trace and said so.
+    /// Whether the trace carries the threshold of a 50 % head sampler.
     is_sampled: bool,
     /// The service that is rolled out, and how it takes this trace.
     pub(crate) rollout: Option<(Service, Visit)>,
@@ -159,17 +159,17 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// Lets about so much time pass.
+    /// Advances the clock by a random duration around `median_nanos`.
     pub(crate) fn pass(&mut self, median_nanos: u64) {
         self.now += (self.dice.about(median_nanos) as f64 * self.slowness) as u64;
     }
 
-    /// Lets exactly so much time pass.
+    /// Advances the clock by exactly `nanos`.
     pub(crate) fn wait(&mut self, nanos: u64) {
         self.now += nanos;
     }
 
-    /// A span around what `body` does, in the pod whose code runs.
+    /// Records a span around `body`, in the current pod.
     pub(crate) fn span<T>(
         &mut self,
         library: Library,
@@ -181,7 +181,7 @@ impl<'a> Recorder<'a> {
         self.span_in(pod, library, kind, name, body)
     }
 
-    /// A span around what `body` does, in this pod.
+    /// Records a span around `body`, in `pod`.
     pub(crate) fn span_in<T>(
         &mut self,
         pod: usize,
@@ -270,7 +270,7 @@ impl<'a> Recorder<'a> {
         self.now = ends;
     }
 
-    /// Something that starts so much later and that nobody waits for.
+    /// Runs `body` asynchronously after `delay`; the caller's clock does not advance.
     pub(crate) fn later(&mut self, delay: u64, body: impl FnOnce(&mut Self)) {
         let now = self.now;
         self.now += delay;
@@ -339,7 +339,7 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// Something that happens now, in the open span.
+    /// Adds an event at the current time to the open span.
     pub(crate) fn event(&mut self, name: &str, attributes: &[(&str, &str)]) {
         let mut event = Piece::default();
         event.time(1, self.now);
@@ -350,7 +350,7 @@ impl<'a> Recorder<'a> {
         self.fields().message(11, &event);
     }
 
-    /// The open span takes up a message.
+    /// Links the open span to the span that sent `message`.
     pub(crate) fn link(&mut self, message: Message) {
         let mut link = Piece::default();
         link.trace_id(1, message.trace);

@@ -1,4 +1,4 @@
-//! What customers do in the shop and what its services do then: the one call graph behind all generated traces.
+//! The shop's customer requests and how its services handle them: the call graph behind all generated traces.
 //!
 //! ```text
 //!  browser ─► storefront ─┬─► catalog ──► PostgreSQL, Redis
@@ -12,10 +12,10 @@
 //!                            └─► topic "payments" ~► checkout      └─► topic "shipments" ~► notification ──► mail
 //! ```
 //!
-//! Now and then something goes wrong, always in the same places, so that there is something to find: cards are declined,
-//! Cardgate times out and is asked again, stock runs out, caches miss, the history of a faithful customer is a slow query,
-//! the canary of catalog asks for each price by itself (N+1), the canary of fulfilment fails on some orders. Customers see an
-//! error when OpenSearch has no memory for a query, and when that history takes too long.
+//! Faults occur at fixed places, so that queries have something to find: cards are declined, Cardgate times out and is
+//! retried, stock runs out, caches miss, a long order history is a slow query, the canary of catalog fetches each price
+//! separately (N+1), the canary of fulfilment fails on some orders. Customers see an error when OpenSearch has no
+//! memory for a query, and when that history takes too long.
 
 use crate::assortment::{FLAGS, PRODUCTS, Product, SEARCHES};
 use crate::calls::{Failure, Outcome, Provider};
@@ -26,7 +26,7 @@ use crate::seeded_rng::SeededRng;
 use crate::shop::{Library, Service};
 use crate::statements::{self, Statement};
 
-/// Ids that follow from the number of a span: these keep those of different things apart.
+/// Ids are derived from a span's number; these offsets keep the kinds of id distinct.
 const SESSION: u32 = 1 << 24;
 const ORDER: u32 = 2 << 24;
 const PAYMENT: u32 = 3 << 24;
@@ -136,7 +136,7 @@ fn product_page(run: &mut Recorder<'_>) {
                     },
                 );
             }
-            // The page is shown without them, if need be.
+            // Recommendations are optional: their failure does not fail the page.
             _ => drop(similar_products(run, product)),
         });
         found?;
@@ -400,7 +400,7 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
         let outcome = run.step("charge card", 40 * MICROS, |run| {
             let is_declined = run.dice.happens(100);
             if run.dice.happens(30) {
-                // Asked again, with the same idempotency key.
+                // A retry with the same idempotency key.
                 run.provider(CARDGATE, |run| {
                     run.wait(2 * SECONDS);
                     run.throw(&exceptions::CARDGATE_TIMEOUT);
@@ -467,7 +467,7 @@ fn fulfil(run: &mut Recorder<'_>, message: Message, order: u32, items: usize) {
 fn order_history(run: &mut Recorder<'_>) {
     customer(run, ("GET", "/account/orders", "/account/orders"), |run| {
         run.grpc(Service::Checkout, "shop.checkout.v1.Checkout/ListOrders", |run| {
-            // Who has ordered for years waits for seconds.
+            // The query takes seconds for a customer with years of orders.
             let (orders, median) = match run.dice.happens(250) {
                 true => (50, 1_100 * MILLIS),
                 false => (run.dice.below(12), 14 * MILLIS),

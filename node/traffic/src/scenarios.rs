@@ -7,7 +7,7 @@ use crate::shop::Service::{self, Catalog, Checkout, Fulfilment, Storefront};
 /// A deviation of one request to the service that is rolled out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
-    /// A category asks for each price by itself.
+    /// A category page fetches each price separately (N+1).
     QueryPerProduct,
     /// No product is in the cache.
     CacheMiss,

@@ -4,7 +4,6 @@
 
 use crate::piece::mix;
 
-/// A small random source.
 #[derive(Debug)]
 pub(crate) struct SeededRng(u64);
 
@@ -32,7 +31,7 @@ impl SeededRng {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
-    /// Whether something happens that happens so many times in a thousand.
+    /// True with a probability of `per_mille` in 1000.
     pub(crate) fn happens(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
@@ -44,10 +43,10 @@ impl SeededRng {
     /// A duration around `median`, from a quarter of it to four times as long; about a log-normal distribution, as
     /// latencies have.
     pub(crate) fn about(&mut self, median: u64) -> u64 {
-        // The sum of four even distributions is close to a normal one: octaves above a quarter, with 16 bits of fraction.
+        // The sum of four uniform distributions is close to normal: octaves above a quarter, with 16 bits of fraction.
         let octaves: u64 = (0..4).map(|_| self.below(1 << 16)).sum();
         let (whole, fraction) = (octaves >> 16, octaves & 0xffff);
-        // Between two powers of two a line is close enough.
+        // Linear interpolation between two powers of two is accurate enough.
         (median * (((1 << 16) + fraction) << whole)) >> 18
     }
 }

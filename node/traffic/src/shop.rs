@@ -1,7 +1,7 @@
 //! The shop whose traffic is generated: its services, the pods that they run in, and the instrumentation libraries that
 //! make their spans.
 //!
-//! Owns [`Shop`]. What the services do is in [`crate::requests`].
+//! Owns [`Shop`]. The services' behaviour is in [`crate::requests`].
 
 use crate::piece::Piece;
 use crate::rollout::OLD_PODS;
@@ -24,7 +24,7 @@ pub(crate) enum Service {
     Notification,
 }
 
-/// What a service is written in; instrumentation libraries follow from it.
+/// A service's programming language, which determines its instrumentation libraries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Language {
     Node,
@@ -52,9 +52,9 @@ struct Profile {
     name: &'static str,
     language: Language,
     replicas: u64,
-    /// What most pods run.
+    /// The version of most pods.
     version: &'static str,
-    /// What the last pod runs: a release that is being tried out.
+    /// The version of the last pod, the canary.
     canary: &'static str,
 }
 
@@ -100,7 +100,7 @@ impl Service {
         self.profile().name
     }
 
-    /// What a thread is called, where instrumentation says it.
+    /// The thread's name, if the language's instrumentation reports one.
     pub(crate) fn thread(self, number: u64) -> Option<String> {
         match self.profile().language {
             Language::Java => Some(format!("grpc-default-executor-{number}")),
@@ -115,7 +115,6 @@ impl Service {
 pub(crate) struct Pod {
     pub(crate) service: Service,
     pub(crate) is_canary: bool,
-    /// Where others reach it.
     pub(crate) ip: String,
     /// Its `Resource` message.
     pub(crate) resource: Piece,

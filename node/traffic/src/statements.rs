@@ -1,6 +1,6 @@
 //! The SQL of the shop's services.
 
-/// A statement as it stands in the program.
+/// A statement as the service's source code has it.
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) operation: &'static str,
@@ -73,7 +73,7 @@ pub(crate) const SET_ORDER: Statement = statement(
     "orders",
     "UPDATE orders SET state = $2, updated_at = now() WHERE id = $1",
 );
-/// Nothing has an index on the customer's address, and the pattern begins with a wildcard.
+/// Slow: the customer's address has no index, and the pattern begins with a wildcard.
 pub(crate) const HISTORY: Statement = select(
     "orders",
     "SELECT o.id, o.placed_at, o.state, o.total_cents, o.currency,\n\

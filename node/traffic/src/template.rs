@@ -1,4 +1,4 @@
-//! Requests that are encoded once and copied for ever.
+//! Request templates: encoded once, then copied and patched for each send.
 //!
 //! Owns [`Templates`]: some traffic of the shop (`requests`) as export requests in the order in which they would arrive,
 //! and [`Layout`], how much traffic that is and over which time it is spread. [`Templates::copy`] gives one request of one
@@ -23,14 +23,14 @@ const SHIPMENTS: usize = 6;
 /// Length and compression flag in front of a gRPC message.
 pub const PREFIX_BYTES: usize = 5;
 
-/// How much traffic a copy is, and when it was.
+/// The size and time range of one copy of the traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
     /// Spans in a copy, rounded up to whole traces.
     pub spans: u64,
     /// Traces of a copy begin evenly spread over this time.
     pub window_nanos: u64,
-    /// The first so many copies follow one another and end now; later ones are all of now.
+    /// This many copies are consecutive in time and end now; later copies use the current time.
     pub copies: u64,
     /// Whether requests are sent while their spans happen: then they have whole traces, of a second at most. All others are
     /// full, and a trace is spread over many of them.
@@ -124,7 +124,7 @@ impl Templates {
         self.requests.len()
     }
 
-    /// Never: a shop without traffic has no templates.
+    /// Always false: every layout has at least one request.
     pub fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
@@ -224,11 +224,11 @@ fn messages(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
 /// A trace whose times count from its own start until it is placed.
 struct Trace {
     spans: Vec<Recorded>,
-    /// Messages of earlier traces that it takes up: it begins after them.
+    /// Messages of earlier traces that this trace consumes; it begins after they were sent.
     takes: Vec<Message>,
 }
 
-/// Traces until they have so many spans.
+/// Records traces until they total `spans` spans.
 fn record(shop: &Shop, dice: &mut SeededRng, spans: u64) -> Vec<Trace> {
     let (mut traces, mut shipments) = (Vec::new(), Vec::new());
     let mut recorded = 0;
@@ -309,8 +309,8 @@ fn busy_requests(shop: &Shop, dice: &mut SeededRng, traces: Vec<Trace>) -> Vec<T
     requests
 }
 
-/// Requests of whole traces that ended within a second, as a Collector sends them that chooses traces by their end. Who looks
-/// at the newest traces sees them whole.
+/// Requests of whole traces that ended within a second, as a Collector sends them that selects traces by their end. A
+/// query for the newest traces therefore finds them complete.
 fn live_requests(shop: &Shop, mut traces: Vec<Trace>) -> Vec<Template> {
     let ends = |trace: &Trace| trace.spans.iter().map(|span| span.ends).max().unwrap_or(0);
     traces.sort_by_cached_key(ends);

@@ -70,7 +70,7 @@ fn tables(set: &FileDescriptorSet) -> String {
         );
     }
     let mut out = String::from(
-        "// What fields each message has, for reading and writing JSON; made by tests/generated.rs from proto/*.proto.\n",
+        "// The fields of each message, for reading and writing JSON; made by tests/generated.rs from proto/*.proto.\n",
     );
     for (path, message) in &messages {
         let name = constant(path);

@@ -1,5 +1,5 @@
-//! CA rotation without loss of trust: first all nodes trust both CAs, then all present a certificate of the new one,
-//! then the old one is removed. Nodes reload certificates without a restart.
+//! CA certificate rotation without loss of trust: first all nodes trust both CAs, then all present a certificate of the
+//! new one, then the old one is removed. Nodes reload certificates without a restart.
 
 use crds::cluster::status::OperationKind;
 

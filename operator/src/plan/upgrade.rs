@@ -1,5 +1,5 @@
-//! Rolling upgrade and rolling restart: brings pods to the desired template for a new version, new static settings or a
-//! requested restart.
+//! Rolling update (rolling upgrade and rolling restart): brings pods to the desired template for a new version, new
+//! static settings or a requested restart.
 //!
 //! One node at a time, each after the health gate: learners, then voters, the leader last. A broken, outdated pod goes
 //! first and skips the gate, or a bad release could never be replaced. The lock is released between two nodes, so that

@@ -32,7 +32,7 @@ impl Random {
         -mean * (1.0 - u).ln()
     }
 
-    /// A small number that is small more often: the square of a uniform one.
+    /// A number below `n`, skewed towards zero: the square of a uniform one.
     fn skewed(&mut self, n: u64) -> u64 {
         let u = (self.next() >> 11) as f64 / (1u64 << 53) as f64;
         ((u * u * n as f64) as u64).min(n - 1)

@@ -1,5 +1,5 @@
-//! Hash sharding. The shard map has each shard's hash range and members, and the sealed generations that are not yet
-//! retired.
+//! Hash sharding by explicit ranges, in place of consistent hashing. The shard map has each shard's hash range and
+//! members, and the sealed generations that are not yet retired.
 
 use std::collections::{BTreeMap, BTreeSet};
 

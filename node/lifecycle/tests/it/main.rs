@@ -1,4 +1,4 @@
-//! Thinning and erasure over real blocks, a catalog and an object store in this process, with clocks that move when told to.
+//! Thinning and erasure over real blocks, with an in-process catalog and object store and manual clocks.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

@@ -100,7 +100,7 @@ impl Node {
         node
     }
 
-    /// A process that knows nothing but the settings and what is stored.
+    /// A freshly started process, with only the settings and the stored data.
     pub(crate) fn on(host: TestHost) -> Self {
         let safeguards = Arc::new(Safeguards::new(Arc::clone(&host.clock) as _, Duration::from_secs(600)));
         safeguards.surveyed(0);
@@ -129,7 +129,7 @@ impl Node {
         self.host.world.flush().await;
     }
 
-    /// Moves all clocks to so long after [`NOW`].
+    /// Sets all clocks to `nanos` after [`NOW`].
     pub(crate) fn jump_to(&self, nanos: u64) {
         let unix_nanos = NOW + nanos;
         self.host

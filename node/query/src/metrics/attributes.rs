@@ -19,12 +19,10 @@ use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 use crate::value::Static;
 
-/// Spans of the two sides.
+/// Whether a span matches the selecting filter of `compare()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// Not selected.
     Baseline = 0,
-    /// Selected.
     Selection = 1,
 }
 
@@ -45,7 +43,6 @@ pub struct AttributeCounts {
 /// Counts of all attributes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Comparison {
-    /// By attribute.
     pub attributes: BTreeMap<Field, AttributeCounts>,
 }
 
@@ -178,7 +175,7 @@ fn side(selected: &RowSet, row: u32) -> Side {
     }
 }
 
-/// Counts values where they stand; of a dictionary by id first.
+/// Counts values in place; dictionary columns are counted by id first.
 fn count_columns(
     ctx: &Context<'_>,
     columns: &Physical<'_>,

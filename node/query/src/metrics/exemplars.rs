@@ -22,14 +22,14 @@ use crate::error::{Error, Result};
 use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 
-/// Some more traces are looked at than are shown, because some are nowhere the best: a quarter more, and these.
+/// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
 const MORE: usize = 4;
 
 /// The smallest hashes of traces with a counted span.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExemplarTraces {
     pub(crate) hashes: BTreeSet<u64>,
-    /// At most so many.
+    /// The maximum number of hashes.
     pub(crate) most: usize,
 }
 

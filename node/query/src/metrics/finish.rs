@@ -1,4 +1,4 @@
-//! From collected buckets to series: labels, values, second stages, maths.
+//! Turns merged buckets into series: labels, values, second stages and arithmetic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,12 @@ use crate::value::{CompareOp, Static};
 /// A metrics answer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesSet {
-    /// By labels.
+    /// Sorted by labels.
     pub series: Vec<Series>,
     /// Whether there were more than the budget's number of series; those with the smallest labels are answered.
     pub is_cut: bool,
 }
 
-/// One series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
     /// Name and value, in the order of `by(...)`.
@@ -34,7 +33,7 @@ pub struct Series {
 }
 
 impl Series {
-    /// Memory that it takes, about.
+    /// Approximate memory usage.
     pub fn held_bytes(&self) -> usize {
         160 + self.labels.len() * 64 + self.samples.len() * 16 + self.exemplars.len() * 40
     }
@@ -50,7 +49,7 @@ pub struct SeriesExemplar {
     pub value: f64,
 }
 
-/// A series in the making: NaN where there is no sample.
+/// A series under construction: NaN where there is no sample.
 #[derive(Clone, Debug)]
 struct Line {
     labels: Vec<(String, Static)>,
@@ -378,7 +377,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
 /// Memory per point: its value, and then timestamp and value in the answer.
 const POINT_BYTES: usize = 24;
 
-/// Series that are made one by one, within bounds.
+/// Collects series one by one, within the budget.
 struct Lines<'a> {
     made: Vec<Line>,
     points: usize,
@@ -447,7 +446,7 @@ fn nearest_quantile(
     distances.min_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(i, _)| i)
 }
 
-/// Labels of a group. A missing value drops its label; when all are missing the first stays and says so.
+/// Labels of a group. A missing value drops its label; if all are missing, the first label stays, marked as missing.
 fn group_labels(leg: &Leg, key: &GroupKey) -> Vec<(String, Static)> {
     let bucketed = matches!(
         leg.first.function,

@@ -1,5 +1,5 @@
-//! Group by: which series each row of a chunk belongs to: numbers instead of labels, dictionary ids where the field has
-//! a dictionary.
+//! Group by: assigns each row of a chunk to a series. Groups are numbers instead of labels: dictionary ids where the
+//! field has a dictionary.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::value::Static;
 /// Stands for "no value".
 const NIL: u32 = 0;
 
-/// Stands for a value that no row had so far.
+/// Marks a dictionary entry that no row has used yet.
 const NOT_MET: u32 = u32::MAX;
 
 /// Group numbers of rows.
@@ -29,7 +29,7 @@ pub(super) enum Groups {
     One,
     /// The groups are the values of one field.
     EncodedField(Arc<EncodedField>),
-    /// By row; rows that were not asked for have any number.
+    /// The group of each row; arbitrary for rows that were not requested.
     Many(Vec<u32>),
 }
 
@@ -113,7 +113,7 @@ impl Pairs {
     }
 }
 
-/// The values of a field by numbers, of which 0 is nil: by row its value's, and the values.
+/// A dictionary-encoded field: each row's code, and the value of each code. Code 0 is nil.
 pub(super) struct EncodedField {
     codes: Vec<u32>,
     values: Vec<Static>,
@@ -176,7 +176,7 @@ struct Coder {
 }
 
 impl Coder {
-    /// Long texts that begin alike are one value here.
+    /// Long strings with the same displayed prefix get the same code.
     fn code(&mut self, value: Static) -> u32 {
         let value = value.shown();
         let values = &mut self.values;
@@ -201,7 +201,7 @@ impl Coder {
         }
     }
 
-    /// The code of a dictionary's entry; owners of many spans mostly have the few texts that are known already.
+    /// The code of a dictionary entry. Most strings are already known, because many spans share a few owners.
     fn code_of(&mut self, dict: &DictView<'_>, id: usize, meaning: Meaning) -> u32 {
         let text = match dict {
             DictView::Bytes { offsets, bytes } => std::str::from_utf8(slice_at(offsets, bytes, id)).ok(),

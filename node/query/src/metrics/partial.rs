@@ -11,7 +11,7 @@ use super::exemplars::{ExemplarTraces, Rank};
 use super::sketch::Sketch;
 use crate::value::Static;
 
-/// The values of a series' `by(...)` fields, in order. Ordered, so that "the first series" means something.
+/// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupKey(pub Vec<Static>);
 
@@ -40,7 +40,7 @@ impl Ord for GroupKey {
 pub struct Log2Bucket {
     /// Whether the values are durations, whose unit is the nanosecond.
     pub is_duration: bool,
-    /// The edge is two to the power of it; None for the bucket of zeros.
+    /// The upper edge is `2^exponent`; `None` for the bucket of zeros.
     pub exponent: Option<i32>,
 }
 
@@ -80,7 +80,7 @@ impl Log2Bucket {
 pub struct Bucket {
     /// Spans, or values where a field is measured, in parts of [`ONE`].
     pub count: u64,
-    /// Where a field is measured.
+    /// Set if the query measures a field.
     pub measured: Option<Box<Measured>>,
     /// The span that stands for the interval.
     pub exemplar: Option<Box<Exemplar>>,
@@ -89,9 +89,7 @@ pub struct Bucket {
 /// Aggregates of one interval's measured values, of which there is at least one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measured {
-    /// Smallest value.
     pub min: f64,
-    /// Largest value.
     pub max: f64,
     /// Sum of integers, times [`ONE`].
     pub sum_ints: i128,
@@ -108,10 +106,9 @@ pub struct Measured {
 /// One of the spans behind a sample.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Exemplar {
-    /// Decides which of several spans is kept: the smallest.
+    /// Of several candidates, the one with the smallest hash is kept.
     pub hash: u64,
     pub trace_id: TraceId,
-    /// The span.
     pub span_id: SpanId,
     /// The span's start.
     pub unix_nanos: u64,
@@ -120,7 +117,7 @@ pub struct Exemplar {
 }
 
 impl Exemplar {
-    /// Whether this one is kept and not the other.
+    /// Whether this exemplar is preferred to `other`.
     fn is_before(&self, other: &Exemplar) -> bool {
         let rank = |one: &Exemplar| -> Rank { (one.hash, one.trace_id, one.span_id, one.unix_nanos) };
         (rank(self), self.value) < (rank(other), other.value)
@@ -141,14 +138,14 @@ impl Measured {
         }
     }
 
-    /// Widens smallest and largest.
+    /// Extends `min` and `max` to include `number`.
     #[inline]
     pub(crate) fn bound(&mut self, number: f64) {
         self.min = self.min.min(number);
         self.max = self.max.max(number);
     }
 
-    /// Takes in a value whose number is `number`, of a span that stands for `weight` parts.
+    /// Adds `value`, whose numeric form is `number`, with the span's sampling `weight` in parts of [`ONE`].
     #[inline]
     pub(crate) fn add(&mut self, value: &Static, number: f64, weight: u64) {
         self.bound(number);
@@ -212,8 +209,8 @@ pub(crate) fn seconds(value: &Static) -> Option<f64> {
     }
 }
 
-/// Buckets of one series by interval, ascending; empty ones are left out. Mostly all chunks have the same intervals, so they
-/// stand in a list and are added up in place.
+/// Buckets of one series by interval, ascending, without empty ones. A vector, because chunks usually have the same
+/// intervals and can be merged in place.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timeline(Vec<(u32, Bucket)>);
 
@@ -267,9 +264,8 @@ impl FromIterator<(u32, Bucket)> for Timeline {
 /// The series of one pipeline, by the values of its `by(...)`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LegPartial {
-    /// The series.
     pub groups: BTreeMap<GroupKey, Timeline>,
-    /// Set once there were too many: groups at or behind it are left out.
+    /// Set once the series limit is exceeded: groups with this key or a greater one are dropped.
     pub cut: Option<GroupKey>,
     /// Traces whose spans may be shown as exemplars.
     pub chosen: ExemplarTraces,
@@ -315,7 +311,7 @@ impl LegPartial {
     }
 }
 
-/// A metrics answer in the making: one per pipeline of the query.
+/// A partial metrics result, with one part per pipeline of the query.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetricsPartial {
     /// In the order of the query.
@@ -323,7 +319,7 @@ pub struct MetricsPartial {
 }
 
 impl MetricsPartial {
-    /// Nothing yet, for a plan's pipelines.
+    /// An empty result for the plan's pipelines.
     pub fn new(plan: &super::MetricsPlan) -> MetricsPartial {
         MetricsPartial {
             legs: plan.legs.iter().map(|_| LegPartial::default()).collect(),

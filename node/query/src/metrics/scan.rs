@@ -45,15 +45,15 @@ pub struct ChunkMetrics {
     pub held_bytes: usize,
 }
 
-/// A span as the model tells spans apart: trace, id, kind.
+/// A span's identity for deduplication: trace id, span id, kind.
 pub type SpanKey = (TraceId, SpanId, i64);
 
-/// Traces of a chunk that may also be elsewhere.
+/// Identifies the traces of a chunk that may have spans in other chunks too.
 pub struct Elsewhere<'a> {
-    /// Whether this one may be.
+    /// Whether the trace may have spans in another chunk.
     pub is_split: &'a dyn Fn(&TraceId) -> bool,
-    /// Which of these spans of such traces are seen for the first time, in whatever chunk. Each is asked about once per
-    /// chunk, many at a time.
+    /// Which of these spans of split traces have not been seen in any chunk yet. Called in batches, once per span and
+    /// chunk.
     pub are_first: &'a dyn Fn(&[SpanKey]) -> Vec<bool>,
 }
 
@@ -65,9 +65,9 @@ impl fmt::Debug for Elsewhere<'_> {
 
 /// Measures the spans of one chunk.
 ///
-/// `elsewhere` tells of traces that are also in other chunks; None when no trace of this one is. If the plan needs whole
-/// traces those are not measured but named in [`ChunkMetrics::split`]; otherwise their spans count where they are seen
-/// first, because one span may stand in two chunks.
+/// `elsewhere` identifies traces that are also in other chunks; `None` if there are none. If the plan needs whole
+/// traces, those are not measured but listed in [`ChunkMetrics::split`]. Otherwise each of their spans counts where it
+/// is first seen, because a span may be stored in two chunks.
 ///
 /// Errors: as [`crate::search_chunk`].
 pub fn metrics_chunk(
@@ -87,7 +87,7 @@ pub fn metrics_chunk(
     found.inspected.spans = ctx.rows as u64;
     // One answer must come from one view of a trace: if any pipeline joins it, all do.
     let needs_whole = plan.needs_whole_trace();
-    // How spans stand to each other is had from their rows.
+    // Structural relations between spans are computed from their rows.
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.asks_for_relations();
     let traces = elsewhere.is_some() || plan.legs.iter().any(needs_traces);
     chunk.expect(&expected_first(&ctx, plan, traces))?;
@@ -208,7 +208,7 @@ fn seen_before(ctx: &Context<'_>, elsewhere: &Elsewhere<'_>, within: &RowSet) ->
         Static::Int(kind) => kind,
         _ => 0,
     };
-    // As blocks have them, a value in every row; there may be a great many rows.
+    // Fast path for the layout of blocks, a value in every row, since there may be very many rows.
     let dense_ids = match ids.first().map(|column| column.view()) {
         Some(view) if matches!(view.rows, Rows::All) => match view.values {
             Values::Fixed8(ids) => ids,
@@ -364,7 +364,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
     tally.finish(ctx, &keys, candidates, partial)
 }
 
-/// Counts spans, and measures their durations unless there are none.
+/// Counts spans, and measures their durations if any are given.
 fn tally_spans(
     ctx: &Context<'_>,
     rows: &RowSet,

@@ -1,7 +1,7 @@
-//! Where each row of a chunk counts: in which group and interval.
+//! Maps each row of a chunk to its group and interval.
 //!
-//! The interval comes from the second a span starts in where that is enough, else from its start; where all spans of a chunk
-//! start in the same one, from neither.
+//! The interval is derived from the span's start second if that is precise enough, else from its exact start. Neither
+//! is read if all spans of the chunk start in the same interval.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ pub(super) const OUT_OF_RANGE: Error = Error::Inconsistent {
 
 const SECOND: u64 = 1_000_000_000;
 
-/// When spans start, to the second, if that is enough to say in which interval.
+/// The spans' start seconds, if that precision determines their intervals.
 pub(super) fn to_the_second(ctx: &Context<'_>, intervals: &Intervals) -> Result<Option<Arc<Seconds>>> {
     if !intervals.are_of_whole_seconds() {
         return Ok(None);
     }
-    // The last number there is stands for all that is to come.
+    // The highest second number is open-ended: it covers all later times.
     let is_one = |(first, last): &(u64, u64)| last - first < SECOND;
     Ok(ctx.start_seconds()?.filter(|seconds| seconds.bounds.iter().all(is_one)))
 }
 
-/// The interval in which all spans of the chunk start, if it is one.
+/// The interval in which all spans of the chunk start, if there is such an interval.
 pub(super) fn only_interval(ctx: &Context<'_>, intervals: &Intervals) -> Option<u32> {
     let range = ctx.chunk.start_range();
     let index = intervals.index(range.start_unix_nanos)?;
@@ -41,10 +41,9 @@ pub(super) fn only_interval(ctx: &Context<'_>, intervals: &Intervals) -> Option<
 /// A stretch of time whose interval is known: first and last instant, and the interval.
 type Stretch = (u64, u64, u32);
 
-/// Holds nothing.
+/// An empty range, which matches no start.
 const FIRST_STRETCH: Stretch = (1, 0, 0);
 
-/// See the module's documentation.
 pub(super) struct SeriesCells<'a, 'c> {
     /// By row, unless there is one group.
     groups: Option<&'a [u32]>,
@@ -52,13 +51,13 @@ pub(super) struct SeriesCells<'a, 'c> {
     /// The first and last interval of any row, if it is in one.
     range: (u32, u32),
     when: RowIntervals<'c>,
-    /// Spans that stand together mostly start together.
+    /// The last looked-up interval: adjacent spans usually start at similar times.
     last: Cell<Stretch>,
 }
 
 /// How the interval of a row is known.
 enum RowIntervals<'c> {
-    /// All have the same.
+    /// All rows are in this interval.
     Same(u32),
     /// By the second it starts in, and the interval of each second, if it has one.
     Seconds(Arc<Seconds>, Vec<Option<u32>>),
@@ -187,7 +186,7 @@ fn interval_range(ctx: &Context<'_>, intervals: &Intervals) -> (u32, u32) {
     let range = ctx.chunk.start_range();
     let window = intervals.window();
     let last = intervals.count().saturating_sub(1);
-    // Outside of the window lie spans that are not counted.
+    // Spans outside the window are not counted.
     let first = range.start_unix_nanos.max(window.start_unix_nanos);
     let end = range.end_unix_nanos.min(window.end_unix_nanos);
     (

@@ -57,19 +57,19 @@ impl Codes {
 
 /// Durations of a chunk's rows by place and bucket.
 pub(super) enum BucketCounts {
-    /// Counted at once, where a table of all places stays in the caches.
+    /// Counted directly, if a table of all places fits into the CPU caches.
     Table {
         first: i32,
         width: usize,
         /// By place, then by bucket behind `first`, then one for zeros.
         counts: Vec<u32>,
     },
-    /// Else laid out place by place in the end, so that each can be counted in a table of its own.
+    /// Otherwise rows are sorted by place at the end, and each place is counted separately.
     Rows {
         first: i32,
         /// The rows' bucket numbers from [`Buckets`], relative to its first.
         buckets: Vec<u16>,
-        /// One for each.
+        /// The place of each entry of `buckets`.
         places: Vec<u32>,
     },
 }
@@ -78,9 +78,9 @@ pub(super) enum BucketCounts {
 const TABLE_MAX: usize = 1 << 18;
 
 impl BucketCounts {
-    /// For places below `places`; all there can be if that is not known.
+    /// `places` is an exclusive upper bound of the place numbers; `usize::MAX` if unknown.
     pub(super) fn new(buckets: &Buckets, places: usize) -> BucketCounts {
-        // With one for zeros.
+        // One extra bucket for zeros.
         let width = buckets.count + 1;
         match places.saturating_mul(width) <= TABLE_MAX {
             true => BucketCounts::Table {
@@ -114,15 +114,15 @@ impl BucketCounts {
         }
     }
 
-    /// By place, which are below `count`.
+    /// Groups the counts by place. All places are below `count`.
     pub(super) fn by_place(self, count: usize) -> Sketches {
         let (first, buckets, places) = match self {
             BucketCounts::Table { first, width, counts } => return Sketches::Counted { first, width, counts },
             BucketCounts::Rows { first, buckets, places } => (first, buckets, places),
         };
-        // Rows that stand together are mostly of one place, and going on from a number that was just written waits for it: so
-        // each place has several stretches, filled in turn. First how long they are, then where they begin, in the end where
-        // they end.
+        // A counting sort. Adjacent rows usually share a place, and incrementing a just-written counter stalls on that
+        // write, so each place has several segments, filled round-robin. The array holds first their lengths, then
+        // their start offsets, and finally their end offsets.
         let mut stretches = vec![[0u32; TURNS]; count];
         for places in places.chunks(TURNS) {
             for (turn, place) in places.iter().enumerate() {
@@ -151,7 +151,7 @@ impl BucketCounts {
     }
 }
 
-/// More than all durations there can be have.
+/// An upper bound on the number of buckets for any duration.
 const BUCKETS: usize = 1 << 12;
 
 /// Sketches of places, made one by one.
@@ -165,13 +165,13 @@ pub(super) enum Sketches {
         ends: Vec<u32>,
         /// By bucket, all zero between two places.
         counts: Vec<u32>,
-        /// A bit for each bucket that is not.
+        /// A bit for each bucket with a nonzero count.
         used: Box<[u64; BUCKETS / 64]>,
     },
 }
 
 impl Sketches {
-    /// None if the place has none.
+    /// `None` if the place has no durations.
     pub(super) fn of(&mut self, place: usize) -> Option<Sketch> {
         let (zeros, counts) = match self {
             Sketches::Counted { first, width, counts } => {
@@ -222,20 +222,20 @@ impl Sketches {
     }
 }
 
-/// The bucket of each duration of a chunk: worked out once where its spans never change.
+/// The bucket of each duration of a chunk; computed only once for an immutable chunk.
 pub(super) struct Buckets {
     /// The code of the shortest duration above zero.
     first: i32,
-    /// With all behind it up to that of the longest.
+    /// The number of buckets from `first` up to that of the longest duration.
     count: usize,
-    /// By row, behind `first`; [`NO_TIME`] of zero and less.
+    /// By row, the offset from `first`; [`NO_TIME`] for durations of zero or less.
     by_row: Vec<u16>,
 }
 
 const NO_TIME: u16 = u16::MAX;
 
 impl Buckets {
-    /// Calls `between` every now and then.
+    /// Calls `between` periodically.
     fn new(durations: &[i64], between: impl Fn() -> Result<()>) -> Result<Buckets> {
         // Zeros have a bucket far from all others.
         let above = |nanos: &i64| if *nanos > 0 { *nanos } else { i64::MAX };
@@ -247,7 +247,7 @@ impl Buckets {
         let mut by_row = Vec::with_capacity(durations.len());
         for part in durations.chunks(BATCH) {
             between()?;
-            // Fits: all durations there can be have some two thousand buckets.
+            // The cast cannot overflow: all possible durations span about two thousand buckets.
             let bucket = |nanos: &i64| {
                 if *nanos > 0 {
                     (codes.of(*nanos) - first) as u16

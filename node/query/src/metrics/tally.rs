@@ -1,8 +1,8 @@
-//! Counts of one chunk by place: an interval of a group.
+//! Aggregates one chunk's rows by place. A place is the number of one interval of one group.
 //!
 //! Rows come in batches, each with its place, and every measure is one plain loop over a batch.
 //!
-//! Invariants: a place has counted something or is left out in the end.
+//! Invariant: places with a count of zero are omitted from the result.
 //!
 //! Out of scope: which rows count, for which group and interval (`scan`, `groups`), and which of them are shown (`exemplars`).
 
@@ -21,7 +21,7 @@ use crate::engine::context::Context;
 use crate::error::Result;
 use crate::value::Static;
 
-/// Rows and their places, one of each. Rows may be left out where only their number matters.
+/// Rows and their places, as parallel arrays. `rows` may be empty if rows are only counted.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) rows: Vec<u32>,
@@ -42,36 +42,35 @@ const PLACES: usize = 256;
 
 /// How places are numbered.
 enum Numbers {
-    /// All there can be, interval by interval, groups together; then one more interval for rows that do not count.
+    /// Dense: every combination, ordered by interval and then group, plus one interval for uncounted rows.
     All { groups: u32, first: u32, count: u32 },
-    /// As they come.
+    /// Sparse: numbered on demand.
     Met {
         numbers: HashMap<(u32, u32), u32>,
         places: Vec<(u32, u32)>,
     },
 }
 
-/// Places that are numbered although most may have no span. About 100 bytes each where something is measured.
+/// The limit for dense numbering, where most places may be empty. About 100 bytes each if a value is measured.
 const ALL_PLACES_MAX: usize = 1 << 14;
 
-/// Spans that stand together are mostly of one group and interval, and adding to the number that was just added to waits
-/// for that: so each place has several numbers, taken in turn.
+/// Counters per place, used round-robin. Adjacent spans usually share a place, and consecutive increments of one
+/// counter would stall on each other.
 pub(super) const TURNS: usize = 4;
 
-/// See the module's documentation.
 pub(super) struct Tally {
     numbers: Numbers,
-    /// By place, spans that stand for themselves.
+    /// By place, the number of spans without a sampling weight.
     spans: Vec<[u32; TURNS]>,
-    /// By place, all others, in parts of [`ONE`]; in the end all.
+    /// By place, the weighted spans in parts of [`ONE`]. `spans` is added at the end.
     counts: Vec<u64>,
-    /// By place, of values that are no durations of spans.
+    /// By place, the aggregates of values other than span durations.
     measured: Vec<Option<Box<Measured>>>,
     /// By place, where durations are measured.
     nanos: Vec<Nanos>,
     /// By place, their sums, times [`ONE`].
     sums: Vec<i128>,
-    /// For quantiles: durations of spans that stand for themselves, and everything else.
+    /// For quantiles: durations of unweighted spans. All other values are in `codes`.
     spread: Option<BucketCounts>,
     codes: Codes,
     /// Durations of histograms.
@@ -91,7 +90,7 @@ enum Kind {
 }
 
 impl Tally {
-    /// For rows of so many groups whose intervals are among `first..=last`.
+    /// For rows in `groups` groups and the intervals `first..=last`.
     pub(super) fn new(groups: usize, (first, last): (u32, u32), function: &Function) -> Tally {
         let kind = match function {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => Kind::Count,
@@ -135,7 +134,6 @@ impl Tally {
         tally
     }
 
-    /// Makes room for so many places.
     fn widen(&mut self, places: usize) {
         self.spans.resize(places, [0; TURNS]);
         self.counts.resize(places, 0);
@@ -154,7 +152,7 @@ impl Tally {
         match &self.numbers {
             Numbers::All { groups, first, count } => {
                 let at = index.wrapping_sub(*first);
-                // Fits: all places do.
+                // No overflow: every place number fits.
                 (at < *count && group < *groups).then(|| at.wrapping_mul(*groups).wrapping_add(group))
             }
             Numbers::Met { .. } => Some(self.number(group, index)),
@@ -169,7 +167,7 @@ impl Tally {
         let number = *numbers.entry((group, index)).or_insert(places.len() as u32);
         if number as usize == places.len() {
             places.push((group, index));
-            // Twice as many at once, so that growing stays cheap.
+            // Doubling amortizes the growth.
             if places.len() > self.counts.len() {
                 self.widen((2 * number as usize).max(1024));
             }
@@ -192,8 +190,7 @@ impl Tally {
         matches!(self.numbers, Numbers::All { .. })
     }
 
-    /// Places that have counted something, with group and interval and in the order of these. All counts are brought together
-    /// before.
+    /// Folds `spans` into `counts`, then lists the non-empty places, sorted by group and interval.
     fn used(&mut self) -> Vec<((u32, u32), usize)> {
         for (count, spans) in self.counts.iter_mut().zip(&mut self.spans) {
             *count += std::mem::take(spans).iter().map(|span| u64::from(*span)).sum::<u64>() * ONE;
@@ -214,7 +211,7 @@ impl Tally {
         }
     }
 
-    /// Counts rows. False if a place is none.
+    /// Counts rows. Returns false if a place is out of range.
     pub(super) fn count(&mut self, batch: &Batch, weights: &Weights<'_>) -> bool {
         let mut are_known = true;
         match weights {
@@ -222,7 +219,7 @@ impl Tally {
                 for together in batch.places.chunks(TURNS) {
                     for (turn, place) in together.iter().enumerate() {
                         match self.spans.get_mut(*place as usize) {
-                            // A chunk has fewer rows than that.
+                            // No overflow: a chunk has fewer rows than `u32::MAX`.
                             Some(spans) => spans[turn] = spans[turn].wrapping_add(1),
                             None => are_known = false,
                         }
@@ -241,8 +238,8 @@ impl Tally {
         are_known
     }
 
-    /// Takes in durations of spans, by row; negative ones count as zero. `buckets`: for quantiles of spans that stand
-    /// for themselves.
+    /// Adds span durations, indexed by row; negative ones count as zero. `buckets` is for quantiles of unweighted
+    /// spans.
     pub(super) fn measure(
         &mut self,
         batch: &Batch,
@@ -255,7 +252,7 @@ impl Tally {
         let known = self.nanos.as_mut_slice();
         for (place, row) in rows() {
             let (known, nanos) = (&mut known[*place as usize], of(*row));
-            // Hardly ever, so that nothing is written back.
+            // These branches are rarely taken, so most rows cause no write.
             if nanos < known.min {
                 known.min = nanos;
             }
@@ -298,7 +295,7 @@ impl Tally {
         }
     }
 
-    /// Takes in a value that is no duration of a span.
+    /// Adds a value other than a span duration.
     pub(super) fn add(&mut self, place: u32, value: &Static, number: f64, weight: u64) {
         self.counts[place as usize] += weight;
         let Some(measured) = self.measured.get_mut(place as usize) else {

@@ -77,7 +77,7 @@ impl Sampling {
     }
 }
 
-/// The finaliser of splitmix64: neighbours do not go together.
+/// The finaliser of splitmix64: decorrelates adjacent inputs.
 pub(crate) fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -86,9 +86,9 @@ pub(crate) fn mix(mut x: u64) -> u64 {
 
 /// Weights of the rows of a chunk.
 pub(crate) enum Weights<'c> {
-    /// Every span stands for itself.
+    /// Every span has weight one.
     Even,
-    /// As `tracestate` says.
+    /// Weights come from `tracestate`.
     Said(Physical<'c>),
 }
 

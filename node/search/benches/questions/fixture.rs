@@ -193,7 +193,7 @@ impl Fixture {
         Arc::new(self.runtime.block_on(taken).unwrap())
     }
 
-    /// Asks as a node with one CPU does, from the text on. Gives how many traces or series were found.
+    /// Parses, plans and runs a query as a node with one CPU does. Returns the number of traces or series found.
     pub fn ask(&self, caches: &Arc<QueryCaches>, ask: &Ask) -> usize {
         let snapshot = self.snapshot();
         let context = QueryContext {

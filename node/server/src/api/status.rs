@@ -1,4 +1,4 @@
-//! Health and status endpoints: readiness, metrics, status pages.
+//! Health and status endpoints: the readiness probe, metrics, status pages.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};

@@ -1,4 +1,4 @@
-//! Hot reload of TLS certificates, keys and CAs from files.
+//! Hot reload of TLS certificates, keys and CAs from files, for certificate rotation without a restart.
 //!
 //! Owns [`FromFiles`], a value built from such files, and [`watch`], which polls them. Files are compared by content,
 //! since mounted Secrets swap links. Files that cannot be used leave the previous value in effect, and [`report`] says

@@ -1,4 +1,4 @@
-//! The traffic is what it says it is, seen by the walker that reads real traffic.
+//! Checks the generated traffic by reading it with the walker that ingest uses.
 
 use std::collections::{HashMap, HashSet};
 
@@ -101,7 +101,7 @@ fn a_copy_is_whole_traces_with_fresh_ids() {
     );
 }
 
-/// What benchmarks rely on: their numbers are per span of this traffic.
+/// Benchmarks rely on this: their results are per span of this traffic.
 #[test]
 fn spans_are_as_large_and_as_rich_as_those_of_sdks() {
     let templates = Templates::new(1);
@@ -145,7 +145,7 @@ fn text(attributes: &[KeyValue], key: &str) -> String {
 fn decoded(templates: &Templates) -> HashMap<Vec<u8>, Decoded> {
     let mut all = HashMap::new();
     for request in 0..templates.len() {
-        // A request has the fields of what Tempo calls a trace.
+        // An export request has the same fields as Tempo's `Trace` message.
         let body = templates.copy(0, request, 1_700_000_000_000_000_000);
         let batches = tempopb::Trace::decode(&body[PREFIX_BYTES..]).unwrap().resource_spans;
         for batch in batches {
@@ -208,7 +208,7 @@ fn who_looks_at_a_trace_believes_it() {
     }
 }
 
-/// What the README and the benchmarks look for.
+/// The README's and the benchmarks' queries rely on these spans.
 #[test]
 fn there_is_something_to_find() {
     let all = decoded(&Templates::new(1));
