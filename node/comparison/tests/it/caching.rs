@@ -91,11 +91,10 @@ fn cached_requests_are_used_only_while_they_are_right() {
             end_unix_nanos: NOW + ask.until_seconds * SECOND,
         };
         let (scan, collector) = (Scan::of_service(like, window), Collector::new(ask.requests_max));
+        let budget = Budget::default();
         let add = |chunk| {
             let is_split = |trace: &TraceId| trace.to_u128() == ask.split_trace;
-            collector
-                .add_chunk(&scan, chunk, &is_split, &Budget::default())
-                .unwrap()
+            collector.add_chunk(&scan, chunk, &is_split, &budget).unwrap()
         };
         // The first chunk raises the sampling level at which the second is read.
         let first = TableChunk::new(&earlier);

@@ -241,7 +241,7 @@ async fn people_say_the_same_with_vivace_admin() {
         open.type_in(restart("nobody"))
             .await
             .unwrap_err()
-            .contains("no member is nobody")
+            .contains("no member has the id or name nobody")
     );
     let joining = open.type_in(Action::Join).await.unwrap_err();
     assert!(joining.contains("listen.peer"), "{joining}");
