@@ -242,6 +242,21 @@ async fn split_traces_change_nothing_and_a_lost_block_is_inconclusive() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_verdict_may_read_more_bytes_than_a_query() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = SETTINGS.replace("ingest_rate", "query_bytes_max: 1MiB, ingest_rate");
+    let node = start_with(folder.path(), &format!("{settings}flush: {{tail_age: 1s}}\n")).await;
+    let rollout = traffic("catalog=query-per-product", 20.0, ["aaaaaaaa", "bbbbbbbb"]);
+    send(&node, &rollout, |_| true).await;
+    until_flushed(&node).await;
+    let selection = reqwest::get(format!("http://{}/api/compare?q={{status=error}}", node.http)).await;
+    assert_eq!(selection.unwrap().status(), 422);
+    let answer = node.json("/api/compare?service=catalog").await;
+    assert_eq!(answer["result"]["verdict"], "fail", "{answer}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_verdict_is_only_for_its_tenant() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(

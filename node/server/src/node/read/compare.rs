@@ -61,7 +61,12 @@ struct Comparison<'a> {
 
 impl Reader {
     pub(super) async fn run_compare(&self, query: CompareQuery) -> Result<Answer, ApiError> {
-        let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let mut limits = query.limits;
+        // The rollout determines the window, so a caller could not follow a refusal's advice to shorten it. The timeout applies.
+        if matches!(query.compared, Compared::Rollout(_)) {
+            limits.bytes_max = u64::MAX;
+        }
+        let (context, _cancel) = self.context(&query.tenants, limits);
         let mut snapshots = Vec::new();
         for tenant in query.tenants.iter() {
             snapshots.push(self.snapshot(tenant, query.consistency).await?);
