@@ -10,6 +10,10 @@ use model::SpanTable;
 use traffic::template::Templates;
 use vivace_span_metrics::{Memory, Now, Options, ShardKey, TableNotes, TenantCounters};
 
+/// As in a node.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 const RUNS: usize = 7;
 /// Tables in a run, each with the traffic of four busy seconds: enough for recent spans to reach their limit.
 const TABLES: u64 = 6;
