@@ -249,7 +249,7 @@ async fn a_verdict_may_read_more_bytes_than_a_query() {
     let rollout = traffic("catalog=query-per-product", 20.0, ["aaaaaaaa", "bbbbbbbb"]);
     send(&node, &rollout, |_| true).await;
     until_flushed(&node).await;
-    let selection = reqwest::get(format!("http://{}/api/compare?q={{status=error}}", node.http)).await;
+    let selection = strict::get(format!("http://{}/api/compare?q={{status=error}}", node.http)).await;
     assert_eq!(selection.unwrap().status(), 422);
     let answer = node.json("/api/compare?service=catalog").await;
     assert_eq!(answer["result"]["verdict"], "fail", "{answer}");
