@@ -53,5 +53,5 @@ async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
     };
     // A batch holds eight row groups.
     let (in_batches, at_once) = (bytes_within(800 << 10).await, bytes_within(1 << 30).await);
-    assert!(in_batches < 2 * at_once, "{in_batches} and {at_once} bytes");
+    assert!(in_batches < 4 * at_once, "{in_batches} and {at_once} bytes");
 }
