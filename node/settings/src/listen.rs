@@ -64,9 +64,9 @@ section! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Plaintext {
-    /// They are refused with a message that asks for TLS.
+    /// Plain-text clients are refused with a message that asks for TLS.
     Refuse,
-    /// They are served as well, on the same ports.
+    /// Plain-text clients are served as well, on the same ports.
     Allow,
 }
 

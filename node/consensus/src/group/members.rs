@@ -23,7 +23,7 @@ const CAUGHT_UP_ENTRIES: u64 = 8;
 impl<M: Machine> Group<M> {
     /// Founds the group with these voters, of which this node must be one; nothing happens if it has been founded.
     ///
-    /// It is enough that one voter calls this; the others learn of the group from the first leader. Several may call it
+    /// A call by one voter is enough; the others learn of the group from the first leader. Several may call it
     /// with the same voters. A sole voter leads within milliseconds, before this returns. With several voters, a
     /// majority must have opened the group: this returns when an election has started, or after two seconds.
     pub async fn found(&self, voters: &BTreeSet<NodeId>) -> Result<(), ConsensusError> {
