@@ -1,10 +1,9 @@
-//! Disk quota and disk-full handling: the log's usage, the groups that hold its space, and which writes are still
-//! admitted.
+//! Disk quota and disk-full handling: the log's usage, and which writes are still admitted.
 //!
 //! ```text
 //! 0 ........ 70 % ............ 85 % ................ quota - reserve ........ quota
 //!   Normal  |  FlushAdvised   |  RejectWrites       |  ReservedOnly           |
-//!           flush pinning groups admit() refuses      ordinary appends refused, votes and truncations go on
+//!           the owner flushes    admit() refuses      ordinary appends refused, votes and truncations go on
 //! ```
 //!
 //! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that an entry that was admitted on this
@@ -14,7 +13,7 @@
 use crate::WalError;
 use crate::log::Log;
 use crate::options::WalOptions;
-use crate::record::{GroupKey, Space};
+use crate::record::Space;
 use crate::state::State;
 
 /// The level of space pressure, named after the action that it calls for.
@@ -22,7 +21,7 @@ use crate::state::State;
 pub enum Level {
     /// No action.
     Normal,
-    /// Flush the groups that pin the oldest segments.
+    /// Flush and purge, so that the oldest segments are freed.
     FlushAdvised,
     /// Answer 503: `admit` refuses.
     RejectWrites,
@@ -40,16 +39,6 @@ pub struct Usage {
     pub level: Level,
     /// The file system had no room for the last spare segment.
     pub disk_full: bool,
-}
-
-/// One group that keeps old segments from being freed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pin {
-    pub group: GroupKey,
-    /// Bytes of its entries in the oldest quarter of the segments.
-    pub bytes: u64,
-    /// Purging up to this index releases them.
-    pub index: u64,
 }
 
 /// The thresholds, computed once. For a small quota the reserve pushes them below their percentages.
@@ -158,29 +147,5 @@ impl Log {
             Space::Ordinary => self.options.reserved_segments as usize,
             Space::Reserved => 0,
         }
-    }
-
-    pub(crate) fn pins(&self, state: &State) -> Vec<Pin> {
-        let Some((oldest, _)) = state.segments.first_key_value() else {
-            return Vec::new();
-        };
-        let below = (oldest + (state.segments.len() as u64 / 4).max(1)).min(state.tail.segment);
-        let mut pins: Vec<Pin> = Vec::new();
-        for (group, index) in &state.groups {
-            let mut pin = Pin {
-                group: *group,
-                bytes: 0,
-                index: 0,
-            };
-            for (entry, slot) in index.slots_before(below) {
-                pin.bytes += crate::format::record_size(slot.len as usize);
-                pin.index = pin.index.max(entry);
-            }
-            if pin.bytes > 0 {
-                pins.push(pin);
-            }
-        }
-        pins.sort_by_key(|pin| (std::cmp::Reverse(pin.bytes), pin.group));
-        pins
     }
 }

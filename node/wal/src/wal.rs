@@ -17,7 +17,7 @@ use crate::options::{WalOptions, WriterMode};
 use crate::record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
 use crate::recovery::{Recovery, open_dir};
 use crate::scrub::{Scrub, ScrubStep};
-use crate::space::{Level, Limits, Pin, Usage};
+use crate::space::{Level, Limits, Usage};
 use crate::vfs::Vfs;
 
 /// A handle to the log; clones are handles to the same one.
@@ -252,12 +252,6 @@ impl Wal {
             self.log.metrics.refused_full.fetch_add(1, Relaxed);
         }
         admitted
-    }
-
-    /// Returns the groups with entries in the oldest quarter of the segments, most bytes first: the ones to flush at
-    /// [`Level::FlushAdvised`].
-    pub fn pinning_groups(&self) -> Vec<Pin> {
-        self.log.pins(&self.log.state.lock())
     }
 
     pub fn level(&self) -> Level {

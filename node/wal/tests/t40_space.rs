@@ -74,9 +74,6 @@ fn levels_rise_and_fall() {
         admitted < index - 1,
         "append takes more than admit promises: {admitted} of {index}"
     );
-    let pins = wal.pinning_groups();
-    assert_eq!((pins.len(), pins[0].group), (1, GroupKey(1)));
-    assert!(pins[0].index < index / 3 && pins[0].bytes > 200_000, "{pins:?}");
 
     purge(&wal, 1, index - 1);
     append(&wal, 1, index, 10);
