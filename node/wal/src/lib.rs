@@ -52,7 +52,7 @@ mod wipe;
 mod writer;
 
 pub use error::{ErrorKind, WalError};
-pub use metrics::{SYNC_MICROS_BOUNDS, WalMetrics};
+pub use metrics::WalMetrics;
 pub use options::{WalOptions, WriterMode};
 pub use real_vfs::RealVfs;
 pub use record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};

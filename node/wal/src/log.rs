@@ -89,10 +89,10 @@ impl Log {
                 return Ok(());
             }
             if state.segments.len() + needed > self.options.segments_max() || on_writer {
-                return Err(self.refuse(state));
+                return Err(self.full(state));
             }
             match self.options.writer_mode {
-                WriterMode::Threads if state.pool.disk_full => return Err(self.refuse(state)),
+                WriterMode::Threads if state.pool.disk_full => return Err(self.full(state)),
                 WriterMode::Threads => {
                     state.pool.demand = state.pool.demand.max(needed);
                     self.pool_work.notify_one();
@@ -100,16 +100,11 @@ impl Log {
                 }
                 WriterMode::Manual => {
                     if !MutexGuard::unlocked(state, || self.add_spare()) {
-                        return Err(self.refuse(state));
+                        return Err(self.full(state));
                     }
                 }
             }
         }
-    }
-
-    fn refuse(&self, state: &State) -> WalError {
-        self.metrics.refused_full.fetch_add(1, Relaxed);
-        self.full(state)
     }
 
     /// Wakes the threads that have work after a change.

@@ -9,7 +9,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use crate::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::log::Log;
@@ -159,12 +158,10 @@ impl Log {
         let mut state = self.state.lock();
         let worked = match created {
             Ok(spare) => {
-                self.metrics.segments_created.fetch_add(1, Relaxed);
                 state.pool.ready.push_back(spare);
                 true
             }
             Err(error) => {
-                self.metrics.segments_refused.fetch_add(1, Relaxed);
                 if !state.pool.disk_full {
                     tracing::warn!(%error, dir = %self.dir.display(), "could not pre-write a log segment, will retry");
                 }

@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -247,11 +246,7 @@ impl Wal {
         if let Some(error) = &state.poisoned {
             return Err(error.clone());
         }
-        let admitted = self.log.admit_to(&state, bytes, under_way.max(bytes));
-        if matches!(admitted, Err(WalError::Full { .. })) {
-            self.log.metrics.refused_full.fetch_add(1, Relaxed);
-        }
-        admitted
+        self.log.admit_to(&state, bytes, under_way.max(bytes))
     }
 
     pub fn level(&self) -> Level {

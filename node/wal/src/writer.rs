@@ -203,19 +203,11 @@ impl Log {
             previous = Some(run);
         }
         if let Some(last) = previous {
-            let started = (self.options.stopwatch)();
             if !seeded_bugs::is(SeededBug::AckBeforeSync) {
                 last.file.sync_data().map_err(|error| (last.segment, "sync", error))?;
             }
-            self.metrics
-                .observe_sync((self.options.stopwatch)().saturating_sub(started));
             self.metrics.syncs.fetch_add(1, Relaxed);
-            self.metrics.batches.fetch_add(1, Relaxed);
         }
-        self.metrics.written_bytes.fetch_add(batch.bytes as u64, Relaxed);
-        self.metrics
-            .records
-            .fetch_add(batch.runs.iter().map(|run| run.headers.len() as u64).sum(), Relaxed);
         Ok(())
     }
 
