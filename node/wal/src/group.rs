@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::format::{Position, record_size};
+use crate::format::{Kind, Position, record_size};
 use crate::record::{GroupState, PurgeMark};
 
 /// One entry. `payload` is there while the entry is not durable, and while the cache has room for it.
@@ -37,12 +37,6 @@ impl Releases {
         match self.0.last_mut() {
             Some((segment, bytes)) if *segment == at.segment => *bytes += size,
             _ => self.0.push((at.segment, size)),
-        }
-    }
-
-    fn add_small(&mut self, small: &Option<StateRecord>) {
-        if let Some(small) = small {
-            self.add(small.at, small.payload.len());
         }
     }
 
@@ -139,23 +133,35 @@ impl Group {
         for slot in self.slots.iter().chain(self.severed.iter().map(|(_, slot)| slot)) {
             releases.add(slot.at, slot.len as usize);
         }
-        releases.add_small(&self.vote);
-        releases.add_small(&self.committed);
-        if let Some((mark, at)) = &self.purged {
-            releases.add(*at, mark.payload.len());
+        for (.., at, payload) in self.state_records() {
+            releases.add(at, payload.len());
         }
-        if let Some((_, small)) = &self.lost {
-            releases.add(small.at, small.payload.len());
-        }
+    }
+
+    /// The newest record of each state kind: kind, index and term as in its header, its position and its payload.
+    pub(crate) fn state_records(&self) -> impl Iterator<Item = (Kind, u64, u64, Position, &Bytes)> {
+        let vote = self
+            .vote
+            .iter()
+            .map(|record| (Kind::Vote, 0, 0, record.at, &record.payload));
+        let committed = self
+            .committed
+            .iter()
+            .map(|record| (Kind::Committed, 0, 0, record.at, &record.payload));
+        let purged = self
+            .purged
+            .iter()
+            .map(|(mark, at)| (Kind::PurgeTo, mark.index, mark.term, *at, &mark.payload));
+        let lost = self.lost.iter().map(|(hole, record)| {
+            let (index, term) = (u64::from(hole.offset), hole.segment);
+            (Kind::LostPromise, index, term, record.at, &record.payload)
+        });
+        vote.chain(committed).chain(purged).chain(lost)
     }
 
     /// Whether the group has no records to keep. It may then be forgotten with the last segment that it wrote to.
     pub(crate) fn is_empty(&self) -> bool {
-        self.slots.is_empty()
-            && self.vote.is_none()
-            && self.committed.is_none()
-            && self.purged.is_none()
-            && self.lost.is_none()
+        self.slots.is_empty() && self.state_records().next().is_none()
     }
 
     pub(crate) fn state(&self) -> GroupState {

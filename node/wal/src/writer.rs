@@ -423,11 +423,11 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
         return Vec::new();
     };
     let mut remnants = Vec::new();
-    let mut add = |kind, group, index, term, at: Position, payload: Option<&Bytes>, len: usize| {
+    let mut add = |kind, group, index, term, at: Position, payload: Option<&Bytes>, len| {
         if at.segment == sequence {
             let place = Place {
                 at,
-                len: len as u32,
+                len,
                 file: Arc::clone(&segment.file),
                 payload: payload.cloned(),
             };
@@ -441,50 +441,8 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
         }
     };
     for (key, group) in &state.groups {
-        if let Some(small) = &group.vote {
-            add(
-                Kind::Vote,
-                *key,
-                0,
-                0,
-                small.at,
-                Some(&small.payload),
-                small.payload.len(),
-            );
-        }
-        if let Some(small) = &group.committed {
-            add(
-                Kind::Committed,
-                *key,
-                0,
-                0,
-                small.at,
-                Some(&small.payload),
-                small.payload.len(),
-            );
-        }
-        if let Some((mark, at)) = &group.purged {
-            add(
-                Kind::PurgeTo,
-                *key,
-                mark.index,
-                mark.term,
-                *at,
-                Some(&mark.payload),
-                mark.payload.len(),
-            );
-        }
-        if let Some((at, small)) = &group.lost {
-            let (index, term) = (u64::from(at.offset), at.segment);
-            add(
-                Kind::LostPromise,
-                *key,
-                index,
-                term,
-                small.at,
-                Some(&small.payload),
-                small.payload.len(),
-            );
+        for (kind, index, term, at, payload) in group.state_records() {
+            add(kind, *key, index, term, at, Some(payload), payload.len() as u32);
         }
         for (index, slot) in group.slots_before(sequence + 1) {
             add(
@@ -494,7 +452,7 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
                 slot.term,
                 slot.at,
                 slot.payload.as_ref(),
-                slot.len as usize,
+                slot.len,
             );
         }
     }
@@ -504,11 +462,10 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
 /// The record's current position, if it still exists.
 fn current_place(state: &State, remnant: &Remnant) -> Option<Position> {
     let group = state.groups.get(&remnant.group)?;
-    match remnant.kind {
-        Kind::Vote => group.vote.as_ref().map(|small| small.at),
-        Kind::Committed => group.committed.as_ref().map(|small| small.at),
-        Kind::PurgeTo => group.purged.as_ref().map(|(_, at)| *at),
-        Kind::LostPromise => group.lost.as_ref().map(|(_, small)| small.at),
-        _ => group.slot(remnant.index).map(|slot| slot.at),
+    if remnant.kind == Kind::Entry {
+        return group.slot(remnant.index).map(|slot| slot.at);
     }
+    group
+        .state_records()
+        .find_map(|(kind, .., at, _)| (kind == remnant.kind).then_some(at))
 }
