@@ -13,8 +13,8 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::WalError;
-use crate::format::{FLAG_ALL, Kind, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, crc, record_size};
-use crate::group::{Releases, Slot, StateRecord};
+use crate::format::{FLAG_ALL, Kind, Position, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, crc, record_size};
+use crate::group::{Group, Releases, Slot, StateRecord};
 use crate::metrics::WalMetrics;
 use crate::options::{WalOptions, WriterMode};
 use crate::record::{Completion, EntryRecord, GroupKey, PurgeMark, Space};
@@ -225,51 +225,42 @@ impl Log {
     fn place_small(
         &self,
         state: &mut State,
-        kind: Kind,
-        (group, index, term, flags): (GroupKey, u64, u64, u8),
-        payload: &Bytes,
+        record: NewRecord,
         releases: Releases,
         done: Option<Completion>,
-    ) -> Result<crate::format::Position, WalError> {
-        let payload_crc = crc(payload);
-        let record = NewRecord {
-            kind,
-            flags,
-            group,
-            index,
-            term,
-            payload: payload.clone(),
-            payload_crc,
-        };
+    ) -> Result<Position, WalError> {
         let placed = state.place(record, releases, done);
         placed.ok_or_else(|| self.full(state))
     }
 
     pub(crate) fn save_vote(&self, group: GroupKey, payload: Bytes, done: Completion) -> Result<(), WalError> {
-        let mut state = self.state.lock();
-        self.prepare_small(&mut state, payload.len())?;
-        self.check_group(&state, group)?;
-        let mut releases = Releases::default();
-        if let Some(old) = &state.groups.entry(group).or_default().vote {
-            releases.add(old.at, old.payload.len());
-        }
-        let at = self.place_small(&mut state, Kind::Vote, (group, 0, 0, 0), &payload, releases, Some(done))?;
-        state.groups.entry(group).or_default().vote = Some(StateRecord { at, payload });
-        self.queued(&mut state, true);
-        Ok(())
+        self.replace_state(Kind::Vote, group, |index| &mut index.vote, payload, Some(done))
     }
 
     pub(crate) fn save_committed(&self, group: GroupKey, payload: Bytes) -> Result<(), WalError> {
+        self.replace_state(Kind::Committed, group, |index| &mut index.committed, payload, None)
+    }
+
+    /// Queues a record that replaces the one in `field`. The writer is woken only if a caller waits for it.
+    fn replace_state(
+        &self,
+        kind: Kind,
+        group: GroupKey,
+        field: fn(&mut Group) -> &mut Option<StateRecord>,
+        payload: Bytes,
+        done: Option<Completion>,
+    ) -> Result<(), WalError> {
         let mut state = self.state.lock();
         self.prepare_small(&mut state, payload.len())?;
         self.check_group(&state, group)?;
         let mut releases = Releases::default();
-        if let Some(old) = &state.groups.entry(group).or_default().committed {
+        if let Some(old) = field(state.groups.entry(group).or_default()) {
             releases.add(old.at, old.payload.len());
         }
-        let at = self.place_small(&mut state, Kind::Committed, (group, 0, 0, 0), &payload, releases, None)?;
-        state.groups.entry(group).or_default().committed = Some(StateRecord { at, payload });
-        self.queued(&mut state, false);
+        let is_urgent = done.is_some();
+        let at = self.place_small(&mut state, NewRecord::new(kind, group, payload.clone()), releases, done)?;
+        *field(state.groups.entry(group).or_default()) = Some(StateRecord { at, payload });
+        self.queued(&mut state, is_urgent);
         Ok(())
     }
 
@@ -283,16 +274,12 @@ impl Log {
             .get_mut(&group)
             .is_some_and(|slots| slots.truncate_after(index, &mut releases));
         if removed {
-            let flags = if index.is_none() { FLAG_ALL } else { 0 };
-            let what = (group, index.unwrap_or(0), 0, flags);
-            self.place_small(
-                &mut state,
-                Kind::TruncateAfter,
-                what,
-                &Bytes::new(),
-                releases,
-                Some(done),
-            )?;
+            let record = NewRecord {
+                flags: if index.is_none() { FLAG_ALL } else { 0 },
+                index: index.unwrap_or(0),
+                ..NewRecord::new(Kind::TruncateAfter, group, Bytes::new())
+            };
+            self.place_small(&mut state, record, releases, Some(done))?;
         } else {
             state.place_barrier(done);
         }
@@ -313,8 +300,12 @@ impl Log {
                 releases.add(*at, old.payload.len());
             }
             index.purge_to(mark.index, &mut releases);
-            let what = (group, mark.index, mark.term, 0);
-            let at = self.place_small(&mut state, Kind::PurgeTo, what, &mark.payload, releases, Some(done))?;
+            let record = NewRecord {
+                index: mark.index,
+                term: mark.term,
+                ..NewRecord::new(Kind::PurgeTo, group, mark.payload.clone())
+            };
+            let at = self.place_small(&mut state, record, releases, Some(done))?;
             state.groups.entry(group).or_default().purged = Some((mark, at));
         }
         self.queued(&mut state, true);
@@ -329,8 +320,8 @@ impl Log {
             Some(index) => {
                 let mut releases = Releases::default();
                 index.release_all(&mut releases);
-                let what = (group, 0, 0, 0);
-                self.place_small(&mut state, Kind::GroupDrop, what, &Bytes::new(), releases, Some(done))?;
+                let record = NewRecord::new(Kind::GroupDrop, group, Bytes::new());
+                self.place_small(&mut state, record, releases, Some(done))?;
                 state.groups.remove(&group);
             }
         }
@@ -340,14 +331,18 @@ impl Log {
 
     /// Writes a [`Kind::LostPromise`] record, unless there is one or there is no room; the next recovery then finds the
     /// loss again.
-    pub(crate) fn place_lost(&self, state: &mut State, group: GroupKey, at: crate::format::Position) {
+    pub(crate) fn place_lost(&self, state: &mut State, group: GroupKey, at: Position) {
         if state.groups.get(&group).is_some_and(|index| index.lost.is_some()) {
             return;
         }
         let payload = Bytes::new();
-        let what = (group, u64::from(at.offset), at.segment, 0);
-        if let Ok(record) = self.place_small(state, Kind::LostPromise, what, &payload, Releases::default(), None) {
-            state.groups.entry(group).or_default().lost = Some((at, StateRecord { at: record, payload }));
+        let record = NewRecord {
+            index: u64::from(at.offset),
+            term: at.segment,
+            ..NewRecord::new(Kind::LostPromise, group, payload.clone())
+        };
+        if let Ok(placed) = self.place_small(state, record, Releases::default(), None) {
+            state.groups.entry(group).or_default().lost = Some((at, StateRecord { at: placed, payload }));
         }
     }
 }

@@ -45,6 +45,21 @@ pub(crate) struct NewRecord {
     pub(crate) payload_crc: u32,
 }
 
+impl NewRecord {
+    /// A record without flags, index and term.
+    pub(crate) fn new(kind: Kind, group: GroupKey, payload: Bytes) -> Self {
+        Self {
+            kind,
+            flags: 0,
+            group,
+            index: 0,
+            term: 0,
+            payload_crc: crc(&payload),
+            payload,
+        }
+    }
+}
+
 /// One item of the writer's queue.
 pub(crate) struct Pending {
     /// `None` for a call that writes nothing but whose completion must run in order.
@@ -186,15 +201,7 @@ impl State {
 
     /// Queues a record that only states how far the log is durable.
     pub(crate) fn place_mark(&mut self) -> bool {
-        let record = NewRecord {
-            kind: Kind::Mark,
-            flags: 0,
-            group: GroupKey(0),
-            index: 0,
-            term: 0,
-            payload: Bytes::new(),
-            payload_crc: crc(&[]),
-        };
+        let record = NewRecord::new(Kind::Mark, GroupKey(0), Bytes::new());
         self.place(record, Releases::default(), None).is_some()
     }
 

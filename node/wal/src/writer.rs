@@ -14,7 +14,7 @@ use bytes::Bytes;
 use seeded_bugs::SeededBug;
 
 use crate::WalError;
-use crate::format::{FLAG_MOVED, Kind, Position, RECORD_ALIGN, RECORD_HEADER_BYTES, SegmentHeader, crc, record_size};
+use crate::format::{FLAG_MOVED, Kind, Position, RECORD_ALIGN, RECORD_HEADER_BYTES, SegmentHeader, record_size};
 use crate::group::{Releases, StateRecord};
 use crate::log::Log;
 use crate::options::WriterMode;
@@ -319,13 +319,10 @@ impl Log {
         let mut releases = Releases::default();
         releases.add(remnant.place.at, payload.len());
         let record = NewRecord {
-            kind: remnant.kind,
             flags: FLAG_MOVED,
-            group: remnant.group,
             index: remnant.index,
             term: remnant.term,
-            payload: payload.clone(),
-            payload_crc: crc(&payload),
+            ..NewRecord::new(remnant.kind, remnant.group, payload.clone())
         };
         let Some(at) = state.place(record, releases, None) else {
             return false;
