@@ -200,7 +200,7 @@ impl Log {
     }
 
     /// A group that lost durable records accepts only its removal.
-    fn check_group(&self, state: &State, group: GroupKey) -> Result<(), WalError> {
+    pub(crate) fn check_group(&self, state: &State, group: GroupKey) -> Result<(), WalError> {
         match state.groups.get(&group).and_then(|index| index.lost.as_ref()) {
             Some((at, _)) => Err(WalError::LostPromise {
                 group,

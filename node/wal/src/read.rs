@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::WalError;
 use crate::format::{Position, RECORD_HEADER_BYTES, RecordHeader, crc};
+use crate::group::Slot;
 use crate::log::Log;
 use crate::record::{EntryRecord, GroupKey, Salvaged};
 use crate::state::State;
@@ -23,6 +24,16 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    /// `None` if the entry's segment is gone.
+    fn of(state: &State, slot: &Slot) -> Option<Self> {
+        Some(Self {
+            at: slot.at,
+            len: slot.len,
+            file: Arc::clone(&state.segments.get(&slot.at.segment)?.file),
+            payload: slot.payload.clone(),
+        })
+    }
+
     /// Returns the payload if the stored record is the expected one and intact.
     pub(crate) fn load(&self, incarnation: u64, group: GroupKey, index: u64) -> Option<Bytes> {
         if let Some(payload) = &self.payload {
@@ -57,13 +68,7 @@ impl Log {
             let mut entries: Vec<EntryRecord> = Vec::new();
             let wanted = {
                 let state = self.state.lock();
-                if let Some((at, _)) = state.groups.get(&group).and_then(|index| index.lost.as_ref()) {
-                    return Err(WalError::LostPromise {
-                        group,
-                        segment: at.segment,
-                        offset: at.offset,
-                    });
-                }
+                self.check_group(&state, group)?;
                 places(&state, group, range.clone(), bytes_max)
             };
             let mut stale = false;
@@ -139,13 +144,7 @@ fn first_from(state: &State, group: GroupKey, index: u64) -> Option<(u64, u64, P
         known.severed.get(behind).map(|(at, slot)| (*at, slot))
     };
     let (index, slot) = whole.or_else(severed)?;
-    let place = Place {
-        at: slot.at,
-        len: slot.len,
-        file: Arc::clone(&state.segments.get(&slot.at.segment)?.file),
-        payload: slot.payload.clone(),
-    };
-    Some((index, slot.term, place))
+    Some((index, slot.term, Place::of(state, slot)?))
 }
 
 /// Lists the entries of `range` that exist, up to `bytes_max`, at least one.
@@ -158,23 +157,13 @@ fn places(state: &State, group: GroupKey, range: Range<u64>, bytes_max: usize) -
     let mut next = range.start.max(index.first);
     while next < range.end
         && let Some(slot) = index.slot(next)
-        && let Some(segment) = state.segments.get(&slot.at.segment)
+        && let Some(place) = Place::of(state, slot)
     {
         bytes += slot.len as usize;
         if bytes > bytes_max && !places.is_empty() {
             break;
         }
-        let file = Arc::clone(&segment.file);
-        places.push((
-            next,
-            slot.term,
-            Place {
-                at: slot.at,
-                len: slot.len,
-                file,
-                payload: slot.payload.clone(),
-            },
-        ));
+        places.push((next, slot.term, place));
         next += 1;
     }
     places
