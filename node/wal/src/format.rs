@@ -184,7 +184,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) capacity: u32,
 }
 
-/// The result of parsing a file's first 4096 bytes.
+/// The result of parsing a file's first 4096 bytes, or one of the two copies of the header in them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeaderBlock {
     Ours(SegmentHeader),
@@ -223,13 +223,13 @@ impl SegmentHeader {
         let mut familiar = block.len() < SEGMENT_HEADER_BYTES as usize || block.iter().all(|byte| *byte == 0);
         for at in SEGMENT_HEADER_COPIES {
             match Self::copy_at(block, at) {
-                HeaderCopy::Ours(header) if best.is_none_or(|best| best.sequence < header.sequence) => {
+                HeaderBlock::Ours(header) if best.is_none_or(|best| best.sequence < header.sequence) => {
                     best = Some(header)
                 }
-                HeaderCopy::Ours(_) => {}
-                HeaderCopy::Newer(version) => return HeaderBlock::Newer(version),
-                HeaderCopy::Damaged => familiar = true,
-                HeaderCopy::Foreign => {}
+                HeaderBlock::Ours(_) => {}
+                HeaderBlock::Newer(version) => return HeaderBlock::Newer(version),
+                HeaderBlock::Damaged => familiar = true,
+                HeaderBlock::Foreign => {}
             }
         }
         match best {
@@ -242,28 +242,28 @@ impl SegmentHeader {
     /// Parses both copies; `None` for one that is not intact.
     pub(crate) fn copies(block: &[u8]) -> [Option<Self>; 2] {
         SEGMENT_HEADER_COPIES.map(|at| match Self::copy_at(block, at) {
-            HeaderCopy::Ours(header) => Some(header),
+            HeaderBlock::Ours(header) => Some(header),
             _ => None,
         })
     }
 
-    fn copy_at(block: &[u8], at: usize) -> HeaderCopy {
+    fn copy_at(block: &[u8], at: usize) -> HeaderBlock {
         let copy = block
             .get(at..)
             .and_then(|rest| rest.first_chunk::<SEGMENT_HEADER_LEN>());
         let Some(copy) = copy.filter(|copy| copy[..8] == MAGIC) else {
-            return HeaderCopy::Foreign;
+            return HeaderBlock::Foreign;
         };
         let mut covered = *copy;
         covered[12..16].fill(0);
         if crc(&covered) != u32_at(copy, 12) {
-            return HeaderCopy::Damaged;
+            return HeaderBlock::Damaged;
         }
         let version = u32_at(copy, 8);
         if version > FORMAT_VERSION {
-            return HeaderCopy::Newer(version);
+            return HeaderBlock::Newer(version);
         }
-        HeaderCopy::Ours(Self {
+        HeaderBlock::Ours(Self {
             incarnation: u64_at(copy, 16),
             sequence: u64_at(copy, 24),
             oldest: u64_at(copy, 32),
@@ -271,14 +271,6 @@ impl SegmentHeader {
             capacity: u32_at(copy, 44),
         })
     }
-}
-
-/// The result of parsing one of the two copies of a segment header.
-enum HeaderCopy {
-    Ours(SegmentHeader),
-    Newer(u32),
-    Damaged,
-    Foreign,
 }
 
 fn u32_at(bytes: &[u8; 64], at: usize) -> u32 {
