@@ -88,13 +88,25 @@ impl Scanner<'_> {
 
     /// Returns where the next record after the one at `at` starts, which may be bad anywhere, or `until`.
     pub(crate) fn next_after(&self, at: u32) -> io::Result<u32> {
-        let mut head = [0; RECORD_HEADER_BYTES];
-        let filled = self.file.read_at(&mut head, u64::from(at))?;
-        match self.header_in(head.get(..filled).unwrap_or_default(), at) {
+        match self.header_at(at)? {
             // Only its payload is bad.
             Some(header) => Ok(at + header.size() as u32),
             None => self.search(at + RECORD_ALIGN as u32),
         }
+    }
+
+    /// Returns where the record at `at` ends, if its header and payload are intact.
+    pub(crate) fn intact_end(&self, at: u32) -> io::Result<Option<u32>> {
+        let Some(header) = self.header_at(at)? else {
+            return Ok(None);
+        };
+        Ok(self.payload(&header, at)?.map(|_| at + header.size() as u32))
+    }
+
+    fn header_at(&self, at: u32) -> io::Result<Option<RecordHeader>> {
+        let mut head = [0; RECORD_HEADER_BYTES];
+        let filled = self.file.read_at(&mut head, u64::from(at))?;
+        Ok(self.header_in(head.get(..filled).unwrap_or_default(), at))
     }
 
     fn header_in(&self, bytes: &[u8], at: u32) -> Option<RecordHeader> {

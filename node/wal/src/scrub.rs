@@ -14,7 +14,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::format::{HeaderBlock, RECORD_HEADER_BYTES, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader, crc};
+use crate::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::log::Log;
 use crate::scan::Scanner;
 use crate::vfs::VfsFile;
@@ -106,11 +106,17 @@ impl Log {
 
     /// Checks the header block or record at `at`; returns where the next record is, and whether this one is intact.
     fn check(&self, sealed: &Sealed, at: u32, read: &mut u64) -> (u32, bool) {
+        let scanner = Scanner {
+            file: &*sealed.file,
+            sequence: sealed.sequence,
+            incarnation: self.options.incarnation,
+            until: sealed.end,
+        };
         let checked = if at == 0 {
             sealed.file.forget_cached();
             self.check_header(sealed)
         } else {
-            self.check_record(sealed, at)
+            scanner.intact_end(at)
         };
         match checked {
             Ok(Some(next)) => {
@@ -119,12 +125,6 @@ impl Log {
             }
             // The record is unreadable or its length is unknown: continue at the next intact one.
             Ok(None) | Err(_) => {
-                let scanner = Scanner {
-                    file: &*sealed.file,
-                    sequence: sealed.sequence,
-                    incarnation: self.options.incarnation,
-                    until: sealed.end,
-                };
                 let next = match at {
                     0 => SEGMENT_HEADER_BYTES,
                     _ => scanner.next_after(at).unwrap_or(sealed.end),
@@ -144,28 +144,7 @@ impl Log {
         };
         // One bad copy counts as damage, because losing the other would lose the segment.
         let copies = SegmentHeader::copies(&block);
-        let is_good = matches!(SegmentHeader::decode(&block), HeaderBlock::Ours(header) if is_ours(&header))
-            && copies.iter().all(|copy| copy.as_ref().is_some_and(is_ours));
+        let is_good = copies.iter().all(|copy| copy.as_ref().is_some_and(is_ours));
         Ok(is_good.then_some(SEGMENT_HEADER_BYTES))
-    }
-
-    fn check_record(&self, sealed: &Sealed, at: u32) -> io::Result<Option<u32>> {
-        let mut head = [0; RECORD_HEADER_BYTES];
-        if sealed.file.read_at(&mut head, u64::from(at))? < head.len() {
-            return Ok(None);
-        }
-        let Some(header) = RecordHeader::decode(&head, self.options.incarnation) else {
-            return Ok(None);
-        };
-        let end = u64::from(at) + header.size();
-        if header.segment != sealed.sequence || end > u64::from(sealed.end) {
-            return Ok(None);
-        }
-        let mut payload = vec![0; header.len as usize];
-        let filled = sealed
-            .file
-            .read_at(&mut payload, u64::from(at) + RECORD_HEADER_BYTES as u64)?;
-        let is_good = filled == payload.len() && crc(&payload) == header.payload_crc;
-        Ok(is_good.then_some(end as u32))
     }
 }
