@@ -92,8 +92,8 @@ pub(crate) struct Opened {
     pub(crate) recovery: Recovery,
     /// Groups whose loss was not known before.
     pub(crate) newly_lost: Vec<(GroupKey, Position)>,
-    unfinished: Vec<PathBuf>,
-    set_aside: Vec<PathBuf>,
+    pub(crate) unfinished: Vec<PathBuf>,
+    pub(crate) set_aside: Vec<PathBuf>,
 }
 
 /// Reads the directory. Refuses without touching anything when it is not ours; repairs the tail otherwise.
@@ -110,27 +110,17 @@ pub(crate) fn open_dir(vfs: &dyn Vfs, dir: &Path, options: &WalOptions) -> Resul
     }
 }
 
-impl Opened {
-    /// Takes the state out, once.
-    pub(crate) fn take_state(&mut self) -> State {
-        std::mem::replace(
-            &mut self.state,
-            new_state(BTreeMap::new(), Position::default(), Pool::default()),
-        )
+/// Removes unfinished files and sets damaged ones aside, once everything else is durable.
+pub(crate) fn tidy(vfs: &dyn Vfs, dir: &Path, unfinished: &[PathBuf], set_aside: &[PathBuf]) -> Result<(), WalError> {
+    for path in unfinished {
+        vfs.remove(path).map_err(|error| WalError::io("remove", path, error))?;
     }
-
-    /// Removes leftover files, once everything else is durable.
-    pub(crate) fn tidy(&self, vfs: &dyn Vfs, dir: &Path) -> Result<(), WalError> {
-        for path in &self.unfinished {
-            vfs.remove(path).map_err(|error| WalError::io("remove", path, error))?;
-        }
-        for path in &self.set_aside {
-            let aside = path.with_extension(DAMAGED_SUFFIX.trim_start_matches('.'));
-            vfs.rename(path, &aside)
-                .map_err(|error| WalError::io("set aside", path, error))?;
-        }
-        vfs.sync_dir(dir).map_err(|error| WalError::io("sync", dir, error))
+    for path in set_aside {
+        let aside = path.with_extension(DAMAGED_SUFFIX.trim_start_matches('.'));
+        vfs.rename(path, &aside)
+            .map_err(|error| WalError::io("set aside", path, error))?;
     }
+    vfs.sync_dir(dir).map_err(|error| WalError::io("sync", dir, error))
 }
 
 type Survey = (Vec<Surveyed>, Vec<PathBuf>, u64);

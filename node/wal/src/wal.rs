@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::metrics::WalMetrics;
 use crate::options::{WalOptions, WriterMode};
 use crate::record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
-use crate::recovery::{Recovery, open_dir};
+use crate::recovery::{Recovery, open_dir, tidy};
 use crate::scrub::{Scrub, ScrubStep};
 use crate::space::{Level, Limits, Usage};
 use crate::vfs::Vfs;
@@ -66,18 +66,14 @@ impl Wal {
             std::io::ErrorKind::WouldBlock => WalError::Locked { dir: dir.to_owned() },
             _ => WalError::io("lock", &lock_path, error),
         })?;
-        let mut opened = open_dir(&*vfs, dir, &options)?;
-        let newly_lost = std::mem::take(&mut opened.newly_lost);
-        let fresh = opened.recovery.created;
-        let recovery = opened.recovery.clone();
-        let tidy_vfs = Arc::clone(&vfs);
+        let opened = open_dir(&*vfs, dir, &options)?;
         let log = Arc::new(Log {
             vfs,
             dir: dir.to_owned(),
             limits: Limits::new(&options),
             options,
             metrics: WalMetrics::default(),
-            state: Mutex::new(opened.take_state()),
+            state: Mutex::new(opened.state),
             work: Condvar::new(),
             room: Condvar::new(),
             pool_work: Condvar::new(),
@@ -85,10 +81,10 @@ impl Wal {
             writing_since: Mutex::default(),
             lock: Mutex::new(Some(lock)),
         });
-        if !fresh {
-            log.settle(&newly_lost)?;
+        if !opened.recovery.created {
+            log.settle(&opened.newly_lost)?;
         }
-        opened.tidy(&*tidy_vfs, dir)?;
+        tidy(&*log.vfs, dir, &opened.unfinished, &opened.set_aside)?;
         log.gauge(&log.state.lock());
         let threads = Arc::new(Threads {
             log: Arc::clone(&log),
@@ -99,7 +95,7 @@ impl Wal {
             wal.spawn("wal-writer", Log::run_writer)?;
             wal.spawn("wal-pool", Log::run_pool)?;
         }
-        Ok((wal, recovery))
+        Ok((wal, opened.recovery))
     }
 
     fn spawn(&self, name: &str, run: fn(&Log)) -> Result<(), WalError> {
