@@ -56,11 +56,8 @@ impl Vfs for RealVfs {
             // Network file systems that lock only files open for writing are still covered by the lock file.
             Err(TryLockError::Error(_)) => {}
         }
-        match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _file: file, _dir: dir })),
-            Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(TryLockError::Error(source)) => Err(source),
-        }
+        file.try_lock()?;
+        Ok(Box::new(RealLock { _file: file, _dir: dir }))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn VfsFile>> {

@@ -4,7 +4,7 @@
 //! whose next record has the expected number lost nothing. Any other group, including one that never writes again,
 //! counts as having lost records; so does one whose newest vote or purge mark is corrupt.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -142,7 +142,7 @@ impl Replaying {
         };
         for (index, slot) in self.slots {
             // Entries are contiguous unless records are missing; entries after a gap are kept only for salvage.
-            if group.severed.is_empty() && group.next_entry_is(index) {
+            if group.severed.is_empty() && group.next_index().is_none_or(|next| next == index) {
                 group.push(index, slot);
             } else {
                 damage = damage.or(Some(slot.at));
@@ -164,22 +164,8 @@ impl Replaying {
             let payload = small(Some(saved)).map(|small| small.payload).unwrap_or_default();
             group.purged = Some((PurgeMark { index, term, payload }, at));
         }
-        group.lost = self.lost.map(|(hole, at)| {
-            (
-                hole,
-                StateRecord {
-                    at,
-                    payload: Bytes::new(),
-                },
-            )
-        });
-        group.slots = VecDeque::from_iter(group.slots);
+        let payload = Bytes::new();
+        group.lost = self.lost.map(|(hole, at)| (hole, StateRecord { at, payload }));
         (group, damage)
-    }
-}
-
-impl Group {
-    fn next_entry_is(&self, index: u64) -> bool {
-        self.next_index().is_none_or(|next| next == index)
     }
 }

@@ -35,7 +35,7 @@ pub struct SimVfs {
     inner: Arc<Mutex<Inner>>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Inner {
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
@@ -89,21 +89,9 @@ impl SimVfs {
     /// Returns an empty file system without a limit of size.
     pub fn new(seed: u64) -> Self {
         let inner = Inner {
-            inodes: BTreeMap::new(),
             next_inode: 1,
-            names: BTreeMap::new(),
-            durable_names: BTreeMap::new(),
-            unsynced_names: Vec::new(),
-            locks: BTreeSet::new(),
-            epoch: 0,
             random: seed,
-            fail_sync_in: 0,
-            fail_write_in: 0,
-            capacity: None,
-            operations: 0,
-            crash_in: None,
-            dead: false,
-            sync_door: Arc::default(),
+            ..Inner::default()
         };
         Self {
             inner: Arc::new(Mutex::new(inner)),

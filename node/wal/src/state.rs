@@ -241,8 +241,7 @@ impl State {
     /// Evicts durable payloads, oldest first, until the cache is within its bound.
     pub(crate) fn evict(&mut self, bytes_max: usize) {
         while self.recent.bytes > bytes_max
-            && self.recent.nodes.front().is_some_and(|node| node.at < self.durable)
-            && let Some(node) = self.recent.nodes.pop_front()
+            && let Some(node) = self.recent.nodes.pop_front_if(|node| node.at < self.durable)
         {
             self.recent.bytes -= node.cost();
             if let Some(slot) = self

@@ -27,6 +27,7 @@ use crate::vfs::VfsFile;
 /// A segment is emptied by copying when its live bytes fall below its size divided by this.
 const REMNANT_PARTS: u64 = 20;
 
+#[derive(Default)]
 struct Batch {
     pendings: Vec<Pending>,
     runs: Vec<Run>,
@@ -59,20 +60,13 @@ struct Remnant {
 impl Log {
     /// Writes one batch; returns whether there was one.
     pub(crate) fn step(&self) -> bool {
-        let guard = self.stepping.lock();
-        let stepped = self.step_locked();
-        drop(guard);
-        stepped
+        let _guard = self.stepping.lock();
+        self.step_locked()
     }
 
     /// As [`Log::step`], but does nothing while another step runs.
     pub(crate) fn try_step(&self) -> bool {
-        let Some(guard) = self.stepping.try_lock() else {
-            return false;
-        };
-        let stepped = self.step_locked();
-        drop(guard);
-        stepped
+        self.stepping.try_lock().is_some_and(|_guard| self.step_locked())
     }
 
     fn step_locked(&self) -> bool {
@@ -88,16 +82,7 @@ impl Log {
         *self.writing_since.lock() = None;
         match written {
             Ok(()) => self.complete(batch),
-            Err((segment, doing, source)) => {
-                self.poison(
-                    WalError::Fatal {
-                        doing,
-                        segment,
-                        source: Arc::new(source),
-                    },
-                    batch.pendings,
-                );
-            }
+            Err((segment, doing, source)) => self.poison(doing, segment, source, batch.pendings),
         }
         true
     }
@@ -108,17 +93,9 @@ impl Log {
             .segments
             .first_key_value()
             .map_or(mark.segment, |(sequence, _)| *sequence);
-        let mut batch = Batch {
-            pendings: Vec::new(),
-            runs: Vec::new(),
-            end: None,
-            bytes: 0,
-        };
-        while let Some(pending) = state.queue.front() {
-            if batch.bytes > 0 && batch.bytes + pending.bytes() > self.options.batch_bytes_max {
-                break;
-            }
-            let Some(pending) = state.queue.pop_front() else { break };
+        let mut batch = Batch::default();
+        let fits = |taken: usize, next: &Pending| taken == 0 || taken + next.bytes() <= self.options.batch_bytes_max;
+        while let Some(pending) = state.queue.pop_front_if(|next| fits(batch.bytes, next)) {
             batch.bytes += pending.bytes();
             if let Some(record) = &pending.record {
                 let segment = record.header.segment;
@@ -248,7 +225,9 @@ impl Log {
     }
 
     /// Poisons the log. The owner is told first, so that it can abort before any caller acts on the error.
-    pub(crate) fn poison(&self, error: WalError, batch: Vec<Pending>) {
+    fn poison(&self, doing: &'static str, segment: u64, source: io::Error, batch: Vec<Pending>) {
+        let source = Arc::new(source);
+        let error = WalError::Fatal { doing, segment, source };
         let queued = {
             let mut state = self.state.lock();
             state.poisoned = Some(error.clone());
@@ -400,15 +379,7 @@ impl Log {
         }));
         if let Err(panic) = ran {
             // A completion or the writer panicked: fail all waiting callers.
-            let source = Arc::new(io::Error::other("the writer thread panicked"));
-            self.poison(
-                WalError::Fatal {
-                    doing: "write",
-                    segment: 0,
-                    source,
-                },
-                Vec::new(),
-            );
+            self.poison("write", 0, io::Error::other("the writer thread panicked"), Vec::new());
             panic::resume_unwind(panic);
         }
     }
