@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -300,6 +300,7 @@ impl Groups {
     }
 
     /// A handle that does not keep the groups alive.
+    #[cfg(test)]
     pub(crate) fn downgrade(&self) -> WeakGroups {
         WeakGroups {
             inner: Arc::downgrade(&self.inner),
@@ -317,11 +318,12 @@ impl fmt::Debug for Groups {
 }
 
 /// See [`Groups::downgrade`].
-#[derive(Clone)]
+#[cfg(test)]
 pub(crate) struct WeakGroups {
-    inner: Weak<Inner>,
+    inner: std::sync::Weak<Inner>,
 }
 
+#[cfg(test)]
 impl WeakGroups {
     pub(crate) fn upgrade(&self) -> Option<Groups> {
         Some(Groups {

@@ -1,5 +1,7 @@
 //! Nodes for tests: a simulated disk that survives the node, a network in memory, and a machine that keeps a journal.
 
+mod network;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,9 +15,10 @@ use tokio::task::JoinHandle;
 use wal::sim_vfs::Crash;
 use wal::{SimVfs, Vfs, Wal, WalOptions, WriterMode};
 
+pub(crate) use self::network::{Link, MemoryNetwork};
 use crate::{
-    Applied, ConsensusError, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot,
-    MemoryNetwork, Payload, SnapshotPoint, Timing,
+    Applied, ConsensusError, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, Payload,
+    SnapshotPoint, Timing,
 };
 
 pub(crate) const WAL_DIR: &str = "/data/wal";

@@ -98,7 +98,7 @@ pub use group::{
     NODE_IN_FLIGHT_BYTES_MAX, Submitted,
 };
 pub use groups::{Groups, GroupsOptions};
-pub use network::{Link, MemoryNetwork, NoPeers, Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
+pub use network::{NoPeers, Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 pub use payload::{Applied, GroupId, Payload};
 pub use raft::Timing;
 pub use salvage::{Salvaged, groups_in, salvage};

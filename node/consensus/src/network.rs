@@ -1,6 +1,6 @@
 //! The transport interface between members of a group: opaque bytes in both directions.
 //!
-//! `server` implements [`PeerNetwork`] over HTTP/2, tests in memory ([`MemoryNetwork`]) and a single node not at all
+//! `server` implements [`PeerNetwork`] over HTTP/2, tests in memory and a single node not at all
 //! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
 //! Requirements on an implementation:
@@ -12,7 +12,6 @@
 //! Out of scope: authentication and address lookup (`server` asks the ring).
 
 mod client;
-mod memory;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -22,7 +21,6 @@ use futures::stream::BoxStream;
 use model::NodeId;
 
 pub(crate) use self::client::{Peers, StreamLimits};
-pub use self::memory::{Link, MemoryNetwork};
 pub use crate::codec::wire::PeerMessage;
 use crate::error::Source;
 use crate::payload::GroupId;

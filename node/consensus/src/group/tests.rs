@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{JournalMachine, Node, SOON, propose, single, until};
-use crate::{ConsensusError, ENTRY_BYTES_MAX, GroupId, GroupsOptions, Kind, MemoryNetwork, Payload, Timing};
+use crate::harness::{JournalMachine, MemoryNetwork, Node, SOON, propose, single, until};
+use crate::{ConsensusError, ENTRY_BYTES_MAX, GroupId, GroupsOptions, Kind, Payload, Timing};
 
 /// In simulated time, with production timeouts: an election takes more than 3 s, and openraft's clock ticks every 100
 /// ms.

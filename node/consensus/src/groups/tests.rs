@@ -6,8 +6,8 @@ use model::{Generation, LogIndex, NodeId, ShardId};
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{Journal, JournalMachine, Node, SNAPSHOT_DIR, SOON, propose, single, until};
-use crate::{ConsensusError, GroupId, GroupsOptions, Kind, MemoryNetwork, Payload};
+use crate::harness::{Journal, JournalMachine, MemoryNetwork, Node, SNAPSHOT_DIR, SOON, propose, single, until};
+use crate::{ConsensusError, GroupId, GroupsOptions, Kind, Payload};
 
 /// A single-node restart once came back with nothing applied: the committed log must be re-applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

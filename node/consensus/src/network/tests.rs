@@ -8,8 +8,7 @@ use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use super::{Link, MemoryNetwork};
-use crate::harness::{Journal, JournalMachine, Node, SOON, propose, quick, until};
+use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, Node, SOON, propose, quick, until};
 use crate::{ConsensusError, Group, GroupId, GroupsOptions, Kind, Payload, Timing};
 
 struct Member {

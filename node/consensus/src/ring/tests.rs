@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use wal::SimVfs;
 
 use super::*;
-use crate::harness::{Node, SOON};
-use crate::{GroupId, MemoryNetwork, Payload};
+use crate::harness::{MemoryNetwork, Node, SOON};
+use crate::{GroupId, Payload};
 
 mod bounds;
 

@@ -1,7 +1,6 @@
 //! Several nodes in one process, with links that can be cut and slowed.
 //!
-//! For tests of this crate and of those above it. Messages go through the same bytes as on a wire. Nothing here is
-//! random: a link keeps its last configured state.
+//! Messages go through the same bytes as on a wire. Nothing here is random: a link keeps its last configured state.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,15 +13,15 @@ use futures::{FutureExt, StreamExt};
 use model::NodeId;
 use parking_lot::Mutex;
 
-use super::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use crate::groups::{Groups, WeakGroups};
+use crate::network::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 
 /// Messages of one stream on a link at once.
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The state of one direction between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Link {
+pub(crate) enum Link {
     /// Delivers at once.
     Up,
     /// Delivers after a while.
@@ -33,7 +32,7 @@ pub enum Link {
 
 /// The wires between the nodes of a test. Clones share them.
 #[derive(Clone, Default)]
-pub struct MemoryNetwork {
+pub(crate) struct MemoryNetwork {
     wires: Arc<Mutex<Wires>>,
 }
 
@@ -46,12 +45,12 @@ struct Wires {
 }
 
 impl MemoryNetwork {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// The network as `node` sees it.
-    pub fn of(&self, node: NodeId) -> Arc<dyn PeerNetwork> {
+    pub(crate) fn of(&self, node: NodeId) -> Arc<dyn PeerNetwork> {
         Arc::new(NodeNetwork {
             from: node,
             network: self.clone(),
@@ -59,22 +58,22 @@ impl MemoryNetwork {
     }
 
     /// Makes the groups of `node` reachable, replacing those from before a restart.
-    pub fn attach(&self, node: NodeId, groups: &Groups) {
+    pub(crate) fn attach(&self, node: NodeId, groups: &Groups) {
         self.wires.lock().nodes.insert(node, groups.downgrade());
     }
 
     /// Makes the node unreachable, as if its process were gone.
-    pub fn detach(&self, node: NodeId) {
+    pub(crate) fn detach(&self, node: NodeId) {
         self.wires.lock().nodes.remove(&node);
     }
 
     /// Sets one direction of a link.
-    pub fn set_link(&self, from: NodeId, to: NodeId, link: Link) {
+    pub(crate) fn set_link(&self, from: NodeId, to: NodeId, link: Link) {
         self.wires.lock().links.insert((from, to), link);
     }
 
     /// Sets both directions between `node` and every other node.
-    pub fn set_all_links(&self, node: NodeId, link: Link) {
+    pub(crate) fn set_all_links(&self, node: NodeId, link: Link) {
         let mut wires = self.wires.lock();
         let others: Vec<NodeId> = wires.nodes.keys().copied().filter(|other| *other != node).collect();
         for other in others {
@@ -84,7 +83,7 @@ impl MemoryNetwork {
     }
 
     /// How many messages and streams were tried so far, whatever became of them.
-    pub fn attempts(&self) -> u64 {
+    pub(crate) fn attempts(&self) -> u64 {
         self.wires.lock().attempts
     }
 
