@@ -125,11 +125,6 @@ impl Groups {
         self.inner.wal.groups().into_iter().filter_map(group_of).collect()
     }
 
-    /// Groups that are open.
-    pub fn open_groups(&self) -> Vec<GroupId> {
-        self.inner.open.lock().keys().copied().collect()
-    }
-
     /// Bytes of proposals in flight in all groups.
     pub fn in_flight_bytes(&self) -> usize {
         self.inner.budget.in_flight_bytes()
@@ -312,7 +307,7 @@ impl fmt::Debug for Groups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Groups")
             .field("node", &self.inner.options.node)
-            .field("open", &self.open_groups())
+            .field("open", &self.inner.open.lock().keys())
             .finish()
     }
 }

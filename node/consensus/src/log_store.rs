@@ -23,7 +23,7 @@
 
 mod cache;
 
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
@@ -235,14 +235,6 @@ impl Shared {
     fn failed(&self, error: WalError) -> io::Error {
         self.failure.lock().get_or_insert_with(|| error.clone());
         io::Error::other(error)
-    }
-}
-
-impl Debug for LogStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogStore")
-            .field("group", &self.shared.group)
-            .finish_non_exhaustive()
     }
 }
 

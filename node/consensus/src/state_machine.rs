@@ -10,7 +10,6 @@
 
 use std::any::Any;
 use std::error::Error;
-use std::fmt;
 use std::io;
 use std::sync::Arc;
 
@@ -296,15 +295,6 @@ impl StateMachine {
             },
             taken.state,
         ))
-    }
-}
-
-impl fmt::Debug for StateMachine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StateMachine")
-            .field("group", &self.group)
-            .field("applied", &self.applied)
-            .finish()
     }
 }
 

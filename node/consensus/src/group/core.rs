@@ -1,6 +1,5 @@
 //! The parts of a group that do not depend on its state machine, and the translation of openraft's errors.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -56,7 +55,7 @@ impl Core {
     pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        GroupStatus::new(&metrics, self.budget.in_flight_bytes())
+        GroupStatus::new(&metrics)
     }
 
     /// Whether this node is the sole voter, read from Raft's state: right after opening, the metrics are not filled
@@ -200,14 +199,5 @@ pub(crate) fn stopped_by(group: GroupId, log: &LogStore, fatal: Fatal<Types>) ->
             group,
             source: Box::new(fatal),
         },
-    }
-}
-
-impl fmt::Debug for Core {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Core")
-            .field("id", &self.id)
-            .field("node", &self.node)
-            .finish_non_exhaustive()
     }
 }

@@ -5,7 +5,6 @@
 //! released when openraft is done with the entry, not when the caller stops waiting: a dropped future still has its
 //! bytes in the log's queue.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -98,19 +97,13 @@ impl Permit {
 /// The callback by which openraft completes a proposal.
 pub(crate) struct ProposalResponder<T> {
     done: oneshot::Sender<T>,
-    permit: Option<Permit>,
+    permit: Permit,
 }
 
 impl<T> ProposalResponder<T> {
     pub(crate) fn new(permit: Permit) -> (Self, oneshot::Receiver<T>) {
         let (done, outcome) = oneshot::channel();
-        (
-            Self {
-                done,
-                permit: Some(permit),
-            },
-            outcome,
-        )
+        (Self { done, permit }, outcome)
     }
 }
 
@@ -119,14 +112,6 @@ impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
         drop(self.permit);
         // The caller may be gone; the entry is committed anyway.
         let _ = self.done.send(result);
-    }
-}
-
-impl<T> fmt::Debug for ProposalResponder<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProposalResponder")
-            .field("permit", &self.permit)
-            .finish_non_exhaustive()
     }
 }
 

@@ -95,14 +95,12 @@ pub struct GroupStatus {
     pub matched: BTreeMap<NodeId, LogIndex>,
     /// The time since each member last answered; only on the leader.
     pub silent: BTreeMap<NodeId, Duration>,
-    /// Bytes proposed here and not answered yet.
-    pub in_flight_bytes: usize,
     /// Whether the group still works; it stops when its storage fails.
     pub is_running: bool,
 }
 
 impl GroupStatus {
-    pub(crate) fn new(metrics: &RaftMetrics<Types>, in_flight_bytes: usize) -> Self {
+    pub(crate) fn new(metrics: &RaftMetrics<Types>) -> Self {
         let leader = metrics.current_leader.map(NodeId);
         let is_leader = metrics.state == ServerState::Leader && leader == Some(NodeId(metrics.id));
         let membership = metrics.membership_config.membership();
@@ -127,7 +125,6 @@ impl GroupStatus {
             silent: heard
                 .map(|(node, at)| (NodeId(*node), at.as_ref().map_or(Duration::MAX, |at| at.elapsed())))
                 .collect(),
-            in_flight_bytes,
             is_running: metrics.running_state.is_ok(),
         }
     }
