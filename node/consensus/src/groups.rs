@@ -84,13 +84,8 @@ struct Inner {
     vfs: Arc<dyn Vfs>,
     network: Arc<dyn PeerNetwork>,
     budget: Arc<Budget>,
-    open: Mutex<BTreeMap<GroupId, Slot>>,
-}
-
-/// A group reserves its slot while it is being opened, so that it is opened only once.
-enum Slot {
-    Opening,
-    Open(Arc<Core>),
+    /// `None` while a group is being opened, so that it is opened only once.
+    open: Mutex<BTreeMap<GroupId, Option<Arc<Core>>>>,
 }
 
 impl Groups {
@@ -141,13 +136,13 @@ impl Groups {
     pub async fn open<M: Machine>(&self, id: GroupId, machine: M) -> Result<Group<M>, ConsensusError> {
         match self.inner.open.lock().entry(id) {
             Entry::Occupied(_) => return Err(ConsensusError::AlreadyOpen { group: id }),
-            Entry::Vacant(place) => place.insert(Slot::Opening),
+            Entry::Vacant(place) => place.insert(None),
         };
         let built = self.build(id, Box::new(machine)).await;
         let mut open = self.inner.open.lock();
         match built {
             Ok(core) => {
-                open.insert(id, Slot::Open(core.clone()));
+                open.insert(id, Some(core.clone()));
                 Ok(Group::new(core))
             }
             Err(error) => {
@@ -213,13 +208,6 @@ impl Groups {
         Ok(core)
     }
 
-    fn find(&self, id: GroupId) -> Option<Arc<Core>> {
-        match self.inner.open.lock().get(&id)? {
-            Slot::Open(core) => Some(core.clone()),
-            Slot::Opening => None,
-        }
-    }
-
     /// Answers a peer.
     pub async fn answer(&self, to: GroupId, message: PeerMessage) -> Result<PeerMessage, PeerError> {
         self.reached(to)?.answer(message).await
@@ -235,8 +223,8 @@ impl Groups {
     }
 
     fn reached(&self, to: GroupId) -> Result<Arc<Core>, PeerError> {
-        self.find(to)
-            .ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
+        let core = self.inner.open.lock().get(&to).cloned().flatten();
+        core.ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
     }
 
     /// Before a planned stop, transfers every leadership that another voter can take. Groups without a successor, such
@@ -248,8 +236,8 @@ impl Groups {
 
     /// Closes one group; its data stays.
     pub async fn close(&self, id: GroupId) {
-        let slot = self.inner.open.lock().remove(&id);
-        if let Some(Slot::Open(core)) = slot {
+        let core = self.inner.open.lock().remove(&id).flatten();
+        if let Some(core) = core {
             core.shutdown().await;
         }
     }
@@ -277,21 +265,13 @@ impl Groups {
 
     /// Closes all groups. The log stays open: it belongs to the caller.
     pub async fn shutdown(&self) {
-        let slots = std::mem::take(&mut *self.inner.open.lock());
-        let cores = slots.into_values().filter_map(|slot| match slot {
-            Slot::Open(core) => Some(core),
-            Slot::Opening => None,
-        });
+        let open = std::mem::take(&mut *self.inner.open.lock());
+        let cores = open.into_values().flatten();
         join_all(cores.map(|core| async move { core.shutdown().await })).await;
     }
 
     fn cores(&self) -> Vec<Arc<Core>> {
-        let open = self.inner.open.lock();
-        let cores = open.values().filter_map(|slot| match slot {
-            Slot::Open(core) => Some(core.clone()),
-            Slot::Opening => None,
-        });
-        cores.collect()
+        self.inner.open.lock().values().flatten().cloned().collect()
     }
 
     /// A handle that does not keep the groups alive.
