@@ -297,11 +297,7 @@ impl<M: Machine> Group<M> {
         let core = &self.core;
         match core.raft.wait_for_recovery(Some(within)).await {
             Ok(_) => Ok(()),
-            Err(WaitError::Timeout(..)) => Err(ConsensusError::TimedOut {
-                group: core.id,
-                awaited: "recovery",
-                within,
-            }),
+            Err(WaitError::Timeout(..)) => Err(core.timed_out("recovery", within)),
             Err(WaitError::ShuttingDown) => Err(core.stopped()),
         }
     }
@@ -329,11 +325,7 @@ impl<M: Machine> Group<M> {
         match changed {
             Ok(Some(_)) => Ok(()),
             Ok(None) => Err(core.stopped()),
-            Err(_) => Err(ConsensusError::TimedOut {
-                group: core.id,
-                awaited: "transfer of leadership",
-                within,
-            }),
+            Err(_) => Err(core.timed_out("transfer of leadership", within)),
         }
     }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use model::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
+use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
 use seeded_bugs::SeededBug;
 use tokio_util::task::TaskTracker;
 use wal::Wal;
 
 use super::proposal::Budget;
 use super::{GroupStatus, LeadershipWatch, Raft, SNAPSHOT_RETRY};
-use crate::error::ConsensusError;
+use crate::error::{ConsensusError, Source};
 use crate::log_store::LogStore;
 use crate::payload::GroupId;
 use crate::raft::{LogId, Types, index_of};
@@ -138,12 +138,26 @@ impl Core {
             }
             Ok(())
         };
-        let timed_out = ConsensusError::TimedOut {
-            group: self.id,
-            awaited: "snapshot",
-            within,
-        };
-        tokio::time::timeout(within, reached).await.map_err(|_| timed_out)?
+        tokio::time::timeout(within, reached)
+            .await
+            .map_err(|_| self.timed_out("snapshot", within))?
+    }
+
+    pub(crate) fn timed_out(&self, awaited: &'static str, within: Duration) -> ConsensusError {
+        let group = self.id;
+        ConsensusError::TimedOut { group, awaited, within }
+    }
+
+    pub(crate) fn members_refused(&self, source: impl Into<Source>) -> ConsensusError {
+        let (group, source) = (self.id, source.into());
+        ConsensusError::Members { group, source }
+    }
+
+    pub(crate) fn change_error(&self, error: RaftError<Types, ClientWriteError<Types>>) -> ConsensusError {
+        match error {
+            RaftError::APIError(error) => self.write_error(error),
+            RaftError::Fatal(fatal) => self.fatal(fatal),
+        }
     }
 
     pub(crate) fn write_error(&self, error: ClientWriteError<Types>) -> ConsensusError {
@@ -153,14 +167,8 @@ impl Core {
                 group: self.id,
                 leader: forward.leader_id.map(NodeId),
             },
-            ClientWriteError::ChangeMembershipError(source) => ConsensusError::Members {
-                group: self.id,
-                source: Box::new(source),
-            },
-            ClientWriteError::PreconditionFailed(source) => ConsensusError::Members {
-                group: self.id,
-                source: Box::new(source),
-            },
+            ClientWriteError::ChangeMembershipError(source) => self.members_refused(source),
+            ClientWriteError::PreconditionFailed(source) => self.members_refused(source),
         }
     }
 

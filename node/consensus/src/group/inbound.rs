@@ -28,44 +28,37 @@ const ROOM_TRIES: u32 = 200;
 
 type Snapshot = openraft::Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>;
 
+fn refused(error: impl Into<Source>) -> PeerError {
+    PeerError::Refused(error.into())
+}
+
 impl Core {
     /// Answers one message.
     pub(crate) async fn answer(&self, message: PeerMessage) -> Result<PeerMessage, PeerError> {
-        let refused = |error: Source| PeerError::Refused(error);
-        match Request::decode(&message).map_err(|error| refused(error.into()))? {
+        match Request::decode(&message).map_err(refused)? {
             Request::Vote(request) => {
-                let response = self.raft.vote(request).await.map_err(|error| refused(error.into()))?;
+                let response = self.raft.vote(request).await.map_err(refused)?;
                 Ok(encode_vote_response(&response))
             }
             Request::PreVote(request) => {
-                let response = self
-                    .raft
-                    .pre_vote(request)
-                    .await
-                    .map_err(|error| refused(error.into()))?;
+                let response = self.raft.pre_vote(request).await.map_err(refused)?;
                 Ok(encode_vote_response(&response))
             }
             Request::Append(request) => {
                 self.make_room(&request).await?;
                 let previous = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-                let response = self
-                    .raft
-                    .append_entries(request)
-                    .await
-                    .map_err(|error| refused(error.into()))?;
+                let response = self.raft.append_entries(request).await.map_err(refused)?;
                 Ok(encode_append_response(&response.into_stream_result(previous, last)))
             }
             Request::Snapshot { vote, snapshot } => {
-                let (meta, snapshot) = decode_snapshot(self.id, &snapshot).map_err(|error| refused(error.into()))?;
+                let (meta, snapshot) = decode_snapshot(self.id, &snapshot).map_err(refused)?;
                 let installed = self.install(vote, Snapshot { meta, snapshot }).await?;
                 Ok(encode_snapshot_response(&installed))
             }
             Request::TransferLeader(request) => {
-                let response = self.raft.handle_transfer_leader(request).await;
-                Ok(encode_transfer_response(
-                    &response.map_err(|error| refused(error.into()))?,
-                ))
+                let response = self.raft.handle_transfer_leader(request).await.map_err(refused)?;
+                Ok(encode_transfer_response(&response))
             }
         }
     }
@@ -84,8 +77,8 @@ impl Core {
                 async move {
                     match Request::decode(&message) {
                         Ok(Request::Append(request)) => this.make_room(&request).await.map(|()| request),
-                        Ok(_) => Err(PeerError::Refused("only appends come in streams".into())),
-                        Err(error) => Err(PeerError::Refused(error.into())),
+                        Ok(_) => Err(refused("only appends come in streams")),
+                        Err(error) => Err(refused(error)),
                     }
                 }
             })
@@ -95,7 +88,7 @@ impl Core {
             });
         let answers = self.raft.stream_append(requests).map(|answer| match answer {
             Ok(result) => Ok(encode_append_response(&result)),
-            Err(fatal) => Err(PeerError::Refused(fatal.into())),
+            Err(fatal) => Err(refused(fatal)),
         });
         // A rejected request ends the input stream; its error becomes the last response.
         let last =
@@ -108,14 +101,14 @@ impl Core {
         let _one_at_a_time = self.receiving.lock().await;
         let (file, meta, state) = (self.snapshots.clone(), snapshot.meta.clone(), snapshot.snapshot.clone());
         let received = tokio::task::spawn_blocking(move || file.receive(&meta, &state)).await;
-        let received = received.map_err(|error| PeerError::Refused(error.into()))?;
+        let received = received.map_err(refused)?;
         received.map_err(|error| {
             tracing::warn!(group = %self.id, %error, "cannot store the leader's snapshot; the leader will send it again");
-            PeerError::Refused(error.into())
+            refused(error)
         })?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         self.snapshots.forget_received();
-        installed.map_err(|error| PeerError::Refused(error.into()))
+        installed.map_err(refused)
     }
 
     /// Waits until the log can take these entries without blocking, and refuses them otherwise.
@@ -131,11 +124,11 @@ impl Core {
             match self.wal.admit(bytes) {
                 Err(WalError::Throttled { .. }) => tokio::time::sleep(ROOM_RETRY).await,
                 Err(full @ WalError::Full { .. }) if self.wal.level() >= Level::ReservedOnly => {
-                    return Err(PeerError::Refused(full.into()));
+                    return Err(refused(full));
                 }
                 _ => return Ok(()),
             }
         }
-        Err(PeerError::Refused("the log is busy".into()))
+        Err(refused("the log is busy"))
     }
 }

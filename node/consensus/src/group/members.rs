@@ -32,12 +32,7 @@ impl<M: Machine> Group<M> {
         match core.raft.initialize(members).await {
             Ok(()) => {}
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => return Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(source))) => {
-                return Err(ConsensusError::Members {
-                    group: core.id,
-                    source: Box::new(source),
-                });
-            }
+            Err(RaftError::APIError(InitializeError::NotInMembers(source))) => return Err(core.members_refused(source)),
             Err(RaftError::Fatal(fatal)) => return Err(core.fatal(fatal)),
         }
         if voters.len() > 1 {
@@ -46,11 +41,7 @@ impl<M: Machine> Group<M> {
         core.elect().await?;
         let within = Duration::from_secs(10);
         let led = tokio::time::timeout(within, self.leadership().wait_for(|now| now.is_leader)).await;
-        let timed_out = ConsensusError::TimedOut {
-            group: core.id,
-            awaited: "election of the only voter",
-            within,
-        };
+        let timed_out = core.timed_out("election of the only voter", within);
         led.map_err(|_| timed_out)?.ok_or_else(|| core.stopped())?;
         Ok(())
     }
@@ -81,10 +72,7 @@ impl<M: Machine> Group<M> {
     pub async fn add_learner(&self, node: NodeId, within: Duration) -> Result<(), ConsensusError> {
         let core = &self.core;
         let added = core.raft.add_learner(node.0, EmptyNode {}, false).await;
-        added.map_err(|error| match error {
-            RaftError::APIError(error) => core.write_error(error),
-            RaftError::Fatal(fatal) => core.fatal(fatal),
-        })?;
+        added.map_err(|error| core.change_error(error))?;
         let mut metrics = core.raft.metrics();
         let caught_up = async {
             loop {
@@ -104,11 +92,7 @@ impl<M: Machine> Group<M> {
                 }
             }
         };
-        let timed_out = ConsensusError::TimedOut {
-            group: core.id,
-            awaited: "catching up of the learner",
-            within,
-        };
+        let timed_out = core.timed_out("catching up of the learner", within);
         tokio::time::timeout(within, caught_up).await.map_err(|_| timed_out)?
     }
 
@@ -123,10 +107,7 @@ impl<M: Machine> Group<M> {
         }
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         let changed = core.raft.change_membership(voters, true).await;
-        changed.map(|_| ()).map_err(|error| match error {
-            RaftError::APIError(error) => core.write_error(error),
-            RaftError::Fatal(fatal) => core.fatal(fatal),
-        })
+        changed.map(|_| ()).map_err(|error| core.change_error(error))
     }
 
     /// Removes a member without a vote.
@@ -134,9 +115,6 @@ impl<M: Machine> Group<M> {
         let core = &self.core;
         let change = openraft::ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
         let changed = core.raft.change_membership(change, false).await;
-        changed.map(|_| ()).map_err(|error| match error {
-            RaftError::APIError(error) => core.write_error(error),
-            RaftError::Fatal(fatal) => core.fatal(fatal),
-        })
+        changed.map(|_| ()).map_err(|error| core.change_error(error))
     }
 }
