@@ -92,30 +92,23 @@ pub(crate) struct PeerClient {
 }
 
 impl PeerClient {
+    /// A single call. All but snapshots use the control connection, which entries cannot block.
     async fn call<T>(
         &self,
-        class: TrafficClass,
         request: Request,
         within: Duration,
         decode: impl FnOnce(&PeerMessage) -> Result<T, CodecError>,
     ) -> Result<T, RPCError<Types>> {
+        let class = match request {
+            Request::Snapshot { .. } => TrafficClass::Snapshot,
+            _ => TrafficClass::Control,
+        };
         let answer = self.network.call(self.to, class, request.encode(), within);
         let answer = match tokio::time::timeout(within, answer).await {
             Ok(answer) => answer.map_err(rpc_error)?,
             Err(_) => return Err(stalled()),
         };
         decode(&answer).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
-    }
-
-    /// For heartbeats: a single call on the control connection, which entries cannot block.
-    async fn append_one(&self, request: AppendEntriesRequest<Types>, within: Duration) -> Appended {
-        self.call(
-            TrafficClass::Control,
-            Request::Append(request),
-            within,
-            decode_append_response,
-        )
-        .await
     }
 }
 
@@ -147,8 +140,10 @@ impl NetStreamAppend<Types> for PeerClient {
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         if self.class == TrafficClass::Control {
+            // Heartbeats: one call each.
             let this = &*self;
-            let answers = input.then(move |request| this.append_one(request, option.soft_ttl()));
+            let answers = input
+                .then(move |request| this.call(Request::Append(request), option.soft_ttl(), decode_append_response));
             return Box::pin(async move { Ok(Box::pin(answers) as BoxStream<'s, Appended>) });
         }
         let pipeline = Pipeline::Waiting {
@@ -263,13 +258,8 @@ impl NetVote<Types> for PeerClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(
-            TrafficClass::Control,
-            Request::Vote(request),
-            option.soft_ttl(),
-            decode_vote_response,
-        )
-        .await
+        self.call(Request::Vote(request), option.soft_ttl(), decode_vote_response)
+            .await
     }
 
     async fn pre_vote(
@@ -277,13 +267,8 @@ impl NetVote<Types> for PeerClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(
-            TrafficClass::Control,
-            Request::PreVote(request),
-            option.soft_ttl(),
-            decode_vote_response,
-        )
-        .await
+        self.call(Request::PreVote(request), option.soft_ttl(), decode_vote_response)
+            .await
     }
 }
 
@@ -299,12 +284,7 @@ impl NetSnapshot<Types> for PeerClient {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let snapshot = encode_snapshot(self.to.group, &snapshot.meta, &snapshot.snapshot);
         let request = Request::Snapshot { vote, snapshot };
-        let sending = self.call(
-            TrafficClass::Snapshot,
-            request,
-            self.limits.snapshot_max,
-            decode_snapshot_response,
-        );
+        let sending = self.call(request, self.limits.snapshot_max, decode_snapshot_response);
         tokio::select! {
             sent = sending => sent.map_err(StreamingError::from),
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -320,13 +300,8 @@ impl NetTransferLeader<Types> for PeerClient {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         // The target waits for its log to be synced before it answers, up to an election timeout.
         let within = self.limits.stall_max;
-        self.call(
-            TrafficClass::Control,
-            Request::TransferLeader(request),
-            within,
-            decode_transfer_response,
-        )
-        .await
+        self.call(Request::TransferLeader(request), within, decode_transfer_response)
+            .await
     }
 }
 
