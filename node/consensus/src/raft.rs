@@ -51,6 +51,7 @@ pub(crate) type Entry = <Types as RaftTypeConfig>::Entry;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, EmptyNode>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, bytes::Bytes>;
 
 /// Our position for openraft's: one more, and 0 for none.
 pub(crate) fn index_of(log_id: Option<&LogId>) -> LogIndex {

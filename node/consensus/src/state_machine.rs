@@ -16,8 +16,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use model::LogIndex;
+use openraft::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{EntryPayload, Snapshot};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
@@ -25,7 +25,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::log_store::{EntryCache, OwnEntries};
 use crate::payload::{Applied, GroupId, Payload};
-use crate::raft::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types, index_of};
+use crate::raft::{Entry, LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
 /// A run ends after this many bytes, on which a decoding machine spends about 2 ms.
@@ -144,37 +144,33 @@ impl History {
         self.memberships = vec![meta.last_membership.clone()];
     }
 
+    /// The position in `leaders` of the one that wrote this entry.
+    fn leader_at(&self, raft_index: u64) -> Option<usize> {
+        self.leaders
+            .partition_point(|(first, _)| *first <= raft_index)
+            .checked_sub(1)
+    }
+
+    /// The position in `memberships` of the one in force at this entry.
+    fn membership_at(&self, raft_index: u64) -> Option<usize> {
+        let has_begun = |membership: &&StoredMembership| membership.log_id().is_none_or(|id| id.index <= raft_index);
+        self.memberships.iter().take_while(has_begun).count().checked_sub(1)
+    }
+
     fn log_id(&self, raft_index: u64) -> Option<LogId> {
-        let after = self.leaders.partition_point(|(first, _)| *first <= raft_index);
-        let (_, leader) = self.leaders.get(after.checked_sub(1)?)?;
-        Some(LogId::new(*leader, raft_index))
+        let (_, leader) = self.leaders[self.leader_at(raft_index)?];
+        Some(LogId::new(leader, raft_index))
     }
 
     fn membership(&self, raft_index: u64) -> StoredMembership {
-        let in_force = |m: &&StoredMembership| m.log_id().is_none_or(|id| id.index <= raft_index);
-        self.memberships
-            .iter()
-            .take_while(in_force)
-            .last()
-            .cloned()
-            .unwrap_or_default()
+        let in_force = self.membership_at(raft_index).map(|at| self.memberships[at].clone());
+        in_force.unwrap_or_default()
     }
 
     /// Drops the history below a snapshot.
     fn trim(&mut self, raft_index: u64) {
-        let leaders = self
-            .leaders
-            .partition_point(|(first, _)| *first <= raft_index)
-            .saturating_sub(1);
-        self.leaders.drain(..leaders);
-        let below = |m: &StoredMembership| m.log_id().is_none_or(|id| id.index <= raft_index);
-        let memberships = self
-            .memberships
-            .iter()
-            .take_while(|m| below(m))
-            .count()
-            .saturating_sub(1);
-        self.memberships.drain(..memberships);
+        self.leaders.drain(..self.leader_at(raft_index).unwrap_or(0));
+        self.memberships.drain(..self.membership_at(raft_index).unwrap_or(0));
     }
 }
 
@@ -336,15 +332,8 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
-        let next = self.next_snapshot();
-        if next.is_none() && !force {
-            return None;
-        }
-        Some(SnapshotBuilder {
-            file: self.file.clone(),
-            next,
-            _alive: self.alive.clone(),
-        })
+        let builder = self.get_snapshot_builder().await;
+        (force || builder.next.is_some()).then_some(builder)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -370,9 +359,7 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> io::Result<Option<Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.file.read()?.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
@@ -393,7 +380,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     ///
     /// A failed write is not returned as an error, on which openraft would stop the group; the log just stays longer. A
     /// caller that waits for the snapshot asks again.
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (file, next) = (self.file.clone(), self.next.take());
         let write = move || {
             if let Some((meta, snapshot)) = next {

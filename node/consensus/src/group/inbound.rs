@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
@@ -19,14 +18,12 @@ use crate::codec::wire::{
 use crate::error::Source;
 use crate::log_store::{entry_bytes, space_for};
 use crate::network::PeerError;
-use crate::raft::{LeaderId, Types, Vote};
+use crate::raft::{Snapshot, Types, Vote};
 
 /// The polling interval while the log's queue is full; it drains at the speed of the disk.
 const ROOM_RETRY: Duration = Duration::from_millis(5);
 /// One second in total, well within the leader's RPC timeout.
 const ROOM_TRIES: u32 = 200;
-
-type Snapshot = openraft::Snapshot<LeaderId, u64, openraft::EmptyNode, Bytes>;
 
 fn refused(error: impl Into<Source>) -> PeerError {
     PeerError::Refused(error.into())

@@ -29,9 +29,8 @@ use crate::codec::wire::{
 };
 use crate::codec::{CodecError, encode_snapshot};
 use crate::payload::GroupId;
-use crate::raft::{LeaderId, Types, Vote};
+use crate::raft::{Snapshot, Types, Vote};
 
-type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, bytes::Bytes>;
 type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// Timeouts of a peer's client.
@@ -311,7 +310,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::raft::{Entry, LogId};
+    use crate::raft::{Entry, LeaderId, LogId};
 
     fn log_id(index: u64) -> LogId {
         LogId::new(LeaderId { term: 1, node_id: 1 }, index)
