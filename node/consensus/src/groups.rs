@@ -25,7 +25,7 @@ use wal::{Vfs, Wal};
 use crate::error::ConsensusError;
 use crate::group::proposal::Budget;
 use crate::group::{Core, GROUP_IN_FLIGHT_BYTES_MAX, Group, NODE_IN_FLIGHT_BYTES_MAX, Raft, stopped_by};
-use crate::log_store::{EntryCache, LogStore, group_key, group_of};
+use crate::log_store::{EntryCache, LogStore, awaited_completion, group_key, group_of};
 use crate::network::{PeerError, PeerMessage, PeerNetwork, Peers, StreamLimits};
 use crate::payload::GroupId;
 use crate::raft::{Timing, index_of};
@@ -250,16 +250,10 @@ impl Groups {
         let key = group_key(id)?;
         // The log first: a snapshot without a log is found and removed here again, a log without its snapshot could not
         // be opened.
-        let (done, durable) = tokio::sync::oneshot::channel();
+        let (completion, durable) = awaited_completion();
         let log_error = |source| ConsensusError::Log { group: id, source };
-        let completion = Box::new(move |result| {
-            let _ = done.send(result);
-        });
         inner.wal.drop_group(key, completion).map_err(log_error)?;
-        durable
-            .await
-            .map_err(|_| log_error(wal::WalError::Closed))?
-            .map_err(log_error)?;
+        durable.await.map_err(log_error)?;
         SnapshotFile::remove(&*inner.vfs, &inner.options.snapshot_dir, id)
     }
 

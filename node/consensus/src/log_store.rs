@@ -37,7 +37,7 @@ use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 use tokio::sync::oneshot;
-use wal::{EntryRecord, GroupKey, Space, Wal, WalError};
+use wal::{Completion, EntryRecord, GroupKey, GroupState, Space, Wal, WalError};
 
 pub(crate) use self::cache::EntryCache;
 use crate::codec::{
@@ -133,7 +133,7 @@ impl LogStore {
     /// Reads entries; `None` if some left the log meanwhile, leaving a gap in the result.
     fn read_unless_changed(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Option<Vec<Entry>>> {
         let shared = &*self.shared;
-        let state = shared.wal.state(shared.key);
+        let state = shared.state();
         let (Some(first), Some((last, _))) = (state.first, state.last) else {
             return Ok(Some(Vec::new()));
         };
@@ -161,7 +161,7 @@ impl LogStore {
                 )
                 .map_err(|error| shared.failed(error))?;
             if records.first().is_none_or(|record| record.index != next + 1) {
-                let now = shared.wal.state(shared.key);
+                let now = shared.state();
                 if (now.first, now.last) != (state.first, state.last) {
                     return Ok(None);
                 }
@@ -203,13 +203,7 @@ impl LogStore {
 
     /// The last purged entry.
     pub(crate) fn purged(&self) -> LogIndex {
-        LogIndex(
-            self.shared
-                .wal
-                .state(self.shared.key)
-                .purged
-                .map_or(0, |mark| mark.index),
-        )
+        LogIndex(self.shared.state().purged.map_or(0, |mark| mark.index))
     }
 
     /// The log error that stopped the group, if any.
@@ -218,19 +212,19 @@ impl LogStore {
     }
 
     fn last_log_id(&self) -> io::Result<Option<LogId>> {
-        let state = self.shared.wal.state(self.shared.key);
+        let state = self.shared.state();
         let Some((last, _)) = state.last else {
-            return state
-                .purged
-                .map(|mark| decode_log_id(&mark.payload))
-                .transpose()
-                .map_err(invalid);
+            return stored_log_id(state.purged.map(|mark| mark.payload));
         };
         Ok(self.read(last - 1, last, 1)?.first().map(|entry| entry.log_id))
     }
 }
 
 impl Shared {
+    fn state(&self) -> GroupState {
+        self.wal.state(self.key)
+    }
+
     /// Records an error of the log before it is returned to openraft, which stops the group and keeps only the text.
     fn failed(&self, error: WalError) -> io::Error {
         self.failure.lock().get_or_insert_with(|| error.clone());
@@ -272,6 +266,20 @@ fn invalid(error: CodecError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
+/// Decodes the log id that is stored with a commit or purge position.
+fn stored_log_id(payload: Option<Bytes>) -> io::Result<Option<LogId>> {
+    payload.as_deref().map(decode_log_id).transpose().map_err(invalid)
+}
+
+/// A completion for the log, and a future of its result.
+pub(crate) fn awaited_completion() -> (Completion, impl Future<Output = Result<(), WalError>>) {
+    let (done, durable) = oneshot::channel();
+    let completion = Box::new(move |result| {
+        let _ = done.send(result);
+    });
+    (completion, async { durable.await.unwrap_or(Err(WalError::Closed)) })
+}
+
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -295,23 +303,16 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
 }
 
 /// Encodes an entry and lets its payload live in the encoded buffer, so that log and cache share one copy.
-fn encode_shared(entry: Entry) -> (Entry, EntryRecord) {
+fn encode_shared(mut entry: Entry) -> (Entry, EntryRecord) {
     let payload = encode_entry(&entry);
     let record = EntryRecord {
         index: index_of(Some(&entry.log_id)).0,
         term: entry.log_id.leader_id.term,
         payload: payload.clone(),
     };
-    let entry = match entry.payload {
-        EntryPayload::Normal(data) => {
-            let with_buffer = data.with_buffer(payload.slice(ENTRY_HEADER_BYTES..));
-            Entry {
-                log_id: entry.log_id,
-                payload: EntryPayload::Normal(with_buffer),
-            }
-        }
-        _ => entry,
-    };
+    if let EntryPayload::Normal(data) = &mut entry.payload {
+        *data = data.with_buffer(payload.slice(ENTRY_HEADER_BYTES..));
+    }
     (entry, record)
 }
 
@@ -373,15 +374,8 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let state = self.shared.wal.state(self.shared.key);
-        let last_purged_log_id = state
-            .purged
-            .as_ref()
-            .map(|mark| decode_log_id(&mark.payload))
-            .transpose()
-            .map_err(invalid)?;
         Ok(LogState {
-            last_purged_log_id,
+            last_purged_log_id: stored_log_id(self.shared.state().purged.map(|mark| mark.payload))?,
             last_log_id: self.last_log_id()?,
         })
     }
@@ -392,19 +386,14 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// Cancel: the vote is in the log's queue and becomes durable or the log is poisoned.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let (done, durable) = oneshot::channel();
-        let completion = Box::new(move |result| {
-            let _ = done.send(result);
-        });
-        self.shared
+        let (completion, durable) = awaited_completion();
+        let queued = self
+            .shared
             .wal
-            .save_vote(self.shared.key, encode_vote(vote), completion)
-            .map_err(|error| self.shared.failed(error))?;
+            .save_vote(self.shared.key, encode_vote(vote), completion);
+        queued.map_err(|error| self.shared.failed(error))?;
         *self.shared.vote.lock() = Some(*vote);
-        durable
-            .await
-            .unwrap_or(Err(WalError::Closed))
-            .map_err(|error| self.shared.failed(error))
+        durable.await.map_err(|error| self.shared.failed(error))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -422,12 +411,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// Never above the last entry: openraft would look for the entries in between.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        let state = self.shared.wal.state(self.shared.key);
-        let saved = state
-            .committed
-            .map(|bytes: Bytes| decode_log_id(&bytes))
-            .transpose()
-            .map_err(invalid)?;
+        let saved = stored_log_id(self.shared.state().committed)?;
         let last = self.last_log_id()?;
         Ok(saved.map(|saved| last.map_or(saved, |last| if saved.index > last.index { last } else { saved })))
     }
