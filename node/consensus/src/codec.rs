@@ -21,7 +21,7 @@ pub(crate) mod wire;
 use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use crc_fast::{CrcAlgorithm, checksum};
+pub(crate) use crc_fast::crc32_iscsi as crc32c;
 use model::{ByteReader, Generation, LogIndex, ShardId};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -33,7 +33,6 @@ use crate::raft::{Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMember
 /// The only format version so far.
 const FORMAT: u8 = 1;
 const SNAPSHOT_MAGIC: &[u8; 7] = b"VIVSNAP";
-const CRC_BYTES: usize = 4;
 /// Bytes in front of an entry's data.
 pub(crate) const ENTRY_HEADER_BYTES: usize = 10;
 
@@ -145,12 +144,8 @@ pub(crate) fn entry_parts(entry: &Entry) -> (u8, Bytes) {
 /// The reverse of [`entry_parts`].
 pub(crate) fn entry_from_parts(log_id: LogId, kind: u8, data: Bytes) -> Result<Entry, CodecError> {
     let payload = match kind {
-        KIND_BLANK => {
-            if !data.is_empty() {
-                return Err(CodecError::Trailing(data.len()));
-            }
-            EntryPayload::Blank
-        }
+        KIND_BLANK if data.is_empty() => EntryPayload::Blank,
+        KIND_BLANK => return Err(CodecError::Trailing(data.len())),
         KIND_NORMAL => EntryPayload::Normal(Payload::new(data)),
         KIND_CONTROL => EntryPayload::Normal(Payload::control(data)),
         KIND_MEMBERSHIP => {
@@ -187,9 +182,8 @@ pub(crate) fn encode_snapshot(group: GroupId, meta: &SnapshotMeta, state: &[u8])
 
 /// The reverse of [`encode_snapshot`]; refuses one of another group.
 pub(crate) fn decode_snapshot(group: GroupId, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), CodecError> {
-    let body_len = bytes.len().checked_sub(CRC_BYTES).ok_or(CodecError::Checksum)?;
-    let (body, crc) = bytes.split_at(body_len);
-    if crc != crc32c(body).to_le_bytes() {
+    let (body, crc) = bytes.split_last_chunk::<4>().ok_or(CodecError::Checksum)?;
+    if *crc != crc32c(body).to_le_bytes() {
         return Err(CodecError::Checksum);
     }
     let mut reader = Reader::new(body);
@@ -203,27 +197,14 @@ pub(crate) fn decode_snapshot(group: GroupId, bytes: &Bytes) -> Result<(Snapshot
     let last_log_id = reader.log_id()?;
     let membership_log_id = reader.log_id()?;
     let membership = reader.membership()?;
-    let length = reader.u64("state length")?;
-    let start = body.len() - reader.bytes.len();
-    let state = reader.take(
-        usize::try_from(length).map_err(|_| CodecError::Truncated("state"))?,
-        "state",
-    )?;
-    let state = bytes.slice(start..start + state.len());
+    let length = usize::try_from(reader.u64("state length")?).map_err(|_| CodecError::Truncated("state"))?;
+    let state = bytes.slice_ref(reader.take(length, "state")?);
     reader.finish()?;
-    let last_membership = StoredMembership::new(membership_log_id, membership);
-    Ok((
-        SnapshotMeta {
-            last_log_id,
-            last_membership,
-        },
-        state,
-    ))
-}
-
-pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
-    // The crate computes every width as 64 bits; CRC-32C fills the lower half.
-    (checksum(CrcAlgorithm::Crc32Iscsi, bytes) & 0xffff_ffff) as u32
+    let meta = SnapshotMeta {
+        last_log_id,
+        last_membership: StoredMembership::new(membership_log_id, membership),
+    };
+    Ok((meta, state))
 }
 
 pub(crate) fn put_group(out: &mut BytesMut, group: GroupId) {

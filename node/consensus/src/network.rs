@@ -80,9 +80,7 @@ pub trait PeerNetwork: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoPeers;
 
-#[derive(Debug, thiserror::Error)]
-#[error("this node has no peers")]
-struct Alone;
+const NO_PEERS: &str = "this node has no peers";
 
 impl PeerNetwork for NoPeers {
     fn call(
@@ -92,7 +90,7 @@ impl PeerNetwork for NoPeers {
         _: PeerMessage,
         _: Duration,
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>> {
-        Box::pin(async { Err(PeerError::Unreachable(Box::new(Alone))) })
+        Box::pin(async { Err(PeerError::Unreachable(NO_PEERS.into())) })
     }
 
     fn stream(
@@ -100,7 +98,7 @@ impl PeerNetwork for NoPeers {
         _: Peer,
         _: BoxStream<'static, PeerMessage>,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>> {
-        Box::pin(async { Err(PeerError::Unreachable(Box::new(Alone))) })
+        Box::pin(async { Err(PeerError::Unreachable(NO_PEERS.into())) })
     }
 }
 

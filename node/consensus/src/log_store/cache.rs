@@ -51,32 +51,29 @@ impl EntryCache {
             inner.bytes += entry_bytes(&entry);
             inner.entries.push_back(entry);
         }
-        while inner.bytes > self.bytes_max && inner.pop_front() {}
+        while inner.bytes > self.bytes_max
+            && let Some(entry) = inner.entries.pop_front()
+        {
+            inner.bytes -= entry_bytes(&entry);
+        }
     }
 
     /// Forgets entries above the openraft position `last`, all for `None`.
     pub(crate) fn truncate_after(&self, last: Option<u64>) {
         let mut inner = self.inner.lock();
-        while inner
-            .entries
-            .back()
-            .is_some_and(|entry| last.is_none_or(|last| entry.log_id.index > last))
-        {
-            if let Some(entry) = inner.entries.pop_back() {
-                inner.bytes -= entry_bytes(&entry);
-            }
+        let is_above = |entry: &mut Entry| last.is_none_or(|last| entry.log_id.index > last);
+        while let Some(entry) = inner.entries.pop_back_if(is_above) {
+            inner.bytes -= entry_bytes(&entry);
         }
     }
 
     /// Forgets entries up to `applied`.
     pub(crate) fn release(&self, applied: LogIndex) {
         let mut inner = self.inner.lock();
-        while inner
-            .entries
-            .front()
-            .is_some_and(|entry| index_of(Some(&entry.log_id)) <= applied)
-            && inner.pop_front()
-        {}
+        let is_applied = |entry: &mut Entry| index_of(Some(&entry.log_id)) <= applied;
+        while let Some(entry) = inner.entries.pop_front_if(is_applied) {
+            inner.bytes -= entry_bytes(&entry);
+        }
     }
 
     /// The cached entries of `from..end` (openraft positions), contiguous, and where they start; `end` and nothing when
@@ -112,17 +109,5 @@ impl EntryCache {
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         self.inner.lock().bytes
-    }
-}
-
-impl Inner {
-    fn pop_front(&mut self) -> bool {
-        match self.entries.pop_front() {
-            Some(entry) => {
-                self.bytes -= entry_bytes(&entry);
-                true
-            }
-            None => false,
-        }
     }
 }
