@@ -53,13 +53,9 @@ pub enum CodecError {
     /// Written by a newer program.
     #[error("format {found} is newer than {FORMAT}")]
     Format { found: u8 },
-    /// A tag that no version wrote.
-    #[error("unknown {what} {found}")]
-    Tag {
-        /// The name of the tagged type.
-        what: &'static str,
-        found: u8,
-    },
+    /// The name of a tagged type, and a tag of it that no version wrote.
+    #[error("unknown {0} {1}")]
+    Tag(&'static str, u8),
     /// A list of voters that Raft cannot work with.
     #[error("membership names a voter that is not a node")]
     Membership,
@@ -154,12 +150,7 @@ pub(crate) fn entry_from_parts(log_id: LogId, kind: u8, data: Bytes) -> Result<E
             reader.finish()?;
             EntryPayload::Membership(membership)
         }
-        found => {
-            return Err(CodecError::Tag {
-                what: "entry kind",
-                found,
-            });
-        }
+        found => return Err(CodecError::Tag("entry kind", found)),
     };
     Ok(Entry::new(log_id, payload))
 }
@@ -285,7 +276,7 @@ impl<'a> Reader<'a> {
         match self.u8(what)? {
             0 => Ok(false),
             1 => Ok(true),
-            found => Err(CodecError::Tag { what, found }),
+            found => Err(CodecError::Tag(what, found)),
         }
     }
 
@@ -296,10 +287,7 @@ impl<'a> Reader<'a> {
         match kind {
             0 => Ok(GroupId::Ring),
             1 => Ok(GroupId::Shard(shard, generation)),
-            found => Err(CodecError::Tag {
-                what: "group kind",
-                found,
-            }),
+            found => Err(CodecError::Tag("group kind", found)),
         }
     }
 

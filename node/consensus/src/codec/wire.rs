@@ -97,7 +97,7 @@ impl Request {
                 let to = reader.u64("target")?;
                 Self::TransferLeader(TransferLeaderRequest::new(from, to, reader.log_id()?))
             }
-            found => return Err(CodecError::Tag { what: "request", found }),
+            found => return Err(CodecError::Tag("request", found)),
         };
         reader.finish()?;
         Ok(request)
@@ -210,7 +210,7 @@ pub(crate) fn decode_append_response(message: &PeerMessage) -> Result<StreamAppe
             reader.log_id()?.ok_or(CodecError::Truncated("log id"))?,
         )),
         2 => Err(StreamAppendError::HigherVote(reader.vote()?)),
-        found => return Err(CodecError::Tag { what: "outcome", found }),
+        found => return Err(CodecError::Tag("outcome", found)),
     };
     reader.finish()?;
     Ok(result)
@@ -259,7 +259,7 @@ pub(crate) fn decode_transfer_response(message: &PeerMessage) -> Result<Transfer
             expected: reader.log_id()?,
             actual: reader.log_id()?,
         }),
-        found => return Err(CodecError::Tag { what: "outcome", found }),
+        found => return Err(CodecError::Tag("outcome", found)),
     };
     reader.finish()?;
     Ok(response)
@@ -270,9 +270,6 @@ fn open(message: &PeerMessage, kind: u8) -> Result<Reader<'_>, CodecError> {
     reader.format()?;
     match reader.u8("response")? {
         found if found == kind => Ok(reader),
-        found => Err(CodecError::Tag {
-            what: "response",
-            found,
-        }),
+        found => Err(CodecError::Tag("response", found)),
     }
 }
