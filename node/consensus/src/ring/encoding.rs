@@ -14,9 +14,7 @@ use model::versioned::{DecodeError, each_field, fields_of, find_field, get_text,
 use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
 use super::command::{Body, RingCommand};
-use super::{
-    HashRange, Lease, Leases, NodeRecord, NodeState, RingClock, RingState, Sealed, ShardMap, ShardRecord, TenantRecord,
-};
+use super::{HashRange, Lease, NodeRecord, NodeState, RingState, Sealed, ShardMap, ShardRecord, TenantRecord};
 
 const FORMAT: u8 = 1;
 
@@ -74,20 +72,14 @@ fn put_body(out: &mut Vec<u8>, body: &Body) {
         Body::Tick => write_bytes(out, TICK, &[]),
         Body::Bootstrap { cluster, nodes, shards } => write_message(out, BOOTSTRAP, |out| {
             write_bytes(out, 1, &cluster.to_be_bytes());
-            nodes
-                .iter()
-                .for_each(|node| write_message(out, 2, |out| put_node(out, node)));
-            shards
-                .iter()
-                .for_each(|shard| write_message(out, 3, |out| put_shard(out, shard)));
+            put_each(out, 2, nodes, put_node);
+            put_each(out, 3, shards, put_shard);
         }),
         Body::PutNode(node) => write_message(out, PUT_NODE, |out| put_node(out, node)),
         Body::RemoveNode(node) => write_message(out, REMOVE_NODE, |out| write_fixed64(out, 1, node.0)),
         Body::SetShardMap { epoch, shards } => write_message(out, SET_SHARD_MAP, |out| {
             write_varint_field(out, 1, *epoch);
-            shards
-                .iter()
-                .for_each(|shard| write_message(out, 2, |out| put_shard(out, shard)));
+            put_each(out, 2, shards, put_shard);
         }),
         Body::Seal { key, last } => write_message(out, SEAL, |out| {
             put_key(out, *key);
@@ -165,14 +157,10 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
         },
         RETIRE => Body::Retire(get_key(bytes)?),
         ABANDON => Body::Abandon(get_key(bytes)?),
-        PUT_TENANT => {
-            let settings =
-                Bytes::copy_from_slice(find_field(bytes, 2)?.ok_or(DecodeError::Missing("settings"))?.bytes()?);
-            Body::PutTenant {
-                tenant: get_tenant(bytes)?,
-                settings,
-            }
-        }
+        PUT_TENANT => Body::PutTenant {
+            settings: get_settings(bytes)?,
+            tenant: get_tenant(bytes)?,
+        },
         REMOVE_TENANT => Body::RemoveTenant(get_tenant(bytes)?),
         ACQUIRE_LEASE => {
             let (lease, holder, duration_nanos) = get_held(bytes)?;
@@ -186,10 +174,7 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
             let (lease, holder, fence) = get_held(bytes)?;
             Body::ReleaseLease { lease, holder, fence }
         }
-        RAISE_FEATURE_LEVEL => {
-            let level = u32::try_from(varint(bytes, 1, "level")?);
-            Body::RaiseFeatureLevel(level.map_err(|_| DecodeError::OutOfRange("level"))?)
-        }
+        RAISE_FEATURE_LEVEL => Body::RaiseFeatureLevel(varint32(bytes, 1, "level")?),
         RESET_CLOCK => Body::ResetClock {
             unix_nanos: fixed(bytes, 1, "time")?,
         },
@@ -208,9 +193,7 @@ impl RingState {
             write_fixed64(&mut out, 3, jump);
         }
         write_varint_field(&mut out, 4, u64::from(self.feature_level));
-        for node in self.nodes.values() {
-            write_message(&mut out, 5, |out| put_node(out, node));
-        }
+        put_each(&mut out, 5, self.nodes.values(), put_node);
         write_message(&mut out, 6, |out| put_map(out, &self.map));
         write_varint_field(&mut out, 7, self.tenants_version);
         for (tenant, record) in self.tenants.iter() {
@@ -234,12 +217,11 @@ impl RingState {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut state = Self::default();
         let (mut nodes, mut tenants) = (BTreeMap::new(), BTreeMap::new());
-        let (mut clock, mut leases) = (RingClock::default(), Leases::default());
         each_field(fields_of(FORMAT, bytes)?, |entry| {
             match entry.number {
                 1 => state.cluster = get_u128(entry, "cluster")?,
-                2 => clock.unix_nanos = entry.fixed64()?,
-                3 => clock.jumped_to_unix_nanos = Some(entry.fixed64()?),
+                2 => state.clock.unix_nanos = entry.fixed64()?,
+                3 => state.clock.jumped_to_unix_nanos = Some(entry.fixed64()?),
                 4 => state.feature_level = get_u32(entry, "feature level")?,
                 5 => {
                     let node = get_node(entry.bytes()?)?;
@@ -249,31 +231,26 @@ impl RingState {
                 7 => state.tenants_version = entry.varint()?,
                 8 => {
                     let bytes = entry.bytes()?;
-                    let settings = find_field(bytes, 2)?.ok_or(DecodeError::Missing("settings"))?;
-                    let settings = Bytes::copy_from_slice(settings.bytes()?);
+                    let settings = get_settings(bytes)?;
                     let version = varint(bytes, 3, "version")?;
                     tenants.insert(get_tenant(bytes)?, TenantRecord { settings, version });
                 }
-                9 => leases.last_fence = entry.varint()?,
+                9 => state.leases.last_fence = entry.varint()?,
                 10 => {
                     let bytes = entry.bytes()?;
                     let (name, holder, fence) = get_held(bytes)?;
-                    let expires_unix_nanos = fixed(bytes, 4, "expiry")?;
-                    leases.by_name.insert(
-                        name,
-                        Lease {
-                            holder,
-                            fence,
-                            expires_unix_nanos,
-                        },
-                    );
+                    let lease = Lease {
+                        holder,
+                        fence,
+                        expires_unix_nanos: fixed(bytes, 4, "expiry")?,
+                    };
+                    state.leases.by_name.insert(name, lease);
                 }
                 11 => state.catalog = Catalog::decode(entry.bytes()?)?,
                 _ => {}
             }
             Ok(())
         })?;
-        (state.clock, state.leases) = (clock, leases);
         (state.nodes, state.tenants) = (Arc::new(nodes), Arc::new(tenants));
         Ok(state)
     }
@@ -281,9 +258,7 @@ impl RingState {
 
 fn put_map(out: &mut Vec<u8>, map: &ShardMap) {
     write_varint_field(out, 1, map.epoch);
-    for shard in map.shards.values() {
-        write_message(out, 2, |out| put_shard(out, shard));
-    }
+    put_each(out, 2, map.shards.values(), put_shard);
     for (key, sealed) in &map.sealed {
         write_message(out, 3, |out| {
             put_key(out, *key);
@@ -294,16 +269,8 @@ fn put_map(out: &mut Vec<u8>, map: &ShardMap) {
             }
         });
     }
-    for (shard, generation) in &map.newest {
-        write_message(out, 4, |out| {
-            put_key(
-                out,
-                GroupKey {
-                    shard: *shard,
-                    generation: *generation,
-                },
-            )
-        });
+    for (&shard, &generation) in &map.newest {
+        write_message(out, 4, |out| put_key(out, GroupKey { shard, generation }));
     }
 }
 
@@ -381,21 +348,20 @@ fn put_node(out: &mut Vec<u8>, node: &NodeRecord) {
 }
 
 fn get_node(bytes: &[u8]) -> Result<NodeRecord> {
-    let text = |number, what| get_text(&find_field(bytes, number)?.ok_or(DecodeError::Missing(what))?);
+    let text = |number, what| get_text(&required(bytes, number, what)?);
     let state = match varint(bytes, 5, "node state")? {
         1 => NodeState::Active,
         2 => NodeState::Draining,
         3 => NodeState::Lost,
         _ => return Err(DecodeError::OutOfRange("node state")),
     };
-    let feature_level = u32::try_from(varint(bytes, 6, "feature level")?);
     Ok(NodeRecord {
         id: NodeId(fixed(bytes, 1, "node")?),
         pod: text(2, "pod")?,
         zone: text(3, "zone")?,
         address: text(4, "address")?,
         state,
-        feature_level: feature_level.map_err(|_| DecodeError::OutOfRange("feature level"))?,
+        feature_level: varint32(bytes, 6, "feature level")?,
         joined_unix_nanos: fixed(bytes, 7, "joined")?,
     })
 }
@@ -406,9 +372,8 @@ fn put_key(out: &mut Vec<u8>, key: GroupKey) {
 }
 
 fn get_key(bytes: &[u8]) -> Result<GroupKey> {
-    let shard = u32::try_from(varint(bytes, 1, "shard")?).map_err(|_| DecodeError::OutOfRange("shard"))?;
     Ok(GroupKey {
-        shard: ShardId(shard),
+        shard: ShardId(varint32(bytes, 1, "shard")?),
         generation: Generation(varint(bytes, 2, "generation")?),
     })
 }
@@ -431,9 +396,7 @@ fn put_nodes(out: &mut Vec<u8>, number: u32, nodes: &BTreeSet<NodeId>) {
 }
 
 fn get_nodes(bytes: &[u8], number: u32) -> Result<BTreeSet<NodeId>> {
-    let bytes = find_field(bytes, number)?
-        .ok_or(DecodeError::Missing("members"))?
-        .bytes()?;
+    let bytes = required(bytes, number, "members")?.bytes()?;
     let (ids, rest) = bytes.as_chunks::<8>();
     if !rest.is_empty() {
         return Err(DecodeError::OutOfRange("members"));
@@ -449,21 +412,38 @@ fn put_held(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
 }
 
 fn get_held(bytes: &[u8]) -> Result<(Arc<str>, NodeId, u64)> {
-    let lease = get_text(&find_field(bytes, 1)?.ok_or(DecodeError::Missing("lease"))?)?;
+    let lease = get_text(&required(bytes, 1, "lease")?)?;
     Ok((lease, NodeId(fixed(bytes, 2, "holder")?), varint(bytes, 3, "fence")?))
 }
 
 fn get_tenant(bytes: &[u8]) -> Result<TenantId> {
-    let name = get_text(&find_field(bytes, 1)?.ok_or(DecodeError::Missing("tenant"))?)?;
+    let name = get_text(&required(bytes, 1, "tenant")?)?;
     Ok(TenantId::new(&name)?)
 }
 
+fn get_settings(bytes: &[u8]) -> Result<Bytes> {
+    Ok(Bytes::copy_from_slice(required(bytes, 2, "settings")?.bytes()?))
+}
+
+/// Appends a repeated message field.
+fn put_each<T>(out: &mut Vec<u8>, number: u32, items: impl IntoIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
+    for item in items {
+        write_message(out, number, |out| put(out, item));
+    }
+}
+
+fn required<'a>(bytes: &'a [u8], number: u32, what: &'static str) -> Result<Entry<'a>> {
+    find_field(bytes, number)?.ok_or(DecodeError::Missing(what))
+}
+
+fn varint32(bytes: &[u8], number: u32, what: &'static str) -> Result<u32> {
+    get_u32(&required(bytes, number, what)?, what)
+}
+
 fn varint(bytes: &[u8], number: u32, what: &'static str) -> Result<u64> {
-    Ok(find_field(bytes, number)?.ok_or(DecodeError::Missing(what))?.varint()?)
+    Ok(required(bytes, number, what)?.varint()?)
 }
 
 fn fixed(bytes: &[u8], number: u32, what: &'static str) -> Result<u64> {
-    Ok(find_field(bytes, number)?
-        .ok_or(DecodeError::Missing(what))?
-        .fixed64()?)
+    Ok(required(bytes, number, what)?.fixed64()?)
 }
