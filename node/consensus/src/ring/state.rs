@@ -117,16 +117,11 @@ impl RingState {
         nodes: Vec<NodeRecord>,
         shards: Vec<ShardRecord>,
     ) -> Result<RingChange, RingCommandError> {
-        if self.is_founded() {
-            let is_same = self.cluster == cluster;
-            return if is_same {
-                Ok(RingChange::AlreadyDone)
-            } else {
-                Err(self.other_cluster())
-            };
+        if self.is_founded() && self.cluster == cluster {
+            return Ok(RingChange::AlreadyDone);
         }
-        if cluster == 0 {
-            return Err(self.other_cluster());
+        if self.is_founded() || cluster == 0 {
+            return Err(RingCommandError::OtherCluster { cluster: self.cluster });
         }
         // All or nothing: a refused bootstrap leaves an empty ring.
         let mut founded = Self {
@@ -142,10 +137,6 @@ impl RingState {
         founded.set_shard_map(0, shards)?;
         *self = founded;
         Ok(RingChange::Done)
-    }
-
-    fn other_cluster(&self) -> RingCommandError {
-        RingCommandError::OtherCluster { cluster: self.cluster }
     }
 
     fn put_node(&mut self, mut node: NodeRecord) -> Result<RingChange, RingCommandError> {
