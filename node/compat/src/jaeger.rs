@@ -17,11 +17,12 @@ mod thrift;
 pub use json::from_json_trace;
 use model::proto::write_bytes;
 use model::value::field;
+use model::versioned::write_message;
 use model::{SpanId, TraceId};
 pub use protobuf::from_protobuf;
 pub use thrift::{from_datagram, from_thrift};
 
-use crate::otlp::{self, Attribute, RequestBuilder, ResourceId, SpanKind, Status, Value, write_message};
+use crate::otlp::{self, Attribute, RequestBuilder, ResourceId, SpanKind, Status, Value};
 use crate::{ItemCount, Result};
 
 const SAMPLED: u32 = 1;

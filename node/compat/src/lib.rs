@@ -85,6 +85,13 @@ impl From<serde_json::Error> for Error {
     }
 }
 
+pub(crate) fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
+    match bytes > bytes_max {
+        true => Err(Error::TooLarge { limit: bytes_max }),
+        false => Ok(()),
+    }
+}
+
 /// Counts the list items of one span against [`ITEMS_MAX`].
 #[derive(Debug, Default)]
 pub(crate) struct ItemCount(usize);

@@ -8,7 +8,7 @@ use model::value::field;
 use model::{SpanId, TraceId};
 pub use query::value::{SpanKind, Status};
 
-use crate::{Converted, Error, Result};
+use crate::{Converted, Result, check_size};
 
 /// Memory of a resource or scope besides its own bytes, counted against the size limit.
 const GROUP_BYTES: usize = 128;
@@ -233,7 +233,7 @@ impl RequestBuilder {
         self.scratch.clear();
         write_attributes(&mut self.scratch, 1, attributes);
         let at = self.resources.position(&self.scratch, &mut self.bytes);
-        self.check_size().map(|()| ResourceId(at))
+        check_size(self.bytes, self.bytes_max).map(|()| ResourceId(at))
     }
 
     pub fn push(&mut self, resource: ResourceId, span: &Span<'_>) -> Result<()> {
@@ -246,7 +246,7 @@ impl RequestBuilder {
         span.write(&mut self.scratch);
         write_bytes(&mut scopes.groups[at].1, 2, &self.scratch);
         self.bytes += field_len(self.scratch.len());
-        self.check_size()
+        check_size(self.bytes, self.bytes_max)
     }
 
     /// Counts a part of a span that is left out, by its metric label.
@@ -276,13 +276,6 @@ impl RequestBuilder {
             skipped: Vec::new(),
         }
     }
-
-    fn check_size(&self) -> Result<()> {
-        if self.bytes > self.bytes_max {
-            return Err(Error::TooLarge { limit: self.bytes_max });
-        }
-        Ok(())
-    }
 }
 
 /// Bytes of a length-delimited field whose number is below 16.
@@ -294,13 +287,6 @@ fn write_text(out: &mut Vec<u8>, number: u32, text: &[u8]) {
     if !text.is_empty() {
         write_bytes(out, number, text);
     }
-}
-
-/// Appends a message field whose content `write` produces.
-pub(crate) fn write_message(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    let mut message = Vec::new();
-    write(&mut message);
-    write_bytes(out, number, &message);
 }
 
 fn write_attributes<'a>(out: &mut Vec<u8>, number: u32, attributes: impl IntoIterator<Item = Attribute<'a>>) {

@@ -12,7 +12,7 @@ use wire::tempopb::common::v1::{AnyValue, InstrumentationScope, KeyValue};
 use wire::tempopb::trace::v1::Span;
 
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
-use crate::{Error, Result};
+use crate::{Error, Result, check_size};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoredSpan<'a> {
@@ -49,10 +49,7 @@ pub(crate) fn spans(trace: &Trace) -> Vec<StoredSpan<'_>> {
 
 impl<'a> StoredSpan<'a> {
     pub(crate) fn kind(&self) -> SpanKind {
-        let known = usize::try_from(self.span.kind)
-            .ok()
-            .and_then(|kind| SpanKind::ALL.get(kind));
-        known.copied().unwrap_or(SpanKind::Unspecified)
+        SpanKind::from_code(self.span.kind.into())
     }
 
     pub(crate) fn status(&self) -> (Status, &'a str) {
@@ -141,14 +138,7 @@ pub(crate) fn trace_id_text(id: &[u8]) -> String {
 }
 
 pub(crate) fn span_id_text(id: &[u8]) -> String {
-    format!("{:016x}", u64::from_be_bytes(span_id_of(id).0))
-}
-
-pub(crate) fn check_size(out: &[u8], bytes_max: usize) -> Result<()> {
-    match out.len() > bytes_max {
-        true => Err(Error::TooLarge { limit: bytes_max }),
-        false => Ok(()),
-    }
+    span_id_of(id).to_string()
 }
 
 /// Appends a JSON array. The size is checked after each element, because resources and scopes are repeated in every span.
@@ -161,7 +151,7 @@ pub(crate) fn write_array(
     for (at, element) in elements.enumerate() {
         out.extend((at > 0).then_some(b','));
         serde_json::to_writer(&mut *out, &element)?;
-        check_size(out, bytes_max)?;
+        check_size(out.len(), bytes_max)?;
     }
     out.push(b']');
     Ok(())

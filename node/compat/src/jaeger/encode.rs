@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use model::versioned::write_message;
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 use wire::tempopb::common::v1::KeyValue;
@@ -13,7 +14,7 @@ use wire::tempopb::trace::v1::span::Event;
 
 use super::{REF_TYPE, Reference, SAMPLED};
 use crate::Result;
-use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of, write_message};
+use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
 use crate::stored::{self, StoredSpan, span_id_text, trace_id_text};
 
 /// JavaScript rounds larger integers.

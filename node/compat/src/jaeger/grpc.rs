@@ -5,6 +5,7 @@
 
 use model::TraceId;
 use model::proto::{write_bytes, write_varint_field};
+use model::versioned::write_message;
 use prost::Message as _;
 use query::source::TimeRange;
 use wire::tempopb::common::v1::KeyValue;
@@ -13,10 +14,10 @@ use super::encode::{write_nanos, write_span};
 use super::search::{self, Criteria, DEPENDENCIES_LOOKBACK, Operation};
 use super::summary::Summary;
 use crate::dependencies::{self, Dependency};
-use crate::otlp::{trace_id_of, write_message};
+use crate::otlp::trace_id_of;
 use crate::plan::{Found, Plan, Search, Selection, invalid, parse_ids, window};
 use crate::protobuf::{bytes, for_each, nanos, text, varint};
-use crate::{Error, Result, stored};
+use crate::{Error, Result, check_size, stored};
 
 /// A message ends with the span that takes it beyond this. Clients refuse messages of over 4 MiB by default.
 const CHUNK_BYTES: usize = 512 << 10;
@@ -140,7 +141,7 @@ fn span_chunks(trace: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
         write_message(&mut chunk, 1, |out| write_span(out, &span));
         if chunk.len() >= CHUNK_BYTES || spans.peek().is_none() {
             out.extend(frame(&std::mem::take(&mut chunk)));
-            stored::check_size(&out, bytes_max)?;
+            check_size(out.len(), bytes_max)?;
         }
     }
     Ok(out)
@@ -163,7 +164,7 @@ fn otlp_chunks(trace: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
                     let mut chunk = Vec::new();
                     write_bytes(&mut chunk, 1, &resource.encode_to_vec());
                     out.extend(frame(&chunk));
-                    stored::check_size(&out, bytes_max)?;
+                    check_size(out.len(), bytes_max)?;
                     resource.scope_spans[0].spans.clear();
                     size = 0;
                 }

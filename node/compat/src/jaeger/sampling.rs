@@ -6,10 +6,10 @@
 use std::collections::HashSet;
 
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use model::versioned::write_message;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::otlp::write_message;
 use crate::{Error, Result, protobuf};
 
 /// The strategies of all services.

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use model::TraceId;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use model::versioned::write_message;
 use serde_json::json;
 
-use crate::otlp::{Status, trace_id_of, write_message};
+use crate::otlp::{Status, trace_id_of};
 use crate::plan::to_bytes;
 use crate::{Result, stored};
 
