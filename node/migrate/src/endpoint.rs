@@ -1,6 +1,5 @@
 //! HTTP requests with retries, to a node or to another tracing system. Every request that this crate makes is idempotent.
 
-use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -31,6 +30,7 @@ pub struct Endpoint {
 }
 
 /// A trace as a node answers it.
+#[derive(Default)]
 pub(crate) struct Trace {
     /// OTLP `TracesData`; empty if the trace is not there.
     pub(crate) message: Bytes,
@@ -45,14 +45,9 @@ enum Failure {
 }
 
 /// An HTTP error status with the server's message.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}: {1}")]
 struct StatusError(StatusCode, String);
-
-impl fmt::Display for StatusError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.0, self.1)
-    }
-}
 
 /// The server's message, if a request failed with 404.
 pub(crate) fn not_found(error: &anyhow::Error) -> Option<&str> {
@@ -101,10 +96,7 @@ impl Endpoint {
                     .header(ACCEPT, "application/protobuf")
             })
             .await?;
-        let mut trace = Trace {
-            message: Bytes::new(),
-            incomplete: None,
-        };
+        let mut trace = Trace::default();
         // `TraceByIDResponse`, read by field so that the spans keep their bytes.
         let mut fields = Fields::new(&body);
         while let Some(field) = fields.next_field()? {
