@@ -10,7 +10,8 @@
 //! In debug builds `VIVACE_UI_DIR=node/ui/page` reads the files from disk at each request.
 
 use std::borrow::Cow;
-use std::sync::OnceLock;
+use std::path::PathBuf;
+use std::sync::{LazyLock, OnceLock};
 
 /// A file of the page.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,13 +109,8 @@ pub const HEADERS: &[(&str, &str)] = &[
 ];
 
 /// The files as they are sent, in the order of [`FILES`].
-fn sent() -> &'static [(&'static str, Vec<u8>)] {
-    static SENT: OnceLock<Vec<(&str, Vec<u8>)>> = OnceLock::new();
-    SENT.get_or_init(|| {
-        let files = FILES.iter();
-        files.map(|(name, text)| (*name, slim(text).into_bytes())).collect()
-    })
-}
+static SENT: LazyLock<Vec<(&str, String)>> =
+    LazyLock::new(|| FILES.iter().map(|(name, text)| (*name, slim(text))).collect());
 
 /// Strips whole-line comments and indentation, a third of the bytes, from a script or style sheet. Line numbers are kept for
 /// the browser's error messages. This would change a multi-line literal, so a test checks that the files have none.
@@ -141,7 +137,7 @@ fn slim(text: &str) -> String {
 pub fn revision() -> &'static str {
     static REVISION: OnceLock<String> = OnceLock::new();
     REVISION.get_or_init(|| {
-        let parts = sent().iter().flat_map(|(name, bytes)| [name.as_bytes(), bytes]);
+        let parts = SENT.iter().flat_map(|(name, text)| [name.as_bytes(), text.as_bytes()]);
         let hash = parts.flatten().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -178,33 +174,26 @@ pub fn file(name: &str) -> Option<File> {
     };
     let bytes = match from_disk(name) {
         Some(bytes) => bytes.into(),
-        None => Cow::Borrowed(&*sent().iter().find(|(known, _)| *known == name)?.1),
+        None => Cow::Borrowed(SENT.iter().find(|(known, _)| *known == name)?.1.as_bytes()),
     };
     Some(File { content_type, bytes })
 }
 
 /// Whether files are read from disk and may change at any time.
 pub fn is_from_disk() -> bool {
-    folder().is_some()
+    DISK_FOLDER.is_some()
 }
 
-#[cfg(debug_assertions)]
-fn folder() -> Option<&'static std::path::Path> {
-    static FOLDER: OnceLock<Option<std::path::PathBuf>> = OnceLock::new();
-    FOLDER
-        .get_or_init(|| std::env::var_os("VIVACE_UI_DIR").map(Into::into))
-        .as_deref()
-}
-
-#[cfg(not(debug_assertions))]
-fn folder() -> Option<&'static std::path::Path> {
-    None
-}
+/// Always `None` in a release build.
+static DISK_FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| match cfg!(debug_assertions) {
+    true => std::env::var_os("VIVACE_UI_DIR").map(Into::into),
+    false => None,
+});
 
 /// A file as it is on disk now; only plain names are accepted, which prevents path traversal.
 fn from_disk(name: &str) -> Option<Vec<u8>> {
     let is_plain = |segment: &str| segment.starts_with(|first: char| first.is_ascii_alphanumeric());
-    let folder = folder().filter(|_| name.split('/').all(is_plain))?;
+    let folder = DISK_FOLDER.as_ref().filter(|_| name.split('/').all(is_plain))?;
     std::fs::read(folder.join(name)).ok()
 }
 
@@ -240,7 +229,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small() {
-        let bytes = sent().iter().map(|(_, text)| text.len()).sum::<usize>() + DOCUMENT.len();
+        let bytes = SENT.iter().map(|(_, text)| text.len()).sum::<usize>() + DOCUMENT.len();
         assert!(bytes <= BYTES_MAX, "{bytes} bytes are more than {BYTES_MAX}");
     }
 
