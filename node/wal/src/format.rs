@@ -220,7 +220,7 @@ impl SegmentHeader {
     /// newer one counts: the segment's old records are obsolete by then.
     pub(crate) fn decode(block: &[u8]) -> HeaderBlock {
         let mut best: Option<Self> = None;
-        let mut familiar = block.len() < SEGMENT_HEADER_BYTES as usize || block.iter().all(|byte| *byte == 0);
+        let mut resembles_header = block.len() < SEGMENT_HEADER_BYTES as usize || block.iter().all(|byte| *byte == 0);
         for at in SEGMENT_HEADER_COPIES {
             match Self::copy_at(block, at) {
                 HeaderBlock::Ours(header) if best.is_none_or(|best| best.sequence < header.sequence) => {
@@ -228,13 +228,13 @@ impl SegmentHeader {
                 }
                 HeaderBlock::Ours(_) => {}
                 HeaderBlock::Newer(version) => return HeaderBlock::Newer(version),
-                HeaderBlock::Damaged => familiar = true,
+                HeaderBlock::Damaged => resembles_header = true,
                 HeaderBlock::Foreign => {}
             }
         }
         match best {
             Some(header) => HeaderBlock::Ours(header),
-            None if familiar => HeaderBlock::Damaged,
+            None if resembles_header => HeaderBlock::Damaged,
             None => HeaderBlock::Foreign,
         }
     }

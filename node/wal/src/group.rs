@@ -166,8 +166,8 @@ impl Group {
 
     pub(crate) fn state(&self) -> GroupState {
         GroupState {
-            vote: self.vote.as_ref().map(|small| small.payload.clone()),
-            committed: self.committed.as_ref().map(|small| small.payload.clone()),
+            vote: self.vote.as_ref().map(|record| record.payload.clone()),
+            committed: self.committed.as_ref().map(|record| record.payload.clone()),
             purged: self.purged.as_ref().map(|(mark, _)| mark.clone()),
             first: (!self.slots.is_empty()).then_some(self.first),
             last: self.last(),

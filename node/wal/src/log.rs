@@ -84,7 +84,7 @@ impl Log {
             if opened == 0 {
                 return Ok(());
             }
-            let needed = opened + self.floor(space);
+            let needed = opened + self.spares_reserved(space);
             if state.pool.ready.len() >= needed {
                 return Ok(());
             }
@@ -108,8 +108,8 @@ impl Log {
     }
 
     /// Wakes the threads that have work after a change.
-    fn queued(&self, state: &mut State, urgent: bool) {
-        self.gauge(state);
+    fn wake_threads(&self, state: &mut State, urgent: bool) {
+        self.update_gauges(state);
         if urgent {
             state.wake = true;
             self.work.notify_one();
@@ -119,7 +119,7 @@ impl Log {
         }
     }
 
-    pub(crate) fn gauge(&self, state: &State) {
+    pub(crate) fn update_gauges(&self, state: &State) {
         self.metrics.queue_bytes.store(state.queue_bytes as u64, Relaxed);
         self.metrics.segments_live.store(state.segments.len() as u64, Relaxed);
         self.metrics.segments_pool.store(state.pool.ready.len() as u64, Relaxed);
@@ -167,7 +167,7 @@ impl Log {
         let count = entries.len();
         if count == 0 {
             state.place_barrier(done);
-            self.queued(&mut state, true);
+            self.wake_threads(&mut state, true);
             return Ok(());
         }
         let mut done = Some(done);
@@ -186,7 +186,7 @@ impl Log {
                 unreachable!("room for {count} entries was made under the same lock");
             };
             let len = entry.payload.len() as u32;
-            state.remember(group, entry.index, position, len);
+            state.note_cached(group, entry.index, position, len);
             let slot = Slot {
                 at: position,
                 len,
@@ -195,7 +195,7 @@ impl Log {
             };
             state.groups.entry(group).or_default().push(entry.index, slot);
         }
-        self.queued(&mut state, true);
+        self.wake_threads(&mut state, true);
         Ok(())
     }
 
@@ -260,7 +260,7 @@ impl Log {
         let is_urgent = done.is_some();
         let at = self.place_small(&mut state, NewRecord::new(kind, group, payload.clone()), releases, done)?;
         *field(state.groups.entry(group).or_default()) = Some(StateRecord { at, payload });
-        self.queued(&mut state, is_urgent);
+        self.wake_threads(&mut state, is_urgent);
         Ok(())
     }
 
@@ -283,7 +283,7 @@ impl Log {
         } else {
             state.place_barrier(done);
         }
-        self.queued(&mut state, true);
+        self.wake_threads(&mut state, true);
         Ok(())
     }
 
@@ -308,7 +308,7 @@ impl Log {
             let at = self.place_small(&mut state, record, releases, Some(done))?;
             state.groups.entry(group).or_default().purged = Some((mark, at));
         }
-        self.queued(&mut state, true);
+        self.wake_threads(&mut state, true);
         Ok(())
     }
 
@@ -325,7 +325,7 @@ impl Log {
                 state.groups.remove(&group);
             }
         }
-        self.queued(&mut state, true);
+        self.wake_threads(&mut state, true);
         Ok(())
     }
 

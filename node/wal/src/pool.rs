@@ -170,7 +170,7 @@ impl Log {
         };
         state.pool.disk_full = !worked;
         state.pool.demand = 0;
-        self.gauge(&state);
+        self.update_gauges(&state);
         self.room.notify_all();
         worked
     }

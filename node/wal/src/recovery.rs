@@ -29,7 +29,7 @@ use crate::pool::{
 use crate::record::GroupKey;
 use crate::replay::Replay;
 use crate::scan::{Found, Scanned, Scanner};
-use crate::state::{Recent, Segment, State};
+use crate::state::{CacheQueue, Segment, State};
 use crate::vfs::{Vfs, VfsFile};
 
 /// The report of a recovery.
@@ -111,7 +111,12 @@ pub(crate) fn open_dir(vfs: &dyn Vfs, dir: &Path, options: &WalOptions) -> Resul
 }
 
 /// Removes unfinished files and sets damaged ones aside, once everything else is durable.
-pub(crate) fn tidy(vfs: &dyn Vfs, dir: &Path, unfinished: &[PathBuf], set_aside: &[PathBuf]) -> Result<(), WalError> {
+pub(crate) fn clear_leftovers(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    unfinished: &[PathBuf],
+    set_aside: &[PathBuf],
+) -> Result<(), WalError> {
     for path in unfinished {
         vfs.remove(path).map_err(|error| WalError::io("remove", path, error))?;
     }
@@ -279,7 +284,7 @@ fn new_state(segments: BTreeMap<u64, Segment>, tail: Position, pool: Pool) -> St
         durable: tail,
         queue: VecDeque::new(),
         queue_bytes: 0,
-        recent: Recent::default(),
+        recent: CacheQueue::default(),
         pool,
         poisoned: None,
         closing: false,
@@ -290,7 +295,7 @@ fn new_state(segments: BTreeMap<u64, Segment>, tail: Position, pool: Pool) -> St
     }
 }
 
-/// Reading an existing log.
+/// The state of the recovery of an existing log.
 struct Rebuild<'a> {
     dir: &'a Path,
     options: &'a WalOptions,

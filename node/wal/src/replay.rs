@@ -32,9 +32,9 @@ struct Replaying {
     lost: Option<(Position, Position)>,
     moved_below: u64,
     next_seq: Option<u32>,
-    /// There was a hole since the group's last record.
+    /// The first hole since the group's last record.
     suspect: Option<Position>,
-    /// Something of the group is missing.
+    /// Where a record of the group is missing.
     damaged: Option<Position>,
 }
 

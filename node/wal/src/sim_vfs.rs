@@ -54,7 +54,7 @@ struct Inner {
     crash_in: Option<(u64, Crash)>,
     /// An injected crash has happened; every operation fails until the restart.
     dead: bool,
-    sync_door: Arc<Mutex<()>>,
+    sync_lock: Arc<Mutex<()>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -126,7 +126,7 @@ impl SimVfs {
         inner.fail_sync_in = 0;
         inner.fail_write_in = 0;
         inner.crash_in = None;
-        inner.sync_door = Arc::default();
+        inner.sync_lock = Arc::default();
         inner.crash(how);
         Self {
             inner: Arc::new(Mutex::new(inner)),
@@ -139,8 +139,8 @@ impl SimVfs {
     }
 
     /// The lock that every file sync takes; holding it stalls the disk.
-    pub fn sync_door(&self) -> Arc<Mutex<()>> {
-        Arc::clone(&self.inner.lock().sync_door)
+    pub fn sync_lock(&self) -> Arc<Mutex<()>> {
+        Arc::clone(&self.inner.lock().sync_lock)
     }
 
     /// Makes the `nth` write from now on fail, once and half way; 1 is the next.
@@ -504,8 +504,8 @@ impl VfsFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let door = Arc::clone(&self.inner.lock().sync_door);
-        drop(door.lock());
+        let lock = Arc::clone(&self.inner.lock().sync_lock);
+        drop(lock.lock());
         self.with(|inner| {
             inner.count()?;
             let fails = inner.fail_sync_in == 1;

@@ -72,10 +72,10 @@ impl Log {
         let used = older.saturating_sub(unused);
         let reserved = self.options.reserved_segments as usize;
         let ready = state.pool.ready.len();
-        let stuck = state.pool.disk_full;
-        let level = if state.segments.len() >= self.limits.ordinary_segments || (stuck && ready <= reserved) {
+        let disk_full = state.pool.disk_full;
+        let level = if state.segments.len() >= self.limits.ordinary_segments || (disk_full && ready <= reserved) {
             Level::ReservedOnly
-        } else if used >= self.limits.reject_bytes || (stuck && ready <= reserved + 1) {
+        } else if used >= self.limits.reject_bytes || (disk_full && ready <= reserved + 1) {
             Level::RejectWrites
         } else if used >= self.limits.advise_bytes {
             Level::FlushAdvised
@@ -86,7 +86,7 @@ impl Log {
             used,
             quota: self.options.quota_bytes,
             level,
-            disk_full: stuck,
+            disk_full,
         }
     }
 
@@ -97,12 +97,12 @@ impl Log {
         WalError::Full { used, quota, disk_full }
     }
 
-    pub(crate) fn admit_to(&self, state: &State, bytes: usize, under_way: usize) -> Result<(), WalError> {
+    pub(crate) fn admit_to(&self, state: &State, bytes: usize, in_flight: usize) -> Result<(), WalError> {
         let usage = self.usage_of(state);
-        if usage.level >= Level::RejectWrites || usage.used + under_way as u64 >= self.limits.reject_bytes {
+        if usage.level >= Level::RejectWrites || usage.used + in_flight as u64 >= self.limits.reject_bytes {
             return Err(self.full(state));
         }
-        if !self.disk_has_room(state, under_way as u64) {
+        if !self.disk_has_room(state, in_flight as u64) {
             let (used, quota) = (usage.used, usage.quota);
             return Err(WalError::Full {
                 used,
@@ -142,7 +142,7 @@ impl Log {
     }
 
     /// Returns how many spare segments this kind of record must leave alone.
-    pub(crate) fn floor(&self, space: Space) -> usize {
+    pub(crate) fn spares_reserved(&self, space: Space) -> usize {
         match space {
             Space::Ordinary => self.options.reserved_segments as usize,
             Space::Reserved => 0,

@@ -84,20 +84,20 @@ impl Pending {
 
 /// Entries whose payload is in memory, oldest first, so that the cache can forget them in that order.
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
-    nodes: VecDeque<RecentNode>,
+pub(crate) struct CacheQueue {
+    entries: VecDeque<CachedEntry>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct RecentNode {
+struct CachedEntry {
     group: GroupKey,
     index: u64,
     at: Position,
     len: u32,
 }
 
-impl RecentNode {
+impl CachedEntry {
     fn cost(&self) -> usize {
         record_size(self.len as usize) as usize
     }
@@ -111,7 +111,7 @@ pub(crate) struct State {
     pub(crate) queue: VecDeque<Pending>,
     /// Bytes queued or being written.
     pub(crate) queue_bytes: usize,
-    pub(crate) recent: Recent,
+    pub(crate) recent: CacheQueue,
     pub(crate) pool: Pool,
     pub(crate) poisoned: Option<crate::WalError>,
     pub(crate) closing: bool,
@@ -231,24 +231,24 @@ impl State {
         };
     }
 
-    /// Remembers that the payload of this entry is in memory.
-    pub(crate) fn remember(&mut self, group: GroupKey, index: u64, at: Position, len: u32) {
-        let node = RecentNode { group, index, at, len };
-        self.recent.bytes += node.cost();
-        self.recent.nodes.push_back(node);
+    /// Queues the entry's cached payload for eviction.
+    pub(crate) fn note_cached(&mut self, group: GroupKey, index: u64, at: Position, len: u32) {
+        let cached = CachedEntry { group, index, at, len };
+        self.recent.bytes += cached.cost();
+        self.recent.entries.push_back(cached);
     }
 
     /// Evicts durable payloads, oldest first, until the cache is within its bound.
     pub(crate) fn evict(&mut self, bytes_max: usize) {
         while self.recent.bytes > bytes_max
-            && let Some(node) = self.recent.nodes.pop_front_if(|node| node.at < self.durable)
+            && let Some(cached) = self.recent.entries.pop_front_if(|cached| cached.at < self.durable)
         {
-            self.recent.bytes -= node.cost();
+            self.recent.bytes -= cached.cost();
             if let Some(slot) = self
                 .groups
-                .get_mut(&node.group)
-                .and_then(|group| group.slot_mut(node.index))
-                && slot.at == node.at
+                .get_mut(&cached.group)
+                .and_then(|group| group.slot_mut(cached.index))
+                && slot.at == cached.at
             {
                 slot.payload = None;
             }

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::metrics::WalMetrics;
 use crate::options::{WalOptions, WriterMode};
 use crate::record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
-use crate::recovery::{Recovery, open_dir, tidy};
+use crate::recovery::{Recovery, clear_leftovers, open_dir};
 use crate::scrub::{Scrub, ScrubStep};
 use crate::space::{Level, Limits, Usage};
 use crate::vfs::Vfs;
@@ -82,10 +82,10 @@ impl Wal {
             lock: Mutex::new(Some(lock)),
         });
         if !opened.recovery.created {
-            log.settle(&opened.newly_lost)?;
+            log.record_recovery(&opened.newly_lost)?;
         }
-        tidy(&*log.vfs, dir, &opened.unfinished, &opened.set_aside)?;
-        log.gauge(&log.state.lock());
+        clear_leftovers(&*log.vfs, dir, &opened.unfinished, &opened.set_aside)?;
+        log.update_gauges(&log.state.lock());
         let threads = Arc::new(Threads {
             log: Arc::clone(&log),
             handles: Mutex::new(Vec::new()),
@@ -235,14 +235,14 @@ impl Wal {
         self.admit_beside(bytes, bytes)
     }
 
-    /// Admits `bytes` while `under_way` admitted bytes, `bytes` among them, may not be in the log yet. There must be
+    /// Admits `bytes` while `in_flight` admitted bytes, `bytes` among them, may not be in the log yet. There must be
     /// room for all of them, because an append that fails later stops its group.
-    pub fn admit_beside(&self, bytes: usize, under_way: usize) -> Result<(), WalError> {
+    pub fn admit_beside(&self, bytes: usize, in_flight: usize) -> Result<(), WalError> {
         let state = self.log.state.lock();
         if let Some(error) = &state.poisoned {
             return Err(error.clone());
         }
-        self.log.admit_to(&state, bytes, under_way.max(bytes))
+        self.log.admit_to(&state, bytes, in_flight.max(bytes))
     }
 
     pub fn level(&self) -> Level {
@@ -318,7 +318,7 @@ impl Drop for Threads {
 
 impl Log {
     /// Records recovery's findings, under a mark that covers everything recovered.
-    fn settle(&self, newly_lost: &[(GroupKey, crate::format::Position)]) -> Result<(), WalError> {
+    fn record_recovery(&self, newly_lost: &[(GroupKey, crate::format::Position)]) -> Result<(), WalError> {
         if !newly_lost.is_empty() && self.state.lock().pool.ready.is_empty() {
             self.add_spare();
         }

@@ -66,7 +66,7 @@ impl Log {
             // Only spares that the pool wants are retried, so nothing else would end "disk full", and writes would stay refused.
             state = self.state.lock();
             state.pool.disk_full &= self.wants_spare(&state);
-            self.gauge(&state);
+            self.update_gauges(&state);
         }
         if left.is_empty() {
             self.vfs

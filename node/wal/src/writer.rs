@@ -204,7 +204,7 @@ impl Log {
         if let Some(header) = batch.runs.iter().rev().find_map(|run| run.open) {
             state.pool.trim(self.options.pool_segments_max as usize, header.oldest);
         }
-        self.gauge(&state);
+        self.update_gauges(&state);
         self.room.notify_all();
         let wants_spare = self.wants_spare(&state) && !state.pool.disk_full;
         if self.options.writer_mode == WriterMode::Threads && (wants_spare || !state.pool.surplus.is_empty()) {
@@ -287,7 +287,7 @@ impl Log {
             }
         }
         state.wake = !state.queue.is_empty();
-        self.gauge(&state);
+        self.update_gauges(&state);
     }
 
     /// Returns `false` if there is no room.
@@ -319,8 +319,8 @@ impl Log {
                 }
             }
             Kind::LostPromise => {
-                if let Some((_, small)) = &mut group.lost {
-                    small.at = at;
+                if let Some((_, record)) = &mut group.lost {
+                    record.at = at;
                 }
             }
             _ => {
@@ -330,7 +330,7 @@ impl Log {
                     slot.payload = Some(payload);
                 }
                 group.moved_below = group.moved_below.max(remnant.index.saturating_add(1));
-                state.remember(remnant.group, remnant.index, at, len);
+                state.note_cached(remnant.group, remnant.index, at, len);
             }
         }
         true

@@ -58,8 +58,8 @@ fn how_long_a_disk_has_stood_still_is_known() {
     };
     let (wal, _) = open_ok(&vfs, options);
     assert_eq!(wal.writing_for(), Duration::ZERO);
-    let door = vfs.sync_door();
-    let closed = door.lock();
+    let sync_lock = vfs.sync_lock();
+    let stalled = sync_lock.lock();
     let (done, answer) = waiter();
     wal.append(GroupKey(1), vec![entry(1, 1, 1, 100)], done).unwrap();
     while wal.writing_for() < Duration::from_secs(6) {
@@ -67,7 +67,7 @@ fn how_long_a_disk_has_stood_still_is_known() {
         std::thread::yield_now();
     }
     assert!(answer.try_recv().is_err(), "nothing is durable yet");
-    drop(closed);
+    drop(stalled);
     answer.recv().unwrap().unwrap();
     assert_eq!(wal.writing_for(), Duration::ZERO);
     wal.close();
