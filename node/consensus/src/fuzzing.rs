@@ -25,7 +25,10 @@ pub fn ring_command(bytes: &[u8]) {
         return;
     };
     let again = command.encode();
-    assert_eq!(RingCommand::decode(&again).expect("we wrote it").encode(), again);
+    assert_eq!(
+        RingCommand::decode(&again).expect("encoded bytes decode").encode(),
+        again
+    );
     let (mut machine, _view) = RingMachine::new();
     let at = Applied {
         index: LogIndex(1),
@@ -41,7 +44,7 @@ pub fn ring_command(bytes: &[u8]) {
 pub fn ring_state(bytes: &[u8]) {
     let Ok(state) = RingState::decode(bytes) else { return };
     let again = state.encode();
-    assert_eq!(RingState::decode(&again).expect("we wrote it").encode(), again);
+    assert_eq!(RingState::decode(&again).expect("encoded bytes decode").encode(), again);
 }
 
 /// The log's records: an entry, a vote, a position.
@@ -50,7 +53,7 @@ pub fn log_entry(bytes: &[u8]) {
     if let Ok(entry) = decode_entry(LogIndex(7), 3, &bytes) {
         let again = encode_entry(&entry);
         assert_eq!(
-            encode_entry(&decode_entry(LogIndex(7), 3, &again).expect("we wrote it")),
+            encode_entry(&decode_entry(LogIndex(7), 3, &again).expect("encoded bytes decode")),
             again
         );
     }
@@ -85,7 +88,7 @@ pub fn peer_message(bytes: &[u8]) {
     };
     if let Ok(request) = Request::decode(&message) {
         let again = request.encode();
-        assert!(Request::decode(&again).is_ok(), "we wrote it");
+        assert!(Request::decode(&again).is_ok(), "encoded bytes decode");
     }
     let _ = decode_vote_response(&message);
     let _ = decode_append_response(&message);

@@ -171,10 +171,10 @@ impl Groups {
                 snapshot,
             });
         }
-        let ends = TaskTracker::new();
+        let tasks = TaskTracker::new();
         let waits = inner.options.applying_waits.clone().filter(|_| id != GroupId::Ring);
         let machine = StateMachine::new(id, machine, file.clone(), cache)
-            .run_by(&ends, waits)
+            .tracked_by(&tasks, waits)
             .with_own_entries(log.own_entries(inner.options.node));
         let limits = StreamLimits {
             stall_max: inner.options.timing.election_max,
@@ -192,7 +192,7 @@ impl Groups {
             id,
             node,
             raft,
-            machine: ends,
+            machine: tasks,
             log,
             wal: inner.wal.clone(),
             snapshots: file,
@@ -210,7 +210,7 @@ impl Groups {
 
     /// Answers a peer.
     pub async fn answer(&self, to: GroupId, message: PeerMessage) -> Result<PeerMessage, PeerError> {
-        self.reached(to)?.answer(message).await
+        self.open_core(to)?.answer(message).await
     }
 
     /// Answers a stream of appends from a peer, in order; ends when the requests end.
@@ -219,10 +219,10 @@ impl Groups {
         to: GroupId,
         messages: BoxStream<'static, PeerMessage>,
     ) -> Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError> {
-        Ok(self.reached(to)?.answer_stream(messages))
+        Ok(self.open_core(to)?.answer_stream(messages))
     }
 
-    fn reached(&self, to: GroupId) -> Result<Arc<Core>, PeerError> {
+    fn open_core(&self, to: GroupId) -> Result<Arc<Core>, PeerError> {
         let core = self.inner.open.lock().get(&to).cloned().flatten();
         core.ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
     }

@@ -216,9 +216,9 @@ impl StateMachine {
         self
     }
 
-    /// Makes `ends` wait for this state machine, and pauses applying while `waits` is true.
-    pub(crate) fn run_by(mut self, ends: &TaskTracker, waits: Option<watch::Receiver<bool>>) -> Self {
-        self.alive = Some(ends.token());
+    /// Makes `tasks` wait for this state machine, and pauses applying while `waits` is true.
+    pub(crate) fn tracked_by(mut self, tasks: &TaskTracker, waits: Option<watch::Receiver<bool>>) -> Self {
+        self.alive = Some(tasks.token());
         self.waits = waits;
         self
     }

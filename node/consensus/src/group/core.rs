@@ -19,12 +19,11 @@ use crate::payload::GroupId;
 use crate::raft::{LogId, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
-/// The parts of a group that do not depend on its state machine.
 pub(crate) struct Core {
     pub(crate) id: GroupId,
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
-    /// The state machine, which reads the log, and its snapshots. They outlive openraft's core.
+    /// Tracks the state machine, which reads the log, and its snapshot builders. They outlive openraft's core.
     pub(crate) machine: TaskTracker,
     pub(crate) log: LogStore,
     pub(crate) wal: Wal,
@@ -71,7 +70,6 @@ impl Core {
             .map_err(|fatal| self.fatal(fatal))
     }
 
-    /// Whether this member may campaign.
     pub(crate) fn may_campaign(&self) -> bool {
         !self.has_resigned.load(Ordering::Acquire)
     }
@@ -88,16 +86,16 @@ impl Core {
             .matched
             .iter()
             .filter(|(node, _)| status.voters.contains(node) && **node != self.node);
-        let Some((heir, _)) = others.max_by_key(|(_, matched)| **matched) else {
+        let Some((successor, _)) = others.max_by_key(|(_, matched)| **matched) else {
             return;
         };
         let mut leadership = LeadershipWatch::new(self.node, self.raft.server_metrics());
-        if self.raft.trigger().transfer_leader(heir.0).await.is_ok()
+        if self.raft.trigger().transfer_leader(successor.0).await.is_ok()
             && tokio::time::timeout(within, leadership.wait_for(|now| !now.is_leader))
                 .await
                 .is_err()
         {
-            tracing::warn!(group = %self.id, %heir, "leadership was not taken over in time");
+            tracing::warn!(group = %self.id, %successor, "leadership was not taken over in time");
         }
     }
 

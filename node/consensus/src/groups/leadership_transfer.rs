@@ -31,12 +31,12 @@ impl Groups {
     ///
     /// Cancel: elections then wait for openraft's timeouts.
     pub async fn replace_silent_leaders(&self) {
-        let mut looks = BTreeMap::<GroupId, Instant>::new();
+        let mut next_checks = BTreeMap::<GroupId, Instant>::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let now = Instant::now();
-            let looking = self.cores().into_iter().map(|core| {
-                let next = looks.get(&core.id).copied().filter(|next| *next > now);
+            let checks = self.cores().into_iter().map(|core| {
+                let next = next_checks.get(&core.id).copied().filter(|next| *next > now);
                 async move {
                     let next = match next {
                         Some(next) => next,
@@ -45,7 +45,7 @@ impl Groups {
                     (core.id, next)
                 }
             });
-            looks = join_all(looking).await.into_iter().collect();
+            next_checks = join_all(checks).await.into_iter().collect();
         }
     }
 }
@@ -83,9 +83,11 @@ impl Core {
 fn succession_rank(voters: impl Iterator<Item = u64>, leader: u64, me: u64, salt: u64) -> Option<u32> {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15; // Knuth's multiplicative hash
     let rank = |node: u64| ((node ^ salt).wrapping_mul(ODD), node);
-    let heirs: Vec<u64> = voters.filter(|node| *node != leader).collect();
-    let before = heirs.iter().filter(|node| rank(**node) < rank(me)).count();
-    heirs.contains(&me).then(|| u32::try_from(before).unwrap_or(u32::MAX))
+    let successors: Vec<u64> = voters.filter(|node| *node != leader).collect();
+    let before = successors.iter().filter(|node| rank(**node) < rank(me)).count();
+    successors
+        .contains(&me)
+        .then(|| u32::try_from(before).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -108,7 +110,7 @@ mod tests {
         assert_eq!(
             (place(2, 0), place(4, 0)),
             (None, None),
-            "who leads, and who has no vote"
+            "the leader and a non-voter have no rank"
         );
     }
 }

@@ -166,11 +166,11 @@ impl NetStreamAppend<Types> for PeerClient {
 fn end_when_stuck(
     input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
-    let mut was_vain = false;
+    let mut was_stuck = false;
     input.take_while(move |request| {
-        let is_vain = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
-        let goes_on = !(is_vain && was_vain);
-        was_vain = is_vain;
+        let is_stuck = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
+        let goes_on = !(is_stuck && was_stuck);
+        was_stuck = is_stuck;
         futures::future::ready(goes_on)
     })
 }
@@ -230,13 +230,13 @@ async fn next_answer(
     outstanding: Arc<AtomicUsize>,
     stall_max: Duration,
 ) -> Option<(Appended, Pipeline)> {
-    let mut owed_before = false;
+    let mut was_outstanding = false;
     let answer = loop {
         match tokio::time::timeout(stall_max / 2, answers.next()).await {
             Ok(answer) => break answer?,
-            Err(_) if outstanding.load(Ordering::Acquire) == 0 => owed_before = false,
-            Err(_) if owed_before => return Some((Err(stalled()), Pipeline::Ended)),
-            Err(_) => owed_before = true,
+            Err(_) if outstanding.load(Ordering::Acquire) == 0 => was_outstanding = false,
+            Err(_) if was_outstanding => return Some((Err(stalled()), Pipeline::Ended)),
+            Err(_) => was_outstanding = true,
         }
     };
     outstanding.fetch_sub(1, Ordering::AcqRel);

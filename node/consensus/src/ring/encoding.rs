@@ -99,10 +99,12 @@ fn put_body(out: &mut Vec<u8>, body: &Body) {
             holder,
             duration_nanos,
         } => {
-            write_message(out, ACQUIRE_LEASE, |out| put_held(out, lease, *holder, *duration_nanos));
+            write_message(out, ACQUIRE_LEASE, |out| {
+                put_lease_fields(out, lease, *holder, *duration_nanos)
+            });
         }
         Body::ReleaseLease { lease, holder, fence } => {
-            write_message(out, RELEASE_LEASE, |out| put_held(out, lease, *holder, *fence));
+            write_message(out, RELEASE_LEASE, |out| put_lease_fields(out, lease, *holder, *fence));
         }
         Body::RaiseFeatureLevel(level) => {
             write_message(out, RAISE_FEATURE_LEVEL, |out| {
@@ -163,7 +165,7 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
         },
         REMOVE_TENANT => Body::RemoveTenant(get_tenant(bytes)?),
         ACQUIRE_LEASE => {
-            let (lease, holder, duration_nanos) = get_held(bytes)?;
+            let (lease, holder, duration_nanos) = get_lease_fields(bytes)?;
             Body::AcquireLease {
                 lease,
                 holder,
@@ -171,7 +173,7 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
             }
         }
         RELEASE_LEASE => {
-            let (lease, holder, fence) = get_held(bytes)?;
+            let (lease, holder, fence) = get_lease_fields(bytes)?;
             Body::ReleaseLease { lease, holder, fence }
         }
         RAISE_FEATURE_LEVEL => Body::RaiseFeatureLevel(varint32(bytes, 1, "level")?),
@@ -206,7 +208,7 @@ impl RingState {
         write_varint_field(&mut out, 9, self.leases.last_fence);
         for (name, lease) in &self.leases.by_name {
             write_message(&mut out, 10, |out| {
-                put_held(out, name, lease.holder, lease.fence);
+                put_lease_fields(out, name, lease.holder, lease.fence);
                 write_fixed64(out, 4, lease.expires_unix_nanos);
             });
         }
@@ -238,7 +240,7 @@ impl RingState {
                 9 => state.leases.last_fence = entry.varint()?,
                 10 => {
                     let bytes = entry.bytes()?;
-                    let (name, holder, fence) = get_held(bytes)?;
+                    let (name, holder, fence) = get_lease_fields(bytes)?;
                     let lease = Lease {
                         holder,
                         fence,
@@ -405,13 +407,13 @@ fn get_nodes(bytes: &[u8], number: u32) -> Result<BTreeSet<NodeId>> {
 }
 
 /// Encodes the fields common to leases and their commands: a name, a node and a number.
-fn put_held(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
+fn put_lease_fields(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
     write_bytes(out, 1, lease.as_bytes());
     write_fixed64(out, 2, holder.0);
     write_varint_field(out, 3, number);
 }
 
-fn get_held(bytes: &[u8]) -> Result<(Arc<str>, NodeId, u64)> {
+fn get_lease_fields(bytes: &[u8]) -> Result<(Arc<str>, NodeId, u64)> {
     let lease = get_text(&required(bytes, 1, "lease")?)?;
     Ok((lease, NodeId(fixed(bytes, 2, "holder")?), varint(bytes, 3, "fence")?))
 }

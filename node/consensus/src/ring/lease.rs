@@ -10,7 +10,7 @@ use model::NodeId;
 
 /// Most leases at once.
 pub const LEASES_MAX: usize = 1_024;
-/// Longest name.
+/// Longest name of a lease.
 pub(super) const NAME_BYTES_MAX: usize = 200;
 /// The longest lease. A live holder renews it; a dead one must not block a job for longer.
 pub(super) const DURATION_NANOS_MAX: u64 = 600 * 1_000_000_000;

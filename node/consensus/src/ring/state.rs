@@ -30,7 +30,6 @@ pub struct TenantRecord {
 pub struct RingState {
     /// 0 before bootstrap.
     pub cluster: u128,
-    /// The ring's time.
     pub clock: RingClock,
     /// The feature level that every node supports.
     pub feature_level: u32,
@@ -46,7 +45,6 @@ pub struct RingState {
 }
 
 impl RingState {
-    /// Whether the cluster is founded.
     pub fn is_founded(&self) -> bool {
         self.cluster != 0
     }
@@ -66,7 +64,7 @@ impl RingState {
             Body::Seal { key, last } => {
                 let mut map = (*self.map).clone();
                 map.seal(key, last)?;
-                Ok(self.changed_map(map))
+                Ok(self.store_map(map))
             }
             Body::Retire(key) => self.retire(key),
             Body::Abandon(key) => self.abandon(key),
@@ -180,14 +178,14 @@ impl RingState {
         for key in opened {
             self.catalog.open_group(key);
         }
-        Ok(self.changed_map(map))
+        Ok(self.store_map(map))
     }
 
     fn retire(&mut self, key: GroupKey) -> Result<RingChange, RingCommandError> {
         let sealed = self.map.sealed.get(&key).ok_or(RingCommandError::NotSealed { key })?;
         let last = sealed.last.ok_or(RingCommandError::NotSealed { key })?;
         self.catalog.retire_group(key, last)?;
-        Ok(self.dropped(key))
+        Ok(self.remove_sealed(key))
     }
 
     fn abandon(&mut self, key: GroupKey) -> Result<RingChange, RingCommandError> {
@@ -197,16 +195,16 @@ impl RingState {
         if let Some(watermark) = self.catalog.view().watermark(key) {
             self.catalog.retire_group(key, watermark)?;
         }
-        Ok(self.dropped(key))
+        Ok(self.remove_sealed(key))
     }
 
-    fn dropped(&mut self, key: GroupKey) -> RingChange {
+    fn remove_sealed(&mut self, key: GroupKey) -> RingChange {
         let mut map = (*self.map).clone();
         map.sealed.remove(&key);
-        self.changed_map(map)
+        self.store_map(map)
     }
 
-    fn changed_map(&mut self, map: ShardMap) -> RingChange {
+    fn store_map(&mut self, map: ShardMap) -> RingChange {
         if *self.map == map {
             return RingChange::AlreadyDone;
         }
