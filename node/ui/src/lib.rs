@@ -90,9 +90,9 @@ files![
 const DOCUMENT: &str = include_str!("../page/index.html");
 
 /// The only script that is not a module: the document waits for it.
-const FIRST: &str = "theme.js";
+const BLOCKING_SCRIPT: &str = "theme.js";
 
-/// Where the document names the folder of its files, and where the modules are announced that the first one needs.
+/// Placeholders in the document: the folder of its files, and the links that preload its modules.
 const FOLDER: &str = "{folder}";
 const PRELOADS: &str = "<!-- preloads -->";
 
@@ -147,7 +147,9 @@ pub fn revision() -> &'static str {
 
 /// The document, which names its files relative to itself.
 pub fn document() -> File {
-    let modules = FILES.iter().filter(|(name, _)| name.ends_with(".js") && *name != FIRST);
+    let modules = FILES
+        .iter()
+        .filter(|(name, _)| name.ends_with(".js") && *name != BLOCKING_SCRIPT);
     let preloads: Vec<String> = modules
         .map(|(name, _)| format!("<link rel=\"modulepreload\" href=\"{FOLDER}/{name}\">"))
         .collect();
@@ -164,7 +166,7 @@ pub fn document() -> File {
     }
 }
 
-/// The file of this name. `None`: there is none.
+/// A script, style sheet or image of the page; `None` for any other name.
 pub fn file(name: &str) -> Option<File> {
     let content_type = match name.rsplit_once('.')?.1 {
         "js" => "text/javascript; charset=utf-8",
