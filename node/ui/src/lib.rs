@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn files_say_what_they_are_for_and_keep_to_the_policy() {
+    fn files_open_with_a_comment_and_obey_the_content_security_policy() {
         for (name, text) in texts() {
             if name.ends_with(".js") || name.ends_with(".css") {
                 assert!(text.starts_with("/*"), "{name} does not open with what it is for");
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_of_the_page_are_given() {
+    fn only_files_of_the_page_are_served() {
         for name in [
             "",
             ".",

@@ -13,7 +13,7 @@ use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, Level, RealVfs, SimVfs, Space, Vfs, Wal, WalError, WalOptions, WriterMode};
 
 #[test]
-fn first_failed_sync_is_the_last_and_the_owner_hears_first() {
+fn a_failed_sync_poisons_the_log_and_calls_on_fatal_first() {
     for break_it in [SimVfs::fail_sync, SimVfs::fail_write] {
         let vfs = SimVfs::new(1);
         let order = Arc::new(AtomicU64::new(0));
@@ -49,7 +49,7 @@ fn first_failed_sync_is_the_last_and_the_owner_hears_first() {
 }
 
 #[test]
-fn how_long_a_disk_has_stood_still_is_known() {
+fn the_duration_of_a_stalled_sync_is_reported() {
     let (vfs, seconds) = (SimVfs::new(1), Arc::new(AtomicU64::new(0)));
     let clock = Arc::clone(&seconds);
     let options = WalOptions {
@@ -206,7 +206,7 @@ fn refused_append_leaves_nothing_behind() {
 }
 
 #[test]
-fn rejects_what_breaks_the_contract() {
+fn invalid_appends_are_rejected() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     let key = GroupKey(1);

@@ -85,7 +85,7 @@ fn levels_rise_and_fall() {
 
 /// Admitted data finds room although the file system has none left, however much of it is still under way.
 #[test]
-fn room_is_kept_for_what_is_under_way() {
+fn room_is_kept_for_admitted_bytes_in_flight() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, small());
     for index in 0..20 {
@@ -165,7 +165,7 @@ fn quiet_groups_are_carried_forward() {
 
 /// A recycled segment is full of intact records of its former life.
 #[test]
-fn stale_bytes_of_a_former_life_are_not_records() {
+fn stale_bytes_of_a_recycled_segment_are_not_records() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 0..100 {
@@ -187,7 +187,7 @@ fn stale_bytes_of_a_former_life_are_not_records() {
 
 /// A log may be reopened with other sizes: spares of the old size go, live segments stay until they are free.
 #[test]
-fn sizes_may_change() {
+fn the_segment_size_may_change_between_opens() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 0..20 {

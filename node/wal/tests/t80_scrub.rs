@@ -104,7 +104,7 @@ fn every_flipped_bit_of_a_sealed_segment_is_found() {
 }
 
 #[test]
-fn the_segment_that_is_written_is_left_alone() {
+fn the_active_segment_is_not_scrubbed() {
     let (vfs, wal) = sample();
     let (_, path) = segments(&vfs).pop().unwrap();
     vfs.flip_bit(&path, (4096 + 64 + 3) * 8);
@@ -214,7 +214,7 @@ impl VfsFile for BusyFile {
 }
 
 #[test]
-fn nor_when_it_happens_in_the_middle_of_a_step() {
+fn a_segment_recycled_within_a_scrub_step_is_not_damage() {
     let disk = Busy {
         disk: SimVfs::new(1),
         meanwhile: Meanwhile::default(),

@@ -56,20 +56,20 @@ fn same(a: &Entry, b: &Entry) -> bool {
 
 proptest! {
     #[test]
-    fn entries_come_back(entry in entry()) {
+    fn entries_round_trip(entry in entry()) {
         let bytes = encode_entry(&entry);
         let back = decode_entry(index_of(Some(&entry.log_id)), entry.log_id.leader_id.term, &bytes).unwrap();
         prop_assert!(same(&entry, &back));
     }
 
     #[test]
-    fn votes_and_log_ids_come_back(vote in vote(), log_id in log_id()) {
+    fn votes_and_log_ids_round_trip(vote in vote(), log_id in log_id()) {
         prop_assert_eq!(decode_vote(&encode_vote(&vote)), Ok(vote));
         prop_assert_eq!(decode_log_id(&encode_log_id(&log_id)), Ok(log_id));
     }
 
     #[test]
-    fn snapshots_come_back_whole_or_not_at_all(
+    fn snapshots_round_trip_and_damaged_ones_are_refused(
         last_log_id in proptest::option::of(log_id()),
         membership_log_id in proptest::option::of(log_id()),
         membership in membership(),
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn requests_come_back(
+    fn requests_round_trip(
         vote in vote(),
         previous in proptest::option::of(log_id()),
         committed in proptest::option::of(log_id()),
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn responses_come_back(
+    fn responses_round_trip(
         vote in vote(),
         other in vote(),
         some in proptest::option::of(log_id()),
@@ -161,7 +161,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_decoding_panic(
+    fn decoding_arbitrary_bytes_never_panics(
         head in proptest::collection::vec(any::<u8>(), 0..200),
         kind in 0..8u8,
         parts in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..40), 0..4),
@@ -192,7 +192,7 @@ fn hex(bytes: &[u8]) -> String {
 
 /// Written by version 1. These bytes are on disks: they must read the same for ever.
 #[test]
-fn the_bytes_of_version_1_stay() {
+fn the_encoding_of_version_1_is_unchanged() {
     let leader = LeaderId {
         term: 3,
         node_id: 0x0102,

@@ -115,7 +115,7 @@ async fn entries_are_bounded_one_by_one_and_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_does_not_understand_stops_the_group() {
+async fn a_state_machine_error_stops_the_group() {
     let (node, group, journal) = single().await;
     propose(&group, "a").await.unwrap();
     let error = propose(&group, "poison").await.unwrap_err();
@@ -164,7 +164,7 @@ async fn the_log_can_be_read_back_above_the_watermark() {
 
 /// A tail replay asks for the rest until it has all: an answer without entries would keep it asking for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_was_forgotten_is_not_an_empty_one() {
+async fn reading_the_log_of_a_removed_group_is_an_error() {
     let (node, group, _) = single().await;
     let first = propose(&group, "a").await.unwrap();
     let last = propose(&group, "b").await.unwrap();
@@ -244,7 +244,7 @@ async fn a_disk_without_room_for_a_snapshot_stops_no_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_of_nothing_is_not_taken() {
+async fn no_snapshot_is_taken_at_index_zero() {
     let (node, group, journal) = single().await;
     propose(&group, "a").await.unwrap();
     journal.snapshot_at(LogIndex(0));
@@ -257,7 +257,7 @@ async fn a_snapshot_of_nothing_is_not_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_group_says_so() {
+async fn a_closed_group_refuses_calls() {
     let (node, group, _) = single().await;
     group.shutdown().await;
     assert_eq!(propose(&group, "a").await.unwrap_err().kind(), Kind::Fenced);
@@ -273,7 +273,7 @@ async fn a_closed_group_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_nobody_reads_is_kept_short() {
+async fn shorten_log_bounds_the_length_of_the_log() {
     let (node, group, _) = single().await;
     let mut shortened = Vec::new();
     for n in 1..=30u64 {

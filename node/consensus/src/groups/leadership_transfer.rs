@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heirs_take_turns_and_no_node_is_always_the_first() {
+    fn successors_take_turns_and_no_node_is_always_the_first() {
         let place = |me, salt| succession_rank([1, 2, 3].into_iter(), 2, me, salt);
         let mut first = [0, 0];
         for salt in 0..100 {

@@ -126,7 +126,7 @@ async fn t90_a_vote_is_saved_only_when_it_is_durable() {
 }
 
 #[tokio::test]
-async fn t90_a_failed_sync_is_told_and_remembered() {
+async fn t90_a_failed_sync_is_reported_and_remembered() {
     let vfs = SimVfs::new(1);
     let wal = open_wal(&vfs, WriterMode::Threads);
     let mut store = open_store(&wal);
@@ -288,7 +288,7 @@ fn the_cache_keeps_what_is_not_applied_within_its_bound() {
 }
 
 #[test]
-fn group_keys_are_distinct_and_come_back() {
+fn group_keys_are_distinct_and_round_trip() {
     let groups = [
         GroupId::Ring,
         GroupId::Shard(model::ShardId(0), model::Generation(0)),

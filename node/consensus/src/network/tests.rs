@@ -145,7 +145,7 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn t10_three_members_apply_the_same() {
+async fn t10_three_members_apply_the_same_entries() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("a", 30).await;
     cluster.converge().await;
@@ -329,7 +329,7 @@ async fn t20_leadership_is_handed_over() {
 
 /// The stalled leader can tell others to take over, although it can neither vote for them nor note that they did.
 #[tokio::test(start_paused = true)]
-async fn t50_a_leader_whose_disk_stands_still_is_replaced() {
+async fn t50_a_leader_with_a_stalled_disk_is_replaced() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("before", 5).await;
     let first = cluster.leader().await;
@@ -604,7 +604,7 @@ async fn t50_a_group_that_is_not_open_refuses() {
 /// A connection that was opened before there was anything to send skipped openraft's waiting between tries: a peer that
 /// was down was tried as fast as the processor could.
 #[tokio::test(start_paused = true)]
-async fn t90_a_peer_that_is_down_is_tried_now_and_then() {
+async fn t90_a_peer_that_is_down_is_retried_with_backoff() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let down = cluster

@@ -692,7 +692,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn random_commands_keep_every_promise(commands in proptest::collection::vec(command(), 1..80)) {
+    fn random_commands_keep_the_invariants(commands in proptest::collection::vec(command(), 1..80)) {
         let mut state = RingState::default();
         let mut replica = RingState::default();
         let mut fences = BTreeMap::new();
@@ -718,7 +718,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_decoding_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = RingCommand::decode(&bytes);
         let _ = RingState::decode(&bytes);
         let mut versioned = vec![1];
@@ -767,7 +767,7 @@ fn the_latest_answers_are_remembered_by_their_place_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ring_is_replicated_and_comes_back() {
+async fn the_ring_is_replicated_and_survives_a_restart() {
     let network = MemoryNetwork::new();
     let start = |vfs| Node::start(1, vfs, &network);
     let node = start(SimVfs::new(1));

@@ -62,7 +62,7 @@ proptest! {
     /// For any history of leaders and members, a snapshot at any applied index carries that entry's leader and the
     /// members in force there, also after earlier snapshots trimmed the history.
     #[test]
-    fn a_snapshot_is_labelled_with_what_held_there(
+    fn a_snapshot_has_the_leader_and_members_of_its_index(
         terms in proptest::collection::vec(0..2u64, 1..30),
         members in proptest::collection::vec(proptest::option::weighted(0.2, 1..9u64), 30),
         points in proptest::collection::vec(1..31u64, 1..6),

@@ -13,7 +13,7 @@ fn founded_with(count: u64) -> RingState {
 }
 
 #[test]
-fn a_ring_has_so_many_nodes() {
+fn the_number_of_nodes_is_bounded() {
     let mut state = founded_with(NODES_MAX as u64 - 1);
     assert_eq!(apply(&mut state, Body::PutNode(node(5_000))), Ok(RingChange::Done));
     assert_eq!(
@@ -29,7 +29,7 @@ fn a_ring_has_so_many_nodes() {
 }
 
 #[test]
-fn names_of_nodes_are_so_long() {
+fn names_of_nodes_are_bounded() {
     for (length, fits) in [
         (NAME_BYTES_MAX - 1, true),
         (NAME_BYTES_MAX, true),
@@ -55,7 +55,7 @@ fn names_of_nodes_are_so_long() {
 }
 
 #[test]
-fn a_ring_has_so_many_shards() {
+fn the_number_of_shards_is_bounded() {
     for (count, fits) in [(SHARDS_MAX - 1, true), (SHARDS_MAX, true), (SHARDS_MAX + 1, false)] {
         let body = Body::Bootstrap {
             cluster: CLUSTER,
@@ -90,7 +90,7 @@ fn a_shard_has_so_many_members() {
 }
 
 #[test]
-fn a_ring_has_so_many_tenants() {
+fn the_number_of_tenants_is_bounded() {
     let mut state = founded();
     let put = |n: usize, settings: &'static [u8]| Body::PutTenant {
         tenant: TenantId::new(&format!("t{n}")).unwrap(),
@@ -114,7 +114,7 @@ fn a_ring_has_so_many_tenants() {
 }
 
 #[test]
-fn leases_are_so_long_and_last_so_long() {
+fn names_and_durations_of_leases_are_bounded() {
     let acquire = |length: usize, duration_nanos| Body::AcquireLease {
         lease: "l".repeat(length).into(),
         holder: NodeId(1),
