@@ -342,11 +342,6 @@ impl<M: Machine> Group<M> {
     pub async fn step_aside(&self, within: Duration) {
         self.core.resign(within).await;
     }
-
-    /// Stops the group. Unanswered proposals have an unknown outcome.
-    pub async fn shutdown(&self) {
-        self.core.shutdown().await;
-    }
 }
 
 #[cfg(test)]

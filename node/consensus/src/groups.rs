@@ -234,7 +234,7 @@ impl Groups {
         join_all(cores.iter().map(|core| core.resign(within))).await;
     }
 
-    /// Closes one group; its data stays.
+    /// Closes one group; its data stays. Unanswered proposals have an unknown outcome.
     pub async fn close(&self, id: GroupId) {
         let core = self.inner.open.lock().remove(&id).flatten();
         if let Some(core) = core {

@@ -259,10 +259,9 @@ async fn no_snapshot_is_taken_at_index_zero() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_group_refuses_calls() {
     let (node, group, _) = single().await;
-    group.shutdown().await;
+    node.groups.close(GroupId::Ring).await;
     assert_eq!(propose(&group, "a").await.unwrap_err().kind(), Kind::Fenced);
     assert_eq!(group.read_index().await.unwrap_err().kind(), Kind::Fenced);
-    node.groups.close(GroupId::Ring).await;
     let reopened = node
         .groups
         .open(GroupId::Ring, JournalMachine(Default::default()))
