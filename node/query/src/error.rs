@@ -109,6 +109,15 @@ impl Error {
         }
     }
 
+    pub(crate) const fn inconsistent(what: &'static str) -> Error {
+        Error::Inconsistent { what }
+    }
+
+    pub(crate) fn parameter(parameter: &'static str, message: impl Into<String>) -> Error {
+        let message = message.into();
+        Error::Parameter { parameter, message }
+    }
+
     pub(crate) fn invalid(message: impl Into<String>) -> Error {
         Error::Invalid {
             message: message.into(),

@@ -59,26 +59,18 @@ impl Intervals {
     /// Errors: [`Error::Parameter`] when `end` is not behind `start`, the step is 0, or there are more than
     /// [`limits::INTERVALS_MAX`] intervals.
     pub fn range(start_unix_nanos: u64, end_unix_nanos: u64, step_nanos: u64) -> Result<Intervals> {
-        let refuse = |parameter, message: &str| {
-            Err(Error::Parameter {
-                parameter,
-                message: message.to_owned(),
-            })
-        };
         if end_unix_nanos <= start_unix_nanos {
-            return refuse("end", "must be after start");
+            return Err(Error::parameter("end", "must be after start"));
         }
         if step_nanos == 0 {
-            return refuse("step", "must be greater than 0");
+            return Err(Error::parameter("step", "must be greater than 0"));
         }
         let first = start_unix_nanos - start_unix_nanos % step_nanos;
         let steps = (end_unix_nanos - first).div_ceil(step_nanos);
         let count = u32::try_from(steps + 1).unwrap_or(u32::MAX);
         if count as usize > limits::INTERVALS_MAX {
-            return refuse(
-                "step",
-                &format!("too small: more than {} intervals", limits::INTERVALS_MAX),
-            );
+            let message = format!("too small: more than {} intervals", limits::INTERVALS_MAX);
+            return Err(Error::parameter("step", message));
         }
         // The first interval reaches one step before `start` and is counted whole, so that the same sample of two
         // overlapping queries has the same value.
@@ -100,10 +92,7 @@ impl Intervals {
     /// Errors: [`Error::Parameter`] when `end` is not behind `start`.
     pub fn instant(start_unix_nanos: u64, end_unix_nanos: u64) -> Result<Intervals> {
         if end_unix_nanos <= start_unix_nanos {
-            return Err(Error::Parameter {
-                parameter: "end",
-                message: "must be after start".to_owned(),
-            });
+            return Err(Error::parameter("end", "must be after start"));
         }
         let step_nanos = end_unix_nanos - start_unix_nanos;
         let bounds = TimeRange {

@@ -265,16 +265,10 @@ impl SearchPlan {
     /// between metrics queries, which has no single set of spans.
     pub fn new(query: &Query, request: SearchRequest) -> Result<SearchPlan> {
         if request.limit == 0 {
-            return Err(Error::Parameter {
-                parameter: "limit",
-                message: "must be at least 1".to_owned(),
-            });
+            return Err(Error::parameter("limit", "must be at least 1"));
         }
         if request.window.end_unix_nanos < request.window.start_unix_nanos {
-            return Err(Error::Parameter {
-                parameter: "end",
-                message: "must not be before start".to_owned(),
-            });
+            return Err(Error::parameter("end", "must not be before start"));
         }
         let pipeline = match &query.body {
             Body::Search(pipeline) => pipeline,

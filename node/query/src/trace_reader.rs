@@ -154,10 +154,7 @@ impl<'c> TraceReader<'c> {
                     let values = ids.iter().map(|id| entries.get(*id as usize).copied().unwrap_or(0));
                     scatter(view.rows, values, &mut numbers);
                 }
-                _ => {
-                    let what = "an intrinsic number is no integer";
-                    return Err(Error::Inconsistent { what });
-                }
+                _ => return Err(Error::inconsistent("an intrinsic number is no integer")),
             }
         }
         Ok(numbers)

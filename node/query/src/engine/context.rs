@@ -144,9 +144,7 @@ impl<'c> Context<'c> {
                 }
             };
             if !fits {
-                return Err(Error::Inconsistent {
-                    what: "a column's length differs from its rows",
-                });
+                return Err(Error::inconsistent("a column's length differs from its rows"));
             }
         }
         Ok(Rc::new(columns))
@@ -158,18 +156,14 @@ impl<'c> Context<'c> {
         }
         let traces = self.chunk.traces()?;
         if traces.ordinals.len() != self.rows {
-            return Err(Error::Inconsistent {
-                what: "trace ordinals differ in length from the rows",
-            });
+            return Err(Error::inconsistent("trace ordinals differ in length from the rows"));
         }
         let highest = match traces.in_preorder {
             true => traces.ordinals.last().copied(),
             false => traces.ordinals.iter().copied().max(),
         };
         if highest.is_some_and(|ordinal| ordinal as usize >= traces.ids.len()) {
-            return Err(Error::Inconsistent {
-                what: "a trace ordinal without an id",
-            });
+            return Err(Error::inconsistent("a trace ordinal without an id"));
         }
         Ok(*self.traces.get_or_init(|| traces))
     }
@@ -181,9 +175,7 @@ impl<'c> Context<'c> {
         }
         let preorder = self.chunk.preorder()?;
         if preorder.is_some_and(|p| p.descendants.len() != self.rows || p.parent_distance.len() != self.rows) {
-            return Err(Error::Inconsistent {
-                what: "trees differ in length from the rows",
-            });
+            return Err(Error::inconsistent("trees differ in length from the rows"));
         }
         Ok(*self.preorder.get_or_init(|| preorder))
     }
@@ -196,11 +188,7 @@ impl<'c> Context<'c> {
         let traces = self.traces()?;
         let starts = match self.chunk.trace_starts()? {
             Some(known) if known.len() == traces.ids.len() => known,
-            Some(_) => {
-                return Err(Error::Inconsistent {
-                    what: "starts of traces differ in number from the traces",
-                });
-            }
+            Some(_) => return Err(Error::inconsistent("starts of traces differ in number from the traces")),
             None => {
                 let mut earliest = vec![u64::MAX; traces.ids.len()];
                 for (ordinal, start) in traces.ordinals.iter().zip(self.starts()?.values()) {
@@ -273,9 +261,7 @@ impl<'c> Context<'c> {
         for column in self.columns(&ColumnRef::ParentSpanId)?.iter() {
             let view = column.view();
             let Values::Fixed8(ids) = view.values else {
-                return Err(Error::Inconsistent {
-                    what: "parent span ids are not ids",
-                });
+                return Err(Error::inconsistent("parent span ids are not ids"));
             };
             match view.rows {
                 Rows::All => without.keep_common(&RowSet::from_values(ids, |id| id == [0; 8])),
@@ -302,11 +288,7 @@ impl<'c> Context<'c> {
             Some((Rows::All, Values::Fixed8(ids))) => ids,
             // A chunk without rows may have no columns.
             None => return Ok(()),
-            Some(_) => {
-                return Err(Error::Inconsistent {
-                    what: "a span without an id",
-                });
-            }
+            Some(_) => return Err(Error::inconsistent("a span without an id")),
         };
         let mut root_of = vec![NONE; traces.ids.len()];
         let mut doubtful = RowSet::empty(traces.ids.len());
@@ -350,9 +332,7 @@ impl<'c> Context<'c> {
             seconds.rows.len() == self.rows && !seconds.rows.iter().fold(false, |bad, at| bad | (*at >= count))
         };
         if seconds.as_deref().is_some_and(|seconds| !is_sane(seconds)) {
-            return Err(Error::Inconsistent {
-                what: "seconds differ in number from the rows",
-            });
+            return Err(Error::inconsistent("seconds differ in number from the rows"));
         }
         Ok(seconds)
     }
@@ -476,9 +456,7 @@ fn id_in(columns: &Physical<'_>, row: u32) -> Result<Option<[u8; 8]>> {
     for column in columns.iter() {
         let view = column.view();
         let Values::Fixed8(ids) = view.values else {
-            return Err(Error::Inconsistent {
-                what: "span ids are not ids",
-            });
+            return Err(Error::inconsistent("span ids are not ids"));
         };
         if let Some(id) = super::physical::positions(&view, row).next().and_then(|at| ids.get(at)) {
             return Ok(Some(*id));
@@ -521,9 +499,7 @@ impl<'c> Ints<'c> {
         if dense || columns.is_empty() {
             return Ok(Ints { columns });
         }
-        Err(Error::Inconsistent {
-            what: "starts or durations are not one integer per row",
-        })
+        Err(Error::inconsistent("starts or durations are not one integer per row"))
     }
 
     /// Reads integers from columns that may cover only some rows.
@@ -532,9 +508,7 @@ impl<'c> Ints<'c> {
         if columns.iter().all(is_int) && columns.len() <= 1 {
             return Ok(Ints { columns });
         }
-        Err(Error::Inconsistent {
-            what: "starts or durations are not integers",
-        })
+        Err(Error::inconsistent("starts or durations are not integers"))
     }
 
     pub(crate) fn values(&self) -> &[i64] {

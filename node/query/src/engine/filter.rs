@@ -219,9 +219,7 @@ fn match_read(
 /// Selectivity below which only the pages of the selected rows are read.
 const FEW_ROWS: usize = 64;
 
-const WRONG_LENGTH: Error = Error::Inconsistent {
-    what: "sorted rows differ in number from the rows",
-};
+const WRONG_LENGTH: Error = Error::inconsistent("sorted rows differ in number from the rows");
 
 /// For fields that are the same in all spans of a trace: asked once per trace.
 fn per_trace(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {

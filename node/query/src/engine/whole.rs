@@ -12,9 +12,7 @@ use crate::rowset::RowSet;
 use crate::source::Preorder;
 
 /// Only corrupt storage causes this error.
-const OUTSIDE: Error = Error::Inconsistent {
-    what: "a parent distance points before the first row",
-};
+const OUTSIDE: Error = Error::inconsistent("a parent distance points before the first row");
 
 impl Run<'_, '_> {
     /// Rows that the first step keeps, in traces that are complete in the chunk; None if the step must be evaluated trace by

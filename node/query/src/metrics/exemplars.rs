@@ -175,8 +175,6 @@ fn dense<'v, T: Copy + 'v>(
     match found {
         Some(found) => Ok(found),
         None if rows.is_empty() => Ok(Vec::new()),
-        None => Err(Error::Inconsistent {
-            what: "a column without the rows that were asked for",
-        }),
+        None => Err(Error::inconsistent("a column without the rows that were asked for")),
     }
 }

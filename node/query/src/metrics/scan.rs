@@ -335,9 +335,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
         Measure::Nothing | Measure::Field(_) => &[],
     };
     if matches!(source, Measure::Duration(_)) && durations.len() != ctx.rows {
-        return Err(Error::Inconsistent {
-            what: "durations differ in number from the rows",
-        });
+        return Err(Error::inconsistent("durations differ in number from the rows"));
     }
     let (groups, keys) = group_rows(ctx, &leg.first.by, rows)?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row())?;

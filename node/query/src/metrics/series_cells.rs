@@ -15,9 +15,7 @@ use crate::error::{Error, Result};
 use crate::rowset::RowBatch;
 
 /// Only corrupt storage causes this error.
-pub(super) const OUT_OF_RANGE: Error = Error::Inconsistent {
-    what: "a span starts outside of its chunk's range",
-};
+pub(super) const OUT_OF_RANGE: Error = Error::inconsistent("a span starts outside of its chunk's range");
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -84,9 +82,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
             },
         };
         if matches!(&when, RowIntervals::Starts(starts) if starts.values().len() != ctx.rows) {
-            return Err(Error::Inconsistent {
-                what: "starts differ in number from the rows",
-            });
+            return Err(Error::inconsistent("starts differ in number from the rows"));
         }
         Ok(SeriesCells {
             groups,
