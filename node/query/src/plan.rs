@@ -44,13 +44,6 @@ pub struct SearchPlan {
     text: String,
 }
 
-impl SearchPlan {
-    /// Whether a trace that lies in several chunks may be in the answer, by the marks of all its parts.
-    pub fn may_join(&self, marks: Marks) -> bool {
-        self.plan.may_join(marks)
-    }
-}
-
 /// A pipeline, compiled.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -214,10 +207,7 @@ impl Plan {
 
     /// False only if no whole trace of the chunk can be in the answer.
     pub(crate) fn may_match(&self, chunk: &dyn Chunk) -> bool {
-        match self.steps.first() {
-            Some(Step::Spanset(first)) => self.first_may_match(first, &|leaf| leaf.may_match(chunk)),
-            _ => true,
-        }
+        may_pass_first(&self.steps, &|leaf| self.leaves[leaf].may_match(chunk))
     }
 
     /// The filters of the first step, which are evaluated over all spans.
@@ -227,24 +217,7 @@ impl Plan {
 
     /// False only if no part of a trace in the chunk can make that trace a candidate.
     pub(crate) fn part_may_match(&self, chunk: &dyn Chunk) -> bool {
-        self.leaves[..self.first_leaves]
-            .iter()
-            .any(|leaf| leaf.relaxed().may_match(chunk))
-    }
-
-    fn first_may_match(&self, step: &SpansetStep, leaf_may: &dyn Fn(&Predicate) -> bool) -> bool {
-        match step {
-            SpansetStep::Leaf(leaf) => leaf_may(&self.leaves[*leaf]),
-            SpansetStep::Pipeline(steps) => match steps.first() {
-                Some(Step::Spanset(first)) => self.first_may_match(first, leaf_may),
-                _ => true,
-            },
-            SpansetStep::Op(SpansetOp::Or, lhs, rhs) => {
-                self.first_may_match(lhs, leaf_may) || self.first_may_match(rhs, leaf_may)
-            }
-            SpansetStep::Op(SpansetOp::Structural(_, Flavour::Negated), _, rhs) => self.first_may_match(rhs, leaf_may),
-            SpansetStep::Op(_, lhs, rhs) => self.first_may_match(lhs, leaf_may) && self.first_may_match(rhs, leaf_may),
-        }
+        self.first_filters().iter().any(|leaf| leaf.relaxed().may_match(chunk))
     }
 
     /// Every field the plan reads to decide, in order of mention.
@@ -255,6 +228,24 @@ impl Plan {
             expr_fields(&program.expr, &mut fields);
         }
         fields
+    }
+}
+
+/// Whether the first of these steps may keep a span, given which filters (by index in [`Plan::leaves`]) may keep one.
+fn may_pass_first(steps: &[Step], may_keep: &impl Fn(usize) -> bool) -> bool {
+    match steps.first() {
+        Some(Step::Spanset(first)) => may_pass(first, may_keep),
+        _ => true,
+    }
+}
+
+fn may_pass(step: &SpansetStep, may_keep: &impl Fn(usize) -> bool) -> bool {
+    match step {
+        SpansetStep::Leaf(leaf) => may_keep(*leaf),
+        SpansetStep::Op(SpansetOp::Or, lhs, rhs) => may_pass(lhs, may_keep) || may_pass(rhs, may_keep),
+        SpansetStep::Op(SpansetOp::Structural(_, Flavour::Negated), _, rhs) => may_pass(rhs, may_keep),
+        SpansetStep::Op(_, lhs, rhs) => may_pass(lhs, may_keep) && may_pass(rhs, may_keep),
+        SpansetStep::Pipeline(steps) => may_pass_first(steps, may_keep),
     }
 }
 
@@ -289,6 +280,11 @@ impl SearchPlan {
             shown,
             text: query.to_string(),
         })
+    }
+
+    /// Whether a trace that lies in several chunks may be in the answer, by the marks of all its parts.
+    pub fn may_join(&self, marks: Marks) -> bool {
+        may_pass_first(&self.plan.steps, &|leaf| marks.has(leaf))
     }
 
     /// The sort order of the results.
@@ -332,7 +328,7 @@ impl SearchPlan {
 
     /// The only trace the query can find, if it says so (`trace:id = "…"`): then a lookup by id is cheaper than a scan.
     pub fn only_trace(&self) -> Option<TraceId> {
-        let [leaf] = &self.plan.leaves[..self.plan.first_leaves] else {
+        let [leaf] = self.plan.first_filters() else {
             return None;
         };
         predicate::only_trace(leaf)

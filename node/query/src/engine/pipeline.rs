@@ -44,7 +44,7 @@ pub(crate) struct Run<'p, 'c> {
 
 /// Which of the first step's filters keep, or may keep once the trace is joined, a span of a trace: a bit each.
 ///
-/// The marks of a trace's parts are combined; [`Plan::may_join`] says whether the whole may be in the answer.
+/// The marks of a trace's parts are combined; [`crate::SearchPlan::may_join`] says whether the whole may be in the answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks(pub(crate) u64);
 
@@ -56,36 +56,13 @@ impl Marks {
         Marks(1 << leaf.min(Self::BITS - 1))
     }
 
-    fn has(self, leaf: usize) -> bool {
+    pub(crate) fn has(self, leaf: usize) -> bool {
         self.0 & Marks::of(leaf).0 != 0
     }
 
     /// Adds those of another part.
     pub fn add(&mut self, other: Marks) {
         self.0 |= other.0;
-    }
-}
-
-impl Plan {
-    /// Whether a trace with these marks may pass the first step.
-    pub(crate) fn may_join(&self, marks: Marks) -> bool {
-        match self.steps.first() {
-            Some(Step::Spanset(first)) => may_pass(first, marks),
-            _ => true,
-        }
-    }
-}
-
-fn may_pass(step: &SpansetStep, marks: Marks) -> bool {
-    match step {
-        SpansetStep::Leaf(leaf) => marks.has(*leaf),
-        SpansetStep::Op(SpansetOp::Or, lhs, rhs) => may_pass(lhs, marks) || may_pass(rhs, marks),
-        SpansetStep::Op(SpansetOp::Structural(_, Flavour::Negated), _, rhs) => may_pass(rhs, marks),
-        SpansetStep::Op(_, lhs, rhs) => may_pass(lhs, marks) && may_pass(rhs, marks),
-        SpansetStep::Pipeline(steps) => match steps.first() {
-            Some(Step::Spanset(first)) => may_pass(first, marks),
-            _ => true,
-        },
     }
 }
 
@@ -116,7 +93,7 @@ impl<'p, 'c> Run<'p, 'c> {
             None => RowSet::full(ctx.rows),
             Some(wanted) => ctx.rows_of_traces(wanted)?,
         };
-        let leaves = &self.plan.leaves[..self.plan.first_leaves];
+        let leaves = self.plan.first_filters();
         // A filter that needs the whole trace cannot be decided on a part of it.
         let is_relaxed = |leaf: &Predicate| is_split.is_some() && leaf.may_become_true();
         let mut kept = Vec::with_capacity(leaves.len());
