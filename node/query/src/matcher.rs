@@ -102,23 +102,19 @@ impl Matcher {
                 (None, _) => Verdict::No,
             };
         }
-        let (at_first, at_last) = (self.accepts_int(first), self.accepts_int(last));
-        let is_one_sided = |op| matches!(op, CompareOp::Lt | CompareOp::Le | CompareOp::Gt | CompareOp::Ge);
-        match self {
+        let at_first = self.accepts_int(first);
+        let is_constant = match self {
             // A one-sided comparison with the same result at both ends has that result in between.
-            Matcher::Compare(op, _) if is_one_sided(*op) && at_first == at_last => match at_first {
-                true => Verdict::Yes,
-                false => Verdict::No,
-            },
-            Matcher::Compare(op, Static::Int(literal) | Static::Duration(literal))
-                if !is_one_sided(*op) && !(first..=last).contains(literal) =>
-            {
-                match at_first {
-                    true => Verdict::Yes,
-                    false => Verdict::No,
-                }
+            Matcher::Compare(CompareOp::Lt | CompareOp::Le | CompareOp::Gt | CompareOp::Ge, _) => {
+                at_first == self.accepts_int(last)
             }
-            _ => Verdict::Unsure,
+            Matcher::Compare(_, Static::Int(literal) | Static::Duration(literal)) => !(first..=last).contains(literal),
+            _ => false,
+        };
+        match (is_constant, at_first) {
+            (true, true) => Verdict::Yes,
+            (true, false) => Verdict::No,
+            (false, _) => Verdict::Unsure,
         }
     }
 

@@ -4,7 +4,7 @@
 //! only the rest is evaluated row by row, and only for rows that are still candidates.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
 use model::column::{self, ColumnView, DictView, Rows, Values, slice_at};
@@ -101,7 +101,7 @@ fn cost(predicate: &Predicate) -> u8 {
     }
 }
 
-fn per_row(ctx: &Context<'_>, within: &RowSet, keep: impl Fn(u32) -> Result<bool>) -> Result<RowSet> {
+fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Result<bool>) -> Result<RowSet> {
     let mut found = RowSet::empty(ctx.rows);
     for (i, row) in within.iter().enumerate() {
         if i % BATCH == 0 {
@@ -212,7 +212,7 @@ fn match_read(
         Reader::Computed(
             Intrinsic::TraceId | Intrinsic::TraceDuration | Intrinsic::RootName | Intrinsic::RootService,
         ) => per_trace(ctx, field, matcher, within),
-        reader => per_row(ctx, within, |row| Ok(accepts_cell(matcher, &reader.read(ctx, row)?))),
+        reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.satisfies(matcher))),
     }
 }
 
@@ -225,34 +225,11 @@ const WRONG_LENGTH: Error = Error::inconsistent("sorted rows differ in number fr
 fn per_trace(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
     let reader = Reader::new(ctx, field, None)?;
     let ordinals = ctx.traces()?.ordinals;
-    let mut known: HashMap<u32, bool> = HashMap::new();
-    let mut found = RowSet::empty(ctx.rows);
-    for (i, row) in within.iter().enumerate() {
-        if i % BATCH == 0 {
-            ctx.budget.check()?;
-        }
-        let ordinal = ordinals[row as usize];
-        let keep = match known.get(&ordinal) {
-            Some(keep) => *keep,
-            None => {
-                let keep = accepts_cell(matcher, &reader.read(ctx, row)?);
-                known.insert(ordinal, keep);
-                keep
-            }
-        };
-        if keep {
-            found.insert(row);
-        }
-    }
-    Ok(found)
-}
-
-fn accepts_cell(matcher: &Matcher, cell: &super::row_expr::Cell) -> bool {
-    let items = cell.items();
-    match matcher.wants_all() && !cell.each {
-        true => !items.is_empty() && items.iter().all(|item| matcher.accepts_static(item)),
-        false => items.iter().any(|item| matcher.accepts_static(item)),
-    }
+    let mut known = HashMap::new();
+    per_row(ctx, within, |row| match known.entry(ordinals[row as usize]) {
+        Entry::Occupied(keep) => Ok(*keep.get()),
+        Entry::Vacant(slot) => Ok(*slot.insert(reader.read(ctx, row)?.satisfies(matcher))),
+    })
 }
 
 /// A matcher's result for one stored value.
@@ -266,6 +243,12 @@ enum Verdict {
     Some,
 }
 
+impl Verdict {
+    fn of(is_accepted: bool) -> Verdict {
+        if is_accepted { Verdict::Yes } else { Verdict::No }
+    }
+}
+
 fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
     match value {
         Static::Nil => Verdict::Absent,
@@ -277,8 +260,7 @@ fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
                 _ => Verdict::Yes,
             }
         }
-        single if matcher.accepts_static(single) => Verdict::Yes,
-        _ => Verdict::No,
+        single => Verdict::of(matcher.accepts_static(single)),
     }
 }
 
@@ -366,15 +348,14 @@ impl<'v> BoundMatcher<'v> {
 
     #[inline]
     fn at(&self, at: usize) -> Verdict {
-        let answer = |yes: bool| if yes { Verdict::Yes } else { Verdict::No };
         match &self.values {
             Values::Dict { ids, .. } => self.verdict_of_id(ids[at]),
-            Values::Bytes { offsets, bytes } => answer(self.matcher.accepts_bytes(slice_at(offsets, bytes, at))),
-            Values::Int(values) => answer(self.accepts_int(values[at])),
-            Values::Double(values) => answer(self.matcher.accepts_double(values[at])),
-            Values::Bool(values) => answer(self.matcher.accepts_bool(values[at])),
+            Values::Bytes { offsets, bytes } => Verdict::of(self.matcher.accepts_bytes(slice_at(offsets, bytes, at))),
+            Values::Int(values) => Verdict::of(self.accepts_int(values[at])),
+            Values::Double(values) => Verdict::of(self.matcher.accepts_double(values[at])),
+            Values::Bool(values) => Verdict::of(self.matcher.accepts_bool(values[at])),
             Values::Fixed8(values) => self.verdict_of_span_id(values[at]),
-            Values::Fixed16(values) => answer(self.matcher.accepts_str(&model::TraceId(values[at]).to_string())),
+            Values::Fixed16(values) => Verdict::of(self.matcher.accepts_str(&model::TraceId(values[at]).to_string())),
             Values::Raw { offsets, bytes } => {
                 verdict(self.matcher, &raw_value(slice_at(offsets, bytes, at)), self.each)
             }
@@ -412,12 +393,11 @@ impl<'v> BoundMatcher<'v> {
         if id == [0; 8] {
             return Verdict::Absent;
         }
-        let yes = match self.id {
+        Verdict::of(match self.id {
             Some((CompareOp::Ne, wanted)) => id != wanted,
             Some((_, wanted)) => id == wanted,
             None => self.matcher.accepts_str(&SpanId(id).to_string()),
-        };
-        if yes { Verdict::Yes } else { Verdict::No }
+        })
     }
 
     /// Tests an integer, memoizing the result in `judged`.
@@ -445,13 +425,7 @@ impl<'v> BoundMatcher<'v> {
 fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, meaning: Meaning, each: bool) -> Vec<Verdict> {
     match dict {
         DictView::Bytes { offsets, bytes } => (0..dict.len())
-            .map(|id| {
-                if matcher.accepts_bytes(slice_at(offsets, bytes, id)) {
-                    Verdict::Yes
-                } else {
-                    Verdict::No
-                }
-            })
+            .map(|id| Verdict::of(matcher.accepts_bytes(slice_at(offsets, bytes, id))))
             .collect(),
         DictView::Values(values) => values
             .iter()

@@ -31,6 +31,15 @@ impl Cell {
             single => std::slice::from_ref(single),
         }
     }
+
+    /// Whether the matcher accepts any element, or all of them where [`Cell::each`] asks for that.
+    pub(crate) fn satisfies(&self, matcher: &Matcher) -> bool {
+        let items = self.items();
+        match matcher.wants_all() && !self.each {
+            true => !items.is_empty() && items.iter().all(|item| matcher.accepts_static(item)),
+            false => items.iter().any(|item| matcher.accepts_static(item)),
+        }
+    }
 }
 
 /// An expression ready to run.
@@ -150,14 +159,7 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
             }
             truth(*op == LogicOp::And)
         }
-        Node::Match(matcher, inner) => {
-            let cell = run(inner, read)?;
-            let mut items = cell.items().iter();
-            truth(match matcher.wants_all() && !cell.each {
-                true => !cell.items().is_empty() && items.all(|item| matcher.accepts_static(item)),
-                false => items.any(|item| matcher.accepts_static(item)),
-            })
-        }
+        Node::Match(matcher, inner) => truth(run(inner, read)?.satisfies(matcher)),
         Node::Compare(op, lhs, rhs) => truth(compare(*op, &run(lhs, read)?, &run(rhs, read)?)),
         Node::Arith(op, lhs, rhs) => {
             let (lhs, rhs) = (run(lhs, read)?, run(rhs, read)?);
