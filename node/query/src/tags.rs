@@ -617,13 +617,7 @@ pub fn add_keywords(which: Intrinsic, into: &mut TagValues) {
 fn collect_roots(wanted: &TagFilter, ctx: &Context<'_>, column: &ColumnRef, into: &mut TagValues) -> Result<()> {
     let mut roots = ctx.roots()?.clone();
     if let Some(rows) = wanted.rows(ctx)? {
-        let traces = ctx.traces()?;
-        let mut of_interest = RowSet::empty(traces.ids.len());
-        rows.iter()
-            .for_each(|row| of_interest.insert(traces.ordinals[row as usize]));
-        roots.keep_common(&RowSet::from_values(traces.ordinals, |ordinal| {
-            of_interest.contains(ordinal)
-        }));
+        roots.keep_common(&ctx.rows_of_traces(&ctx.traces_of_rows(&rows)?)?);
     }
     let columns = ctx.columns(column)?;
     collect_columns(ctx, &columns, Meaning::Plain, Some(&roots), into)

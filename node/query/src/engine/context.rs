@@ -237,6 +237,15 @@ impl<'c> Context<'c> {
         Ok(RowSet::from_values(traces.ordinals, |ordinal| wanted.contains(ordinal)))
     }
 
+    /// The ordinals of the traces that have one of these rows.
+    pub(crate) fn traces_of_rows(&self, rows: &RowSet) -> Result<RowSet> {
+        let traces = self.traces()?;
+        let mut ordinals = RowSet::empty(traces.ids.len());
+        rows.iter()
+            .for_each(|row| ordinals.insert(traces.ordinals[row as usize]));
+        Ok(ordinals)
+    }
+
     /// Rows with neither a parent id nor a parent in the tree.
     pub(crate) fn roots(&self) -> Result<&RowSet> {
         if let Some(known) = self.roots.get() {

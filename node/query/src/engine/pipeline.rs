@@ -116,7 +116,7 @@ impl<'p, 'c> Run<'p, 'c> {
             if let Some(split_rows) = &split_rows {
                 let mut of_parts = found.clone();
                 of_parts.keep_common(split_rows);
-                for ordinal in self.ordinals_of(&of_parts)?.iter() {
+                for ordinal in self.ctx.traces_of_rows(&of_parts)?.iter() {
                     parts.entry(ordinal).or_default().add(Marks::of(i));
                 }
                 found.remove_all(split_rows);
@@ -136,7 +136,7 @@ impl<'p, 'c> Run<'p, 'c> {
     fn split_rows(&self, rows: &RowSet, is_split: &dyn Fn(&TraceId) -> bool) -> Result<Option<RowSet>> {
         let ids = self.ctx.traces()?.ids;
         let asked = match rows.len() < ids.len() {
-            true => self.ordinals_of(rows)?,
+            true => self.ctx.traces_of_rows(rows)?,
             // Nearly all of them.
             false => RowSet::full(ids.len()),
         };
@@ -150,10 +150,10 @@ impl<'p, 'c> Run<'p, 'c> {
     /// Ordinals of traces that are complete in the chunk and may be in the answer, ascending.
     pub(crate) fn candidates(&self) -> Result<Vec<u32>> {
         let whole = match (self.first_rows()?, self.plan.steps.first()) {
-            (Some(rows), _) => self.ordinals_of(rows)?,
+            (Some(rows), _) => self.ctx.traces_of_rows(rows)?,
             (None, Some(Step::Spanset(first))) => self.first_ordinals(first)?,
             (None, _) => match self.seen.get() {
-                Some(seen) => self.ordinals_of(seen)?,
+                Some(seen) => self.ctx.traces_of_rows(seen)?,
                 None => RowSet::full(self.ctx.traces()?.ids.len()),
             },
         };
@@ -163,7 +163,7 @@ impl<'p, 'c> Run<'p, 'c> {
     /// Traces, as a set of ordinals, for which the step may give something.
     fn first_ordinals(&self, step: &SpansetStep) -> Result<RowSet> {
         Ok(match step {
-            SpansetStep::Leaf(leaf) => self.ordinals_of(self.leaf(*leaf)?)?,
+            SpansetStep::Leaf(leaf) => self.ctx.traces_of_rows(self.leaf(*leaf)?)?,
             SpansetStep::Op(SpansetOp::Or, lhs, rhs) => {
                 let mut both = self.first_ordinals(lhs)?;
                 both.add_all(&self.first_ordinals(rhs)?);
@@ -178,20 +178,9 @@ impl<'p, 'c> Run<'p, 'c> {
             SpansetStep::Pipeline(steps) => match steps.first() {
                 Some(Step::Spanset(first)) => self.first_ordinals(first)?,
                 // Sees all spans of the stage's input.
-                _ => {
-                    let all = RowSet::full(self.ctx.rows);
-                    self.ordinals_of(&all)?
-                }
+                _ => self.ctx.traces_of_rows(&RowSet::full(self.ctx.rows))?,
             },
         })
-    }
-
-    pub(super) fn ordinals_of(&self, rows: &RowSet) -> Result<RowSet> {
-        let traces = self.ctx.traces()?;
-        let mut ordinals = RowSet::empty(traces.ids.len());
-        rows.iter()
-            .for_each(|row| ordinals.insert(traces.ordinals[row as usize]));
-        Ok(ordinals)
     }
 
     pub(super) fn leaf(&self, leaf: usize) -> Result<&RowSet> {

@@ -52,8 +52,8 @@ impl Run<'_, '_> {
         match op {
             SpansetOp::Or => Ok(both),
             SpansetOp::And => {
-                let mut traces = self.ordinals_of(&lhs)?;
-                traces.keep_common(&self.ordinals_of(&rhs)?);
+                let mut traces = ctx.traces_of_rows(&lhs)?;
+                traces.keep_common(&ctx.traces_of_rows(&rhs)?);
                 let ordinals = ctx.traces()?.ordinals;
                 Ok(RowSet::from_values_within(ordinals, &both, |ordinal| {
                     traces.contains(ordinal)

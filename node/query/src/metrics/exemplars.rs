@@ -93,13 +93,8 @@ pub(super) fn offer(
     let mut hashes: Vec<(u64, u32)> = match counted.len() == ctx.rows {
         true => traces.ids.iter().map(hash).zip(0..).collect(),
         false => {
-            let mut present = RowSet::empty(traces.ids.len());
-            let ordinals = counted.iter().map(|row| traces.ordinals[row as usize]);
-            ordinals.for_each(|ordinal| present.insert(ordinal));
-            let both = present
-                .iter()
-                .map(|ordinal| (hash(&traces.ids[ordinal as usize]), ordinal));
-            both.collect()
+            let hashed = |ordinal: u32| (hash(&traces.ids[ordinal as usize]), ordinal);
+            ctx.traces_of_rows(counted)?.iter().map(hashed).collect()
         }
     };
     if let Some(last) = most.checked_sub(1).filter(|last| *last < hashes.len()) {
