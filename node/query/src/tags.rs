@@ -13,8 +13,8 @@ use std::sync::Arc;
 use entry::Entry;
 pub use list::ValueList;
 use merge::Merge;
+use model::Scope;
 use model::column::{DictView, Rows, Values, slice_at};
-use model::{Scope, SpanTimes};
 
 use crate::ast::Expr;
 use crate::budget::{BATCH, Budget};
@@ -90,12 +90,8 @@ impl TagFilter {
         }
         let mut within = RowSet::full(ctx.rows);
         if !covered {
-            let (starts, durations) = (ctx.starts()?, ctx.durations()?);
-            within = RowSet::from_fn(ctx.rows, |row| {
-                let start = starts.get(row as u32).cast_unsigned();
-                let end = start.saturating_add(durations.get(row as u32).max(0).cast_unsigned());
-                SpanTimes::new(start, end).overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos)
-            });
+            let overlaps = ctx.overlap_test(self.window)?;
+            within = RowSet::from_fn(ctx.rows, |row| overlaps(row as u32));
         }
         filter(ctx, &self.predicate, &within).map(Some)
     }

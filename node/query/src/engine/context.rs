@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use model::column::{Rows, Seconds, Values};
 use model::tree::{NONE, Node};
-use model::{Scope, TraceId};
+use model::{Scope, SpanTimes, TraceId};
 
 use super::physical::{Meaning, Physical, row_values};
 use super::tree::Tree;
 use crate::budget::{BATCH, Budget};
 use crate::error::{Error, Result};
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Preorder, TraceRows};
+use crate::source::{Chunk, ColumnRef, Preorder, TimeRange, TraceRows};
 use crate::value::Static;
 
 /// Selectivity below which traces are looked up one by one: a lookup takes a microsecond, as long as scanning a thousand rows.
@@ -88,6 +88,34 @@ pub(crate) struct Summary {
     pub(crate) end_unix_nanos: u64,
     /// Row of the earliest span without a parent.
     pub(crate) root: Option<u32>,
+}
+
+impl Summary {
+    /// The summary before the first span is added.
+    pub(crate) const EMPTY: Summary = Summary {
+        start_unix_nanos: u64::MAX,
+        end_unix_nanos: 0,
+        root: None,
+    };
+
+    /// Extends the time range by a span's stored start and duration.
+    #[inline]
+    pub(crate) fn add(&mut self, start: i64, duration: i64) {
+        let (start, end) = start_and_end(start, duration);
+        self.start_unix_nanos = self.start_unix_nanos.min(start);
+        self.end_unix_nanos = self.end_unix_nanos.max(end);
+    }
+
+    pub(crate) fn duration_nanos(&self) -> u64 {
+        self.end_unix_nanos.saturating_sub(self.start_unix_nanos)
+    }
+}
+
+/// A span's times from its stored start and duration; a negative duration reads as 0.
+#[inline]
+fn start_and_end(start: i64, duration: i64) -> (u64, u64) {
+    let start = start.cast_unsigned();
+    (start, start.saturating_add(duration.max(0).cast_unsigned()))
 }
 
 impl<'c> Context<'c> {
@@ -354,22 +382,26 @@ impl<'c> Context<'c> {
         Ints::new(self.columns(&ColumnRef::Duration)?)
     }
 
+    /// A test of whether a row's span overlaps the window.
+    pub(crate) fn overlap_test(&self, window: TimeRange) -> Result<impl Fn(u32) -> bool> {
+        let (starts, durations) = (self.starts()?, self.durations()?);
+        Ok(move |row| {
+            let (start, end) = start_and_end(starts.get(row), durations.get(row));
+            SpanTimes::new(start, end).overlaps(window.start_unix_nanos, window.end_unix_nanos)
+        })
+    }
+
     pub(crate) fn summary(&self, ordinal: u32) -> Result<Summary> {
         if let Some(known) = self.summaries.borrow().get(&ordinal) {
             return Ok(*known);
         }
         let (starts, durations, roots) = (self.starts()?, self.durations()?, self.roots()?);
-        let mut summary = Summary {
-            start_unix_nanos: u64::MAX,
-            end_unix_nanos: 0,
-            root: None,
-        };
+        let mut summary = Summary::EMPTY;
         let mut root_start = u64::MAX;
         for row in self.run(ordinal)?.iter() {
-            let start = starts.get(row).cast_unsigned();
-            let end = start.saturating_add(durations.get(row).max(0).cast_unsigned());
-            summary.start_unix_nanos = summary.start_unix_nanos.min(start);
-            summary.end_unix_nanos = summary.end_unix_nanos.max(end);
+            let start = starts.get(row);
+            summary.add(start, durations.get(row));
+            let start = start.cast_unsigned();
             if roots.contains(row) && (summary.root.is_none() || start <= root_start) {
                 let tie = start == root_start && summary.root.is_some();
                 if !tie || self.span_id(row)? < self.span_id(summary.root.unwrap_or(row))? {
@@ -446,17 +478,6 @@ impl<'c> Context<'c> {
         let tree = Rc::new(tree);
         self.trees.borrow_mut().insert(ordinal, tree.clone());
         Ok(tree)
-    }
-
-    /// `service.name` of a row's resource; empty when there is none.
-    pub(crate) fn service(&self, row: u32) -> Result<String> {
-        let columns = self.columns(&service_column())?;
-        Ok(text_or_empty(row_values(&columns, row, Meaning::Plain)))
-    }
-
-    pub(crate) fn name(&self, row: u32) -> Result<String> {
-        let columns = self.columns(&ColumnRef::Name)?;
-        Ok(text_or_empty(row_values(&columns, row, Meaning::Plain)))
     }
 }
 

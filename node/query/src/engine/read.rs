@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use super::context::Context;
+use super::context::{Context, TraceRun, service_column, text_or_empty};
 use super::physical::{Meaning, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
 use super::tree::{NONE, Tree};
@@ -134,7 +134,7 @@ impl<'c> Reader<'c> {
 }
 
 /// The tree that contains a row, the rows of its trace, and its position among them.
-fn place<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, super::context::TraceRun<'x>, u32)> {
+fn place<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, TraceRun<'x>, u32)> {
     let ordinal = ctx.traces()?.ordinals[row as usize];
     let run = ctx.run(ordinal)?;
     let position = run.position(row).unwrap_or_default();
@@ -147,18 +147,10 @@ fn computed(ctx: &Context<'_>, which: Intrinsic, row: u32) -> Result<Static> {
         Intrinsic::TraceId => Static::str(&ctx.trace_id(ordinal)?.to_string()),
         Intrinsic::ParentId => ctx.parent_id(row)?.map_or(Static::Nil, span_id_value),
         Intrinsic::TraceDuration => {
-            let summary = ctx.summary(ordinal)?;
-            let nanos = summary.end_unix_nanos.saturating_sub(summary.start_unix_nanos);
-            Static::Duration(i64::try_from(nanos).unwrap_or(i64::MAX))
+            Static::Duration(ctx.summary(ordinal)?.duration_nanos().try_into().unwrap_or(i64::MAX))
         }
-        Intrinsic::RootName => match ctx.summary(ordinal)?.root {
-            Some(root) => Static::str(&ctx.name(root)?),
-            None => Static::str(""),
-        },
-        Intrinsic::RootService => match ctx.summary(ordinal)?.root {
-            Some(root) => Static::str(&ctx.service(root)?),
-            None => Static::str(""),
-        },
+        Intrinsic::RootName => root_text(ctx, ordinal, &ColumnRef::Name)?,
+        Intrinsic::RootService => root_text(ctx, ordinal, &service_column())?,
         _ => {
             let (tree, run, position) = place(ctx, row)?;
             let at = position as usize;
@@ -178,6 +170,15 @@ fn computed(ctx: &Context<'_>, which: Intrinsic, row: u32) -> Result<Static> {
             }
         }
     })
+}
+
+/// A column's text at the root of a trace; empty without a root or without a value.
+fn root_text(ctx: &Context<'_>, ordinal: u32, column: &ColumnRef) -> Result<Static> {
+    let Some(root) = ctx.summary(ordinal)?.root else {
+        return Ok(Static::str(""));
+    };
+    let value = row_values(&ctx.columns(column)?, root, Meaning::Plain);
+    Ok(Static::str(&text_or_empty(value)))
 }
 
 /// A program with readers for its fields.

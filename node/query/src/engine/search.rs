@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{SpanId, SpanTimes, TraceId};
+use model::{SpanId, TraceId};
 
 use super::context::{Context, Ints, Summary, TraceRun, service_column, text_or_empty};
 use super::physical::{Meaning, Physical, row_values};
@@ -232,23 +232,17 @@ pub(crate) fn find(
 /// Nanoseconds from the first start to the last end of a trace's spans.
 fn trace_duration(ctx: &Context<'_>, ordinal: u32) -> Result<u64> {
     let (starts, durations) = (ctx.starts()?, ctx.durations()?);
-    let (mut first, mut last) = (u64::MAX, 0);
+    let mut summary = Summary::EMPTY;
     for row in ctx.run(ordinal)?.iter() {
-        let start = starts.get(row).cast_unsigned();
-        first = first.min(start);
-        last = last.max(start.saturating_add(durations.get(row).max(0).cast_unsigned()));
+        summary.add(starts.get(row), durations.get(row));
     }
-    Ok(last.saturating_sub(first))
+    Ok(summary.duration_nanos())
 }
 
 /// Whether any span of the trace overlaps the window.
 fn touches(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
-    let (starts, durations) = (ctx.starts()?, ctx.durations()?);
-    Ok(ctx.run(ordinal)?.iter().any(|row| {
-        let start = starts.get(row).cast_unsigned();
-        let end = start.saturating_add(durations.get(row).max(0).cast_unsigned());
-        SpanTimes::new(start, end).overlaps(window.start_unix_nanos, window.end_unix_nanos)
-    }))
+    let overlaps = ctx.overlap_test(window)?;
+    Ok(ctx.run(ordinal)?.iter().any(overlaps))
 }
 
 /// The columns that [`show_finds`] reads besides those that the query mentions.
@@ -359,7 +353,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
         let found = TraceMatch {
             trace_id: find.place.trace_id(),
             start_unix_nanos: summary.start_unix_nanos,
-            duration_nanos: summary.end_unix_nanos.saturating_sub(summary.start_unix_nanos),
+            duration_nanos: summary.duration_nanos(),
             root: summary.root.map(|row| Root {
                 service: service(row),
                 name: name(row),
@@ -382,19 +376,13 @@ fn summary(
     durations: &Ints<'_>,
     is_root: &dyn Fn(u32) -> bool,
 ) -> Result<Summary> {
-    let mut summary = Summary {
-        start_unix_nanos: u64::MAX,
-        end_unix_nanos: 0,
-        root: None,
-    };
+    let mut summary = Summary::EMPTY;
     let mut roots: Vec<(u64, u32)> = Vec::new();
     for row in run.iter() {
-        let start = starts.get_some(row).cast_unsigned();
-        let end = start.saturating_add(durations.get_some(row).max(0).cast_unsigned());
-        summary.start_unix_nanos = summary.start_unix_nanos.min(start);
-        summary.end_unix_nanos = summary.end_unix_nanos.max(end);
+        let start = starts.get_some(row);
+        summary.add(start, durations.get_some(row));
         if is_root(row) {
-            roots.push((start, row));
+            roots.push((start.cast_unsigned(), row));
         }
     }
     remove_shared_id_servers(ctx, run, ids, &mut roots)?;
