@@ -305,6 +305,21 @@ pub enum Function {
     },
 }
 
+impl Function {
+    /// The field whose values are measured; `None` if spans are counted or compared.
+    pub(crate) fn measured_field(&self) -> Option<&Field> {
+        match self {
+            Function::Rate | Function::CountOverTime | Function::Compare { .. } => None,
+            Function::MinOverTime(field)
+            | Function::MaxOverTime(field)
+            | Function::SumOverTime(field)
+            | Function::AvgOverTime(field)
+            | Function::QuantileOverTime(field, _)
+            | Function::HistogramOverTime(field) => Some(field),
+        }
+    }
+}
+
 /// A stage that transforms series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SecondStage {

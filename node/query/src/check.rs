@@ -6,8 +6,8 @@
 //! anything is read, rather than at run time.
 
 use crate::ast::{
-    Aggregate, ArithOp, Body, Expr, FirstStage, Function, LogicOp, MetricsExpr, Pipeline, Query, ScalarExpr,
-    ScalarFilter, SecondStage, SpansetExpr, Stage,
+    Aggregate, ArithOp, Body, Expr, FirstStage, Function, MetricsExpr, Pipeline, Query, ScalarExpr, ScalarFilter,
+    SecondStage, SpansetExpr, Stage,
 };
 use crate::error::{Error, Result, shortened};
 use crate::field::{Field, Name, Type};
@@ -175,7 +175,7 @@ fn check_scalar(scalar: &ScalarExpr) -> Result<Type> {
         ScalarExpr::Aggregate(_, None) => refuse(format!("aggregate needs an expression: {scalar}")),
         ScalarExpr::Aggregate(aggregate, Some(expr)) => {
             let ty = check_expr(expr)?;
-            if !(ty.is_numeric() || ty == Type::Unknown) {
+            if !may_be_numeric(ty) {
                 return refuse(format!("only numbers can be aggregated: {scalar}"));
             }
             if !references_span(expr) {
@@ -219,6 +219,10 @@ fn arith_type(op: ArithOp, lhs: Type, rhs: Type) -> Type {
     }
 }
 
+fn may_be_numeric(ty: Type) -> bool {
+    ty.is_numeric() || ty == Type::Unknown
+}
+
 /// Whether values of these types can be compared; unknown is compatible with every type.
 fn comparable(lhs: Type, rhs: Type) -> bool {
     lhs == rhs || lhs == Type::Unknown || rhs == Type::Unknown || (lhs.is_numeric() && rhs.is_numeric())
@@ -233,13 +237,13 @@ fn check_expr(expr: &Expr) -> Result<Type> {
             _ => refuse(format!("this operator does not take this type: {expr}")),
         },
         Expr::Neg(inner) => match check_expr(inner)? {
-            ty if ty.is_numeric() || ty == Type::Unknown => Ok(ty),
+            ty if may_be_numeric(ty) => Ok(ty),
             _ => refuse(format!("this operator does not take this type: {expr}")),
         },
         Expr::Logic(op, operands) => {
             for operand in operands {
                 if !matches!(check_expr(operand)?, Type::Bool | Type::Unknown) {
-                    let word = if *op == LogicOp::And { "&&" } else { "||" };
+                    let word = op.symbol();
                     return refuse(format!(
                         "operands of {word} must resolve to a boolean, {operand} does not: {expr}"
                     ));
@@ -250,8 +254,7 @@ fn check_expr(expr: &Expr) -> Result<Type> {
         Expr::Compare { op, lhs, rhs } => check_compare(expr, *op, lhs, rhs),
         Expr::Arith { op, lhs, rhs } => {
             let (left, right) = (check_expr(lhs)?, check_expr(rhs)?);
-            let numeric = |ty: Type| ty.is_numeric() || ty == Type::Unknown;
-            if !numeric(left) || !numeric(right) {
+            if !may_be_numeric(left) || !may_be_numeric(right) {
                 return refuse(format!("this operator does not take these types: {expr}"));
             }
             let zero = matches!(**rhs, Expr::Static(Static::Int(0) | Static::Duration(0)));
@@ -342,14 +345,9 @@ pub(crate) fn series_type(metrics: &MetricsExpr) -> Type {
 /// The type of the values that a first stage measures.
 pub(crate) fn measured_type(first: &FirstStage) -> Type {
     match &first.function {
-        Function::Rate | Function::CountOverTime | Function::HistogramOverTime(_) | Function::Compare { .. } => {
-            Type::Float
-        }
-        Function::MinOverTime(field)
-        | Function::MaxOverTime(field)
-        | Function::SumOverTime(field)
-        | Function::AvgOverTime(field)
-        | Function::QuantileOverTime(field, _) => field.ty(),
+        // The samples of a histogram are counts.
+        Function::HistogramOverTime(_) => Type::Float,
+        function => function.measured_field().map_or(Type::Float, Field::ty),
     }
 }
 
@@ -387,19 +385,15 @@ fn has_compare(metrics: &MetricsExpr) -> bool {
 }
 
 fn check_first(first: &FirstStage) -> Result<()> {
+    if let Some(field) = first.function.measured_field()
+        && !may_be_numeric(field.ty())
+    {
+        return refuse(format!("{} needs a number: {field}", first.function.word()));
+    }
     let mut by_max = limits::METRICS_BY_MAX;
     match &first.function {
-        Function::Rate | Function::CountOverTime => {}
-        Function::MinOverTime(field)
-        | Function::MaxOverTime(field)
-        | Function::SumOverTime(field)
-        | Function::AvgOverTime(field) => check_measured(first, field)?,
-        Function::HistogramOverTime(field) => {
-            check_measured(first, field)?;
-            by_max = limits::METRICS_BY_BUCKETED_MAX;
-        }
-        Function::QuantileOverTime(field, quantiles) => {
-            check_measured(first, field)?;
+        Function::HistogramOverTime(_) => by_max = limits::METRICS_BY_BUCKETED_MAX,
+        Function::QuantileOverTime(_, quantiles) => {
             if let Some(bad) = quantiles.iter().find(|q| !(0.0..=1.0).contains(*q)) {
                 return refuse(format!("quantile must be between 0 and 1: {bad:?}"));
             }
@@ -426,6 +420,7 @@ fn check_first(first: &FirstStage) -> Result<()> {
                 return refuse(format!("compare() cannot be grouped: {}", shown_by(&first.by)));
             }
         }
+        _ => {}
     }
     if first.by.len() > by_max {
         return refuse(format!(
@@ -440,14 +435,6 @@ fn check_first(first: &FirstStage) -> Result<()> {
 fn shown_by(fields: &[Field]) -> String {
     let fields: Vec<String> = fields.iter().map(Field::to_string).collect();
     format!("by({})", fields.join(", "))
-}
-
-fn check_measured(first: &FirstStage, field: &Field) -> Result<()> {
-    let ty = field.ty();
-    if ty.is_numeric() || ty == Type::Unknown {
-        return Ok(());
-    }
-    refuse(format!("{} needs a number: {field}", first.function.word()))
 }
 
 fn check_second(second: &[SecondStage], after_compare: bool) -> Result<()> {

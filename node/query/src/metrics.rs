@@ -389,15 +389,8 @@ fn collect_legs(expr: &MetricsExpr, legs: &mut Vec<Leg>) -> Result<()> {
         }
         MetricsExpr::Staged(inner, _) => collect_legs(inner, legs)?,
         MetricsExpr::Pipeline { spans, first, .. } => {
-            let measured = match &first.function {
-                Function::MinOverTime(field)
-                | Function::MaxOverTime(field)
-                | Function::SumOverTime(field)
-                | Function::AvgOverTime(field)
-                | Function::HistogramOverTime(field)
-                | Function::QuantileOverTime(field, _) => Some(Program::new(&Expr::Field(field.clone()))?),
-                Function::Rate | Function::CountOverTime | Function::Compare { .. } => None,
-            };
+            let measured = first.function.measured_field().cloned().map(Expr::Field);
+            let measured = measured.as_ref().map(Program::new).transpose()?;
             let selection = match &first.function {
                 Function::Compare { selection, .. } => Some(Predicate::compile(selection.as_ref())?),
                 _ => None,

@@ -359,15 +359,11 @@ impl Function {
 impl Display for FirstStage {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}(", self.function.word())?;
+        if let Some(field) = self.function.measured_field() {
+            write!(f, "{field}")?;
+        }
         match &self.function {
-            Function::Rate | Function::CountOverTime => {}
-            Function::MinOverTime(field)
-            | Function::MaxOverTime(field)
-            | Function::SumOverTime(field)
-            | Function::AvgOverTime(field)
-            | Function::HistogramOverTime(field) => write!(f, "{field}")?,
-            Function::QuantileOverTime(field, quantiles) => {
-                write!(f, "{field}")?;
+            Function::QuantileOverTime(_, quantiles) => {
                 for quantile in quantiles {
                     write!(f, ", {quantile:?}")?;
                 }
@@ -388,6 +384,7 @@ impl Display for FirstStage {
                     write!(f, ", {start}, {end}")?;
                 }
             }
+            _ => {}
         }
         f.write_char(')')?;
         if !self.by.is_empty() {
