@@ -7,6 +7,7 @@
 
 use std::fmt;
 
+use crate::ast::{Flavour, Relation};
 use crate::error::{Error, Result, shortened};
 use crate::field::{Field, Intrinsic, Name, Spelling, scope_from_word};
 use crate::limits;
@@ -32,18 +33,8 @@ pub(crate) enum Sym {
     Ge,
     Match,
     NotMatch,
-    Descendant,
-    Ancestor,
-    Tilde,
-    NotChild,
-    NotDescendant,
-    NotParent,
-    NotAncestor,
-    UnionChild,
-    UnionDescendant,
-    UnionParent,
-    UnionAncestor,
-    UnionSibling,
+    /// A structural operator that is not also a comparison, as `>`, `<` and `!~` are.
+    Structural(Relation, Flavour),
     Plus,
     Minus,
     Star,
@@ -54,10 +45,10 @@ pub(crate) enum Sym {
 
 /// Longest first, so that `!>>` is not read as `!>` and `>`.
 const SYMBOLS: [(&str, Sym); 35] = [
-    ("!>>", Sym::NotDescendant),
-    ("!<<", Sym::NotAncestor),
-    ("&>>", Sym::UnionDescendant),
-    ("&<<", Sym::UnionAncestor),
+    ("!>>", Sym::Structural(Relation::Descendant, Flavour::Negated)),
+    ("!<<", Sym::Structural(Relation::Ancestor, Flavour::Negated)),
+    ("&>>", Sym::Structural(Relation::Descendant, Flavour::Union)),
+    ("&<<", Sym::Structural(Relation::Ancestor, Flavour::Union)),
     ("&&", Sym::AndAnd),
     ("||", Sym::OrOr),
     ("!=", Sym::Ne),
@@ -65,13 +56,13 @@ const SYMBOLS: [(&str, Sym); 35] = [
     (">=", Sym::Ge),
     ("=~", Sym::Match),
     ("!~", Sym::NotMatch),
-    (">>", Sym::Descendant),
-    ("<<", Sym::Ancestor),
-    ("!>", Sym::NotChild),
-    ("!<", Sym::NotParent),
-    ("&>", Sym::UnionChild),
-    ("&<", Sym::UnionParent),
-    ("&~", Sym::UnionSibling),
+    (">>", Sym::Structural(Relation::Descendant, Flavour::Plain)),
+    ("<<", Sym::Structural(Relation::Ancestor, Flavour::Plain)),
+    ("!>", Sym::Structural(Relation::Child, Flavour::Negated)),
+    ("!<", Sym::Structural(Relation::Parent, Flavour::Negated)),
+    ("&>", Sym::Structural(Relation::Child, Flavour::Union)),
+    ("&<", Sym::Structural(Relation::Parent, Flavour::Union)),
+    ("&~", Sym::Structural(Relation::Sibling, Flavour::Union)),
     ("{", Sym::BraceOpen),
     ("}", Sym::BraceClose),
     ("(", Sym::ParenOpen),
@@ -82,7 +73,7 @@ const SYMBOLS: [(&str, Sym); 35] = [
     ("=", Sym::Eq),
     ("<", Sym::Lt),
     (">", Sym::Gt),
-    ("~", Sym::Tilde),
+    ("~", Sym::Structural(Relation::Sibling, Flavour::Plain)),
     ("+", Sym::Plus),
     ("-", Sym::Minus),
     ("*", Sym::Star),

@@ -663,29 +663,15 @@ pub(crate) fn compare_op(sym: Sym) -> Option<CompareOp> {
 }
 
 fn spanset_op(sym: Sym) -> Option<SpansetOp> {
-    use Flavour::{Negated, Plain, Union};
-    use Relation::{Ancestor, Child, Descendant, Parent, Sibling};
-    let (relation, flavour) = match sym {
-        Sym::AndAnd => return Some(SpansetOp::And),
-        Sym::OrOr => return Some(SpansetOp::Or),
-        Sym::Gt => (Child, Plain),
-        Sym::NotChild => (Child, Negated),
-        Sym::UnionChild => (Child, Union),
-        Sym::Descendant => (Descendant, Plain),
-        Sym::NotDescendant => (Descendant, Negated),
-        Sym::UnionDescendant => (Descendant, Union),
-        Sym::Lt => (Parent, Plain),
-        Sym::NotParent => (Parent, Negated),
-        Sym::UnionParent => (Parent, Union),
-        Sym::Ancestor => (Ancestor, Plain),
-        Sym::NotAncestor => (Ancestor, Negated),
-        Sym::UnionAncestor => (Ancestor, Union),
-        Sym::Tilde => (Sibling, Plain),
-        Sym::NotMatch => (Sibling, Negated),
-        Sym::UnionSibling => (Sibling, Union),
+    Some(match sym {
+        Sym::AndAnd => SpansetOp::And,
+        Sym::OrOr => SpansetOp::Or,
+        Sym::Gt => SpansetOp::Structural(Relation::Child, Flavour::Plain),
+        Sym::Lt => SpansetOp::Structural(Relation::Parent, Flavour::Plain),
+        Sym::NotMatch => SpansetOp::Structural(Relation::Sibling, Flavour::Negated),
+        Sym::Structural(relation, flavour) => SpansetOp::Structural(relation, flavour),
         _ => return None,
-    };
-    Some(SpansetOp::Structural(relation, flavour))
+    })
 }
 
 /// Rank of `sym` as an operator outside `{ }`; None if it is not an operator there.
