@@ -297,11 +297,7 @@ impl<'a> Lexer<'a> {
         match self.peek() {
             Some('.') if scope.is_some() => {
                 self.at += 1;
-                let key = self.read_name(start)?;
-                Ok(Tok::Field(Field {
-                    of_parent: false,
-                    name: Name::Attribute(scope, key.into()),
-                }))
+                Ok(Tok::Field(Field::attribute(scope, &self.read_name(start)?)))
             }
             Some('.') if word == "parent" => {
                 self.at += 1;
@@ -329,28 +325,17 @@ impl<'a> Lexer<'a> {
         let len = rest.find(|c| !is_word(c)).unwrap_or(rest.len());
         let (word, tail) = rest.split_at(len);
         let scope = scope_from_word(word);
-        if scope.is_some() && tail.starts_with('.') {
+        let name = if scope.is_some() && tail.starts_with('.') {
             self.at += len + 1;
-            let key = self.read_name(start)?;
-            return Ok(Tok::Field(Field {
-                of_parent: true,
-                name: Name::Attribute(scope, key.into()),
-            }));
-        }
-        if INTRINSIC_SCOPES.contains(&word) && tail.starts_with(':') {
+            Name::Attribute(scope, self.read_name(start)?.into())
+        } else if INTRINSIC_SCOPES.contains(&word) && tail.starts_with(':') {
             let inner = self.at;
             self.at += len;
-            let which = self.read_scoped_intrinsic(inner)?;
-            return Ok(Tok::Field(Field {
-                of_parent: true,
-                name: Name::Intrinsic(which, Spelling::Scoped),
-            }));
-        }
-        let key = self.read_name(start)?;
-        Ok(Tok::Field(Field {
-            of_parent: true,
-            name: Name::Attribute(None, key.into()),
-        }))
+            Name::Intrinsic(self.read_scoped_intrinsic(inner)?, Spelling::Scoped)
+        } else {
+            Name::Attribute(None, self.read_name(start)?.into())
+        };
+        Ok(Tok::Field(Field { of_parent: true, name }))
     }
 
     /// After the scope of a scoped intrinsic, at the colon; `start` is where the scope begins.
@@ -385,11 +370,7 @@ impl<'a> Lexer<'a> {
             return Ok(Tok::Literal(value));
         }
         self.at += 1;
-        let key = self.read_name(start)?;
-        Ok(Tok::Field(Field {
-            of_parent: false,
-            name: Name::Attribute(None, key.into()),
-        }))
+        Ok(Tok::Field(Field::attribute(None, &self.read_name(start)?)))
     }
 
     /// A name after its dot: plain runs and quoted parts in any order.

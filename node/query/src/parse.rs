@@ -192,6 +192,14 @@ impl<'t, 'a> Parser<'t, 'a> {
         Ok(height)
     }
 
+    fn count_stage(&mut self) -> Result<()> {
+        self.stages += 1;
+        if self.stages > limits::STAGES_MAX {
+            return self.fail(format!("query has more than {} pipeline stages", limits::STAGES_MAX));
+        }
+        Ok(())
+    }
+
     fn query(&mut self) -> Result<Query> {
         let (stages, tail) = self.pipe()?;
         let body = match tail {
@@ -237,19 +245,11 @@ impl<'t, 'a> Parser<'t, 'a> {
         let Some(value) = self.static_here() else {
             return self.fail(format!("syntax error: unexpected {}, expected a value", self.tok()));
         };
-        match (negative, value) {
-            (false, value) => {
-                self.advance();
-                Ok(value)
-            }
-            (true, value) => match negated(&value) {
-                Some(value) => {
-                    self.advance();
-                    Ok(value)
-                }
-                None => self.fail(format!("syntax error: unexpected {}, expected a number", self.tok())),
-            },
-        }
+        let Some(value) = (if negative { negated(&value) } else { Some(value) }) else {
+            return self.fail(format!("syntax error: unexpected {}, expected a number", self.tok()));
+        };
+        self.advance();
+        Ok(value)
     }
 
     /// The literal at the current token, if it is one.
@@ -303,10 +303,7 @@ impl<'t, 'a> Parser<'t, 'a> {
     fn pipe(&mut self) -> Result<(Vec<Stage>, Tail)> {
         let mut stages = Vec::new();
         loop {
-            self.stages += 1;
-            if self.stages > limits::STAGES_MAX {
-                return self.fail(format!("query has more than {} pipeline stages", limits::STAGES_MAX));
-            }
+            self.count_stage()?;
             if let Tok::Word(word) = self.tok() {
                 if metrics::is_first_stage(word) {
                     if stages.is_empty() {
@@ -429,7 +426,7 @@ impl<'t, 'a> Parser<'t, 'a> {
                         rhs: rhs.into(),
                     }));
                 }
-                let Some(op) = compare_op(sym).filter(|op| op.flipped().is_some()) else {
+                let Some(op) = scalar_compare_op(sym) else {
                     return mismatch();
                 };
                 if !has_aggregate(&lhs) && !has_aggregate(&rhs) {
@@ -441,8 +438,9 @@ impl<'t, 'a> Parser<'t, 'a> {
                 Ok(Node::Filter(ScalarFilter { op, lhs, rhs }))
             }
             (Node::Metrics(lhs), Node::Scalar(rhs)) if compare_op(sym).is_some() && !has_aggregate(&rhs) => {
-                let op = compare_op(sym).filter(|op| op.flipped().is_some());
-                let Some(op) = op else { return mismatch() };
+                let Some(op) = scalar_compare_op(sym) else {
+                    return mismatch();
+                };
                 let value = self.threshold(at, &rhs, series_type(&lhs))?;
                 Ok(Node::Metrics(staged(lhs, vec![SecondStage::Filter(op, value)])))
             }
@@ -497,29 +495,17 @@ impl<'t, 'a> Parser<'t, 'a> {
     }
 
     fn operand(&mut self) -> Result<WithHeight<Node>> {
-        match self.tok() {
-            Tok::Sym(Sym::BraceOpen) => {
-                let filter = self.filter()?;
-                Ok(WithHeight {
-                    node: Node::Spanset(SpansetExpr::Filter(filter)),
-                    height: 1,
-                })
+        let node = match self.tok() {
+            Tok::Sym(Sym::BraceOpen) => Node::Spanset(SpansetExpr::Filter(self.filter()?)),
+            Tok::Sym(Sym::ParenOpen) => {
+                return self.deeper(|p| {
+                    p.advance();
+                    let node = p.bracketed()?;
+                    p.expect(Sym::ParenClose)?;
+                    Ok(WithHeight { node, height: p.depth })
+                });
             }
-            Tok::Sym(Sym::ParenOpen) => self.deeper(|p| {
-                p.advance();
-                let node = p.bracketed()?;
-                p.expect(Sym::ParenClose)?;
-                Ok(WithHeight { node, height: p.depth })
-            }),
-            Tok::Sym(Sym::Minus) => {
-                let value = self.literal()?;
-                Ok(WithHeight {
-                    node: Node::Scalar(ScalarExpr::Static(value)),
-                    height: 1,
-                })
-            }
-            Tok::Word(word) if Aggregate::from_word(word).is_some() => {
-                let aggregate = Aggregate::from_word(word).unwrap_or(Aggregate::Count);
+            Tok::Word(word) if let Some(aggregate) = Aggregate::from_word(word) => {
                 self.advance();
                 self.expect(Sym::ParenOpen)?;
                 let expr = match aggregate {
@@ -527,22 +513,14 @@ impl<'t, 'a> Parser<'t, 'a> {
                     _ => Some(self.expr()?),
                 };
                 self.expect(Sym::ParenClose)?;
-                Ok(WithHeight {
-                    node: Node::Scalar(ScalarExpr::Aggregate(aggregate, expr)),
-                    height: 1,
-                })
+                Node::Scalar(ScalarExpr::Aggregate(aggregate, expr))
             }
-            _ => match self.static_here() {
-                Some(value) => {
-                    self.advance();
-                    Ok(WithHeight {
-                        node: Node::Scalar(ScalarExpr::Static(value)),
-                        height: 1,
-                    })
-                }
-                None => self.unexpected(STAGES),
-            },
-        }
+            tok if *tok == Tok::Sym(Sym::Minus) || self.static_here().is_some() => {
+                Node::Scalar(ScalarExpr::Static(self.literal()?))
+            }
+            _ => return self.unexpected(STAGES),
+        };
+        Ok(WithHeight { node, height: 1 })
     }
 
     /// `{ … }`: the expression inside, None if there is none.
@@ -660,6 +638,11 @@ pub(crate) fn compare_op(sym: Sym) -> Option<CompareOp> {
         Sym::NotMatch => CompareOp::NotMatch,
         _ => return None,
     })
+}
+
+/// The comparisons of aggregates and samples: all but those with a regular expression.
+fn scalar_compare_op(sym: Sym) -> Option<CompareOp> {
+    compare_op(sym).filter(|op| op.flipped().is_some())
 }
 
 fn spanset_op(sym: Sym) -> Option<SpansetOp> {

@@ -59,22 +59,16 @@ impl Parser<'_, '_> {
 
     fn join(&mut self, op: Op, lhs: WithHeight<Expr>, rhs: WithHeight<Expr>) -> Result<WithHeight<Expr>> {
         let node = match op {
-            Op::Logic(op) => {
+            Op::Logic(op) => match lhs.node {
                 // A run of one operator stays flat, however long it is.
-                if let Expr::Logic(same, mut operands) = lhs.node {
-                    if same == op {
-                        operands.push(rhs.node);
-                        let height = lhs.height.max(self.above(rhs.height, 0)?);
-                        return Ok(WithHeight {
-                            node: Expr::Logic(op, operands),
-                            height,
-                        });
-                    }
-                    Expr::Logic(op, vec![Expr::Logic(same, operands), rhs.node])
-                } else {
-                    Expr::Logic(op, vec![lhs.node, rhs.node])
+                Expr::Logic(same, mut operands) if same == op => {
+                    operands.push(rhs.node);
+                    let height = lhs.height.max(self.above(rhs.height, 0)?);
+                    let node = Expr::Logic(op, operands);
+                    return Ok(WithHeight { node, height });
                 }
-            }
+                other => Expr::Logic(op, vec![other, rhs.node]),
+            },
             Op::Compare(op) => {
                 if matches!(op, CompareOp::Match | CompareOp::NotMatch) {
                     self.regexes += 1;

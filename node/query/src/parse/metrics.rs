@@ -1,6 +1,6 @@
 //! The stages of metrics queries.
 
-use super::{Node, Parser, compare_op};
+use super::{Node, Parser, scalar_compare_op};
 use crate::ast::{FirstStage, Function, ScalarExpr, SecondStage};
 use crate::error::Result;
 use crate::field::Type;
@@ -113,10 +113,7 @@ impl Parser<'_, '_> {
     pub(super) fn second_stages(&mut self, series: Type) -> Result<Vec<SecondStage>> {
         let mut second = Vec::new();
         loop {
-            self.stages += 1;
-            if self.stages > limits::STAGES_MAX {
-                return self.fail(format!("query has more than {} pipeline stages", limits::STAGES_MAX));
-            }
+            self.count_stage()?;
             let piped = self.eat(Sym::Pipe);
             match self.tok() {
                 Tok::Word(word @ ("topk" | "bottomk")) if piped => {
@@ -138,10 +135,7 @@ impl Parser<'_, '_> {
                     self.expect(Sym::ParenClose)?;
                     second.push(stage(n));
                 }
-                Tok::Sym(sym) if compare_op(*sym).is_some_and(|op| op.flipped().is_some()) => {
-                    let Some(op) = compare_op(*sym) else {
-                        return self.unexpected("a comparison");
-                    };
+                Tok::Sym(sym) if let Some(op) = scalar_compare_op(*sym) => {
                     self.advance();
                     let at = self.token().start;
                     let Node::Scalar(scalar) = self.operators(rank::ADD)?.node else {
