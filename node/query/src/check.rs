@@ -5,6 +5,9 @@
 //! between aggregates are answered here; spanset operators over several spansets per trace are refused here, before
 //! anything is read, rather than at run time.
 
+use itertools::Itertools as _;
+use model::Scope;
+
 use crate::ast::{
     Aggregate, ArithOp, Body, Expr, FirstStage, Function, MetricsExpr, Pipeline, Query, ScalarExpr, ScalarFilter,
     SecondStage, SpansetExpr, Stage,
@@ -15,7 +18,6 @@ use crate::lex::{Sym, Tok, Token, lex, position};
 use crate::limits;
 use crate::pattern::Pattern;
 use crate::value::{CompareOp, Static};
-use model::Scope;
 
 /// Checks a whole query.
 pub(crate) fn check_query(query: &Query) -> Result<()> {
@@ -433,8 +435,7 @@ fn check_first(first: &FirstStage) -> Result<()> {
 }
 
 fn shown_by(fields: &[Field]) -> String {
-    let fields: Vec<String> = fields.iter().map(Field::to_string).collect();
-    format!("by({})", fields.join(", "))
+    format!("by({})", fields.iter().format(", "))
 }
 
 fn check_second(second: &[SecondStage], after_compare: bool) -> Result<()> {

@@ -22,6 +22,7 @@ mod tables;
 mod tally;
 pub mod weight;
 
+use itertools::Itertools as _;
 use model::weight::ONE;
 
 use crate::ast::{Body, Expr, FirstStage, Function, MetricsExpr, Query, SecondStage};
@@ -351,8 +352,8 @@ impl MetricsPlan {
         let whole = if self.needs_whole_trace() { "yes" } else { "no" };
         let _ = writeln!(out, "needs whole traces: {whole}");
         for leg in &self.legs {
-            let by: Vec<String> = leg.first.by.iter().map(Field::to_string).collect();
-            let _ = writeln!(out, "measures {} by ({})", leg.first.function.word(), by.join(", "));
+            let by = leg.first.by.iter().format(", ");
+            let _ = writeln!(out, "measures {} by ({by})", leg.first.function.word());
             crate::plan::explain::explain_plan(&leg.spans, &mut out);
             if let Some(selection) = &leg.selection {
                 let _ = writeln!(out, "- against [{selection}]");

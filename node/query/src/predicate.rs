@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
+use itertools::Itertools as _;
 use model::{Scope, TraceId};
 
 use crate::ast::{Expr, LogicOp};
@@ -357,9 +358,8 @@ impl fmt::Display for Predicate {
             Predicate::Match(field, matcher) => match matcher {
                 Matcher::Compare(op, value) => write!(f, "{field} {} {value}", op.symbol()),
                 Matcher::OneOf(texts) => {
-                    let mut texts: Vec<_> = texts.iter().map(|text| Static::str(text).to_string()).collect();
-                    texts.sort();
-                    write!(f, "{field} in ({})", texts.join(", "))
+                    let texts = texts.iter().map(|text| Static::str(text).to_string()).sorted();
+                    write!(f, "{field} in ({})", texts.format(", "))
                 }
                 Matcher::Regex(regex) => write!(f, "{field} =~ {}", Static::str(regex.as_str())),
                 Matcher::NotRegex(regex) => write!(f, "{field} !~ {}", Static::str(regex.as_str())),
@@ -369,16 +369,11 @@ impl fmt::Display for Predicate {
 }
 
 fn write_parts(f: &mut fmt::Formatter<'_>, parts: &[Predicate], separator: &str) -> fmt::Result {
-    for (i, part) in parts.iter().enumerate() {
-        if i > 0 {
-            f.write_str(separator)?;
-        }
-        match part {
-            Predicate::And(_) | Predicate::Or(_) => write!(f, "({part})")?,
-            _ => write!(f, "{part}")?,
-        }
-    }
-    Ok(())
+    let parts = parts.iter().format_with(separator, |part, write| match part {
+        Predicate::And(_) | Predicate::Or(_) => write(&format_args!("({part})")),
+        _ => write(part),
+    });
+    write!(f, "{parts}")
 }
 
 /// The attribute columns a field may be read from, in order of precedence, with their scopes.

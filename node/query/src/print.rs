@@ -5,6 +5,8 @@
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
+use itertools::Itertools as _;
+
 use crate::ast::{
     Aggregate, ArithOp, Body, Expr, FirstStage, Flavour, Function, Hint, LogicOp, MetricsExpr, Pipeline, Query,
     Relation, ScalarExpr, ScalarFilter, SecondStage, SpansetExpr, SpansetOp, Stage,
@@ -306,17 +308,6 @@ impl Display for ScalarFilter {
     }
 }
 
-/// Writes items with a separator between them.
-fn join<T: Display>(f: &mut Formatter<'_>, items: &[T], separator: &str) -> fmt::Result {
-    for (i, item) in items.iter().enumerate() {
-        if i > 0 {
-            f.write_str(separator)?;
-        }
-        write!(f, "{item}")?;
-    }
-    Ok(())
-}
-
 impl Display for Stage {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -324,18 +315,14 @@ impl Display for Stage {
             Stage::Scalar(filter) => write!(f, "{filter}"),
             Stage::By(expr) => write!(f, "by({expr})"),
             Stage::Coalesce => f.write_str("coalesce()"),
-            Stage::Select(fields) => {
-                f.write_str("select(")?;
-                join(f, fields, ", ")?;
-                f.write_char(')')
-            }
+            Stage::Select(fields) => write!(f, "select({})", fields.iter().format(", ")),
         }
     }
 }
 
 impl Display for Pipeline {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        join(f, &self.stages, " | ")
+        write!(f, "{}", self.stages.iter().format(" | "))
     }
 }
 
@@ -388,9 +375,7 @@ impl Display for FirstStage {
         }
         f.write_char(')')?;
         if !self.by.is_empty() {
-            f.write_str(" by(")?;
-            join(f, &self.by, ", ")?;
-            f.write_char(')')?;
+            write!(f, " by({})", self.by.iter().format(", "))?;
         }
         Ok(())
     }
@@ -410,8 +395,7 @@ impl Display for MetricsExpr {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             MetricsExpr::Pipeline { spans, first, second } => {
-                write!(f, "{spans} | {first}")?;
-                join(f, second, "")
+                write!(f, "{spans} | {first}{}", second.iter().format(""))
             }
             MetricsExpr::Math { op, lhs, rhs } => {
                 write_math_operand(f, lhs)?;
@@ -420,8 +404,7 @@ impl Display for MetricsExpr {
             }
             MetricsExpr::Scalar(value) => write!(f, "{value:?}"),
             MetricsExpr::Staged(inner, second) => {
-                write!(f, "({inner})")?;
-                join(f, second, "")
+                write!(f, "({inner}){}", second.iter().format(""))
             }
         }
     }
@@ -448,9 +431,7 @@ impl Display for Query {
             Body::Metrics(metrics) => write!(f, "{metrics}")?,
         }
         if !self.hints.is_empty() {
-            f.write_str(" with(")?;
-            join(f, &self.hints, ", ")?;
-            f.write_char(')')?;
+            write!(f, " with({})", self.hints.iter().format(", "))?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use model::limit::Grouped;
 
 use crate::field::Type;
@@ -299,10 +300,7 @@ impl Static {
     pub fn display(&self) -> String {
         match self {
             Static::Str(text) => text.to_string(),
-            Static::List(items) => {
-                let items: Vec<_> = items.iter().map(Static::display).collect();
-                format!("[{}]", items.join(","))
-            }
+            Static::List(items) => format!("[{}]", items.iter().map(Static::display).join(",")),
             Static::Float(v) if v.fract() == 0.0 && v.abs() < 1e15 => format!("{v:.0}"),
             other => other.to_string(),
         }
@@ -340,16 +338,7 @@ impl fmt::Display for Static {
             Static::Duration(v) => f.write_str(&duration_text(*v)),
             Static::Status(v) => f.write_str(v.word()),
             Static::Kind(v) => f.write_str(v.word()),
-            Static::List(items) => {
-                f.write_char('[')?;
-                for (i, item) in items.iter().enumerate() {
-                    if i > 0 {
-                        f.write_str(", ")?;
-                    }
-                    write!(f, "{item}")?;
-                }
-                f.write_char(']')
-            }
+            Static::List(items) => write!(f, "[{}]", items.iter().format(", ")),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use itertools::Itertools as _;
 use model::column::{ColumnCow, ColumnView, DictView, NULL_ID, Rows, Values, slice_at};
 use model::{SpanId, TraceId, Value};
 
@@ -119,13 +120,7 @@ pub(crate) fn plain_value(value: &Value) -> Static {
             }
         }
         Value::KvList(_) => Static::Str(json(value).into()),
-        Value::Bytes(bytes) => Static::Str(
-            bytes
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect::<String>()
-                .into(),
-        ),
+        Value::Bytes(bytes) => Static::str(&format!("{:02x}", bytes.iter().format(""))),
     }
 }
 
@@ -143,12 +138,9 @@ fn json(value: &Value) -> String {
         Value::Bool(v) => v.to_string(),
         Value::Int(v) => v.to_string(),
         Value::Double(v) => v.to_string(),
-        Value::Array(items) => format!("[{}]", items.iter().map(json).collect::<Vec<_>>().join(",")),
+        Value::Array(items) => format!("[{}]", items.iter().map(json).join(",")),
         Value::KvList(pairs) => {
-            let pairs: Vec<_> = pairs
-                .iter()
-                .map(|(k, v)| format!("{}:{}", Static::str(k), json(v)))
-                .collect();
+            let mut pairs = pairs.iter().map(|(k, v)| format!("{}:{}", Static::str(k), json(v)));
             format!("{{{}}}", pairs.join(","))
         }
         Value::Bytes(_) => plain_value(value).to_string(),

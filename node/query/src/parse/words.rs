@@ -24,30 +24,15 @@ pub(super) fn is_known_word(word: &str) -> bool {
     known_words().any(|known| known == word)
 }
 
-/// The known word at most two edits away, if any. Only for short words, so that the work is bounded.
+/// The known word at most two edits away, ignoring case. Only for short words, so that the work is bounded.
 pub(super) fn nearest_word(word: &str) -> Option<&'static str> {
     if word.len() > 24 {
         return None;
     }
-    let scored = known_words().map(|known| (edits(word, known), known));
+    let word = word.to_lowercase();
+    let scored = known_words().map(|known| (strsim::levenshtein(&word, &known.to_lowercase()), known));
     scored
         .filter(|(n, known)| *n <= 2 && *n * 2 < known.len())
         .min_by_key(|(n, _)| *n)
         .map(|(_, known)| known)
-}
-
-/// Levenshtein distance, letter case aside.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().flat_map(char::to_lowercase).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().flat_map(char::to_lowercase).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, cb) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -6,6 +6,7 @@
 
 use std::fmt::Write as _;
 
+use itertools::Itertools as _;
 use model::Scope;
 
 use super::{Plan, Scalar, ScalarStep, SearchPlan, SpansetStep, Step};
@@ -35,41 +36,30 @@ pub(super) fn explain(search: &SearchPlan) -> String {
     let whole = if search.plan.needs_whole_trace() { "yes" } else { "no" };
     let _ = writeln!(out, "needs whole traces: {whole}");
     explain_plan(&search.plan, &mut out);
-    let shown: Vec<String> = search.shown.iter().map(ToString::to_string).collect();
-    let _ = writeln!(
-        out,
-        "shows: {}",
-        if shown.is_empty() {
-            "nothing more".to_owned()
-        } else {
-            shown.join(", ")
-        }
-    );
+    let _ = writeln!(out, "shows: {}", listed(&search.shown, "nothing more"));
     out
 }
 
 pub(crate) fn explain_plan(plan: &Plan, out: &mut String) {
-    let fields: Vec<String> = plan.fields().iter().map(ToString::to_string).collect();
-    let _ = writeln!(
-        out,
-        "reads: {}",
-        if fields.is_empty() {
-            "nothing".to_owned()
-        } else {
-            fields.join(", ")
-        }
-    );
+    let _ = writeln!(out, "reads: {}", listed(&plan.fields(), "nothing"));
     for step in &plan.steps {
         let _ = writeln!(out, "- {}", step_text(plan, step));
     }
     explain_filters(&plan.leaves, out);
 }
 
+fn listed(fields: &[Field], if_empty: &str) -> String {
+    match fields {
+        [] => if_empty.to_owned(),
+        _ => fields.iter().join(", "),
+    }
+}
+
 /// A line for each part of the filters, see the module's documentation.
 pub(crate) fn explain_filters(filters: &[Predicate], out: &mut String) {
     let mut lines = Vec::new();
     filters.iter().for_each(|filter| answered_by(filter, &mut lines));
-    for line in lines {
+    for line in lines.iter().unique() {
         let _ = writeln!(out, "  {line}");
     }
 }
@@ -84,9 +74,7 @@ fn answered_by(filter: &Predicate, lines: &mut Vec<String>) {
         Predicate::Exists(field) => format!("{filter}: {}", access_paths(field, None)),
         Predicate::Match(field, matcher) => format!("{filter}: {}", access_paths(field, Some(matcher))),
     };
-    if !lines.contains(&line) {
-        lines.push(line);
-    }
+    lines.push(line);
 }
 
 /// The access paths for a field's values that satisfy the matcher; `None` matches any value.
@@ -114,9 +102,8 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
             (None, _) => return "per span".to_owned(),
         },
     };
-    let mut access_paths: Vec<&str> = Vec::new();
-    for column in &columns {
-        let tried: &[&str] = match column {
+    let tried = |column: &ColumnRef| -> &'static [&'static str] {
+        match column {
             ColumnRef::Attribute(Scope::Resource, _) => &["resource table"],
             ColumnRef::Attribute(Scope::Instrumentation, _)
             | ColumnRef::InstrumentationName
@@ -127,14 +114,9 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
                 &["dictionary"]
             }
             _ => &["column"],
-        };
-        for way in tried {
-            if !access_paths.contains(way) {
-                access_paths.push(way);
-            }
         }
-    }
-    access_paths.join(", ")
+    };
+    columns.iter().flat_map(tried).unique().join(", ")
 }
 
 fn step_text(plan: &Plan, step: &Step) -> String {
@@ -169,8 +151,7 @@ fn spanset_text(plan: &Plan, step: &SpansetStep) -> String {
 }
 
 fn steps_text(plan: &Plan, steps: &[Step]) -> String {
-    let texts: Vec<String> = steps.iter().map(|step| step_text(plan, step)).collect();
-    format!("({})", texts.join(", then "))
+    format!("({})", steps.iter().map(|step| step_text(plan, step)).join(", then "))
 }
 
 fn scalar_text(plan: &Plan, scalar: &Scalar) -> String {
