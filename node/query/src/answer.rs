@@ -160,9 +160,7 @@ impl TraceMatch {
             }
         }
     }
-}
 
-impl TraceMatch {
     /// Merges another tenant's match of the trace, whose spans are disjoint: counts add up, and of spansets of the same group
     /// the first `spans_max` spans are kept (0: all). Aggregates cannot be added up, so spansets with aggregates stay
     /// separate.
@@ -198,14 +196,9 @@ impl TraceMatch {
 
 /// Whether two spansets are the same `by(...)` group; values of aggregates differ between parts and do not count.
 fn same_group(a: &SpansetMatch, b: &SpansetMatch) -> bool {
-    let groups = |set: &SpansetMatch| -> Vec<(String, Static)> {
-        set.attributes
-            .iter()
-            .filter(|(label, _)| label.starts_with("by("))
-            .cloned()
-            .collect()
-    };
-    groups(a) == groups(b)
+    let is_group = |(label, _): &&(String, Static)| label.starts_with("by(");
+    let [a, b] = [a, b].map(|set| set.attributes.iter().filter(is_group));
+    a.eq(b)
 }
 
 /// The first traces of a search in an [`Order`], merged from any number of chunks in any order.

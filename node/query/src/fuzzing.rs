@@ -34,8 +34,7 @@ pub fn traceql_parse(bytes: &[u8]) {
 /// once printed.
 pub fn traceql_lenient(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let middle = (0..=text.len() / 2).rev().find(|at| text.is_char_boundary(*at));
-    for typed in [text, &text[..middle.unwrap_or(0)]] {
+    for typed in [text, &text[..text.floor_char_boundary(text.len() / 2)]] {
         let Some(filter) = crate::parse_lenient(typed) else {
             continue;
         };

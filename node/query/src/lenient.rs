@@ -3,8 +3,7 @@
 //! The answer is one filter that keeps a superset of the finished query's possible matches: complete comparisons are
 //! kept, the rest is ignored. It never fails; from nothing usable follows no filter.
 
-use crate::ast::{Body, MetricsExpr, Pipeline, ScalarExpr};
-use crate::ast::{Expr, LogicOp, SpansetExpr, Stage};
+use crate::ast::{Body, Expr, LogicOp, MetricsExpr, Pipeline, ScalarExpr, SpansetExpr, Stage};
 use crate::check::check_filter;
 use crate::lex::{Sym, Tok, Token, lex_unfinished};
 use crate::parse::{parse_expr_tokens, parse_query};
@@ -15,21 +14,17 @@ const ALTERNATIVES_MAX: usize = 100;
 /// The filter that a finished or unfinished query asks spans to satisfy. None keeps all spans.
 pub(crate) fn parse_lenient(text: &str) -> Option<Expr> {
     let mut spansets = Vec::new();
-    match parse_query(text) {
-        Ok(query) => collect_body(&query.body, &mut spansets),
+    match parse_query(text).map(|query| query.body) {
+        Ok(Body::Search(pipeline)) => collect_pipeline(&pipeline, &mut spansets),
+        Ok(Body::Metrics(metrics)) => collect_metrics(&metrics, &mut spansets),
         Err(_) => collect_tokens(text, &lex_unfinished(text), &mut spansets),
     }
     // A span is of interest if any of the spansets could hold it; one that holds all spans decides it.
     let mut alternatives = Vec::new();
     for spanset in spansets {
-        match spanset {
-            None => return None,
-            Some(expr) if check_filter(&expr).is_ok() => {
-                if !alternatives.contains(&expr) {
-                    alternatives.push(expr);
-                }
-            }
-            Some(_) => return None,
+        let expr = spanset.filter(|expr| check_filter(expr).is_ok())?;
+        if !alternatives.contains(&expr) {
+            alternatives.push(expr);
         }
     }
     match alternatives.len() {
@@ -37,13 +32,6 @@ pub(crate) fn parse_lenient(text: &str) -> Option<Expr> {
         1 => alternatives.pop(),
         n if n > ALTERNATIVES_MAX => None,
         _ => Some(Expr::Logic(LogicOp::Or, alternatives)),
-    }
-}
-
-fn collect_body(body: &Body, out: &mut Vec<Option<Expr>>) {
-    match body {
-        Body::Search(pipeline) => collect_pipeline(pipeline, out),
-        Body::Metrics(metrics) => collect_metrics(metrics, out),
     }
 }
 

@@ -75,10 +75,7 @@ impl Intervals {
         }
         // The first interval reaches one step before `start` and is counted whole, so that the same sample of two
         // overlapping queries has the same value.
-        let bounds = TimeRange {
-            start_unix_nanos: 0,
-            end_unix_nanos: u64::MAX,
-        };
+        let bounds = TimeRange::ALWAYS;
         Ok(Intervals {
             first_unix_nanos: first,
             step_nanos,
@@ -156,19 +153,14 @@ impl Intervals {
 
     /// The instants that count for a sample, inclusive.
     pub fn covered(&self, index: u32) -> TimeRange {
-        let window = self.window();
-        let end = self.timestamp_unix_nanos(index);
-        let start = end.saturating_sub(self.step_nanos).saturating_add(1);
-        if index == 0 {
-            TimeRange {
-                start_unix_nanos: window.start_unix_nanos,
-                end_unix_nanos: end,
-            }
-        } else {
-            TimeRange {
-                start_unix_nanos: start,
-                end_unix_nanos: end,
-            }
+        let end_unix_nanos = self.timestamp_unix_nanos(index);
+        let start_unix_nanos = match index {
+            0 => self.window().start_unix_nanos,
+            _ => end_unix_nanos.saturating_sub(self.step_nanos).saturating_add(1),
+        };
+        TimeRange {
+            start_unix_nanos,
+            end_unix_nanos,
         }
     }
 

@@ -44,10 +44,7 @@ pub(crate) enum Predicate {
 impl Predicate {
     /// Compiles the inside of `{ }`. The expression has passed [`crate::check`].
     pub(crate) fn compile(expr: Option<&Expr>) -> Result<Predicate> {
-        match expr {
-            None => Ok(Predicate::All),
-            Some(expr) => compile(expr),
-        }
+        expr.map_or(Ok(Predicate::All), compile)
     }
 
     /// Whether a span's answer can change when more spans of its trace are known.
@@ -234,12 +231,8 @@ fn texts_of(matcher: &Matcher) -> Option<HashSet<String>> {
 
 fn compile(expr: &Expr) -> Result<Predicate> {
     if !references_span(expr) {
-        let equals_bool = row_expr::constant(expr) == Static::Bool(true);
-        return Ok(if equals_bool {
-            Predicate::All
-        } else {
-            Predicate::Nothing
-        });
+        let is_true = row_expr::constant(expr) == Static::Bool(true);
+        return Ok(if is_true { Predicate::All } else { Predicate::Nothing });
     }
     match expr {
         Expr::Logic(op, operands) => {
@@ -247,7 +240,7 @@ fn compile(expr: &Expr) -> Result<Predicate> {
             Ok(if *op == LogicOp::And { and(parts) } else { or(parts) })
         }
         // A field that is not a boolean is neither true nor false.
-        Expr::Field(field) => equals_bool(field, true),
+        Expr::Field(field) => Ok(equals_bool(field, true)),
         Expr::Not(inner) => compile_not(expr, inner),
         Expr::Compare { op, lhs, rhs } => compile_compare(expr, *op, lhs, rhs),
         Expr::Static(_) | Expr::Neg(_) | Expr::Arith { .. } => Ok(Predicate::PerSpan(Program::new(expr)?)),
@@ -260,7 +253,7 @@ fn compile_not(expr: &Expr, inner: &Expr) -> Result<Predicate> {
         (operand, wanted) = (inner, !wanted);
     }
     match operand {
-        Expr::Field(field) => equals_bool(field, wanted),
+        Expr::Field(field) => Ok(equals_bool(field, wanted)),
         Expr::Logic(..) | Expr::Compare { .. } => Ok(match (wanted, compile(operand)?) {
             (true, same) => same,
             (false, Predicate::All) => Predicate::Nothing,
@@ -272,11 +265,8 @@ fn compile_not(expr: &Expr, inner: &Expr) -> Result<Predicate> {
     }
 }
 
-fn equals_bool(field: &Field, wanted: bool) -> Result<Predicate> {
-    Ok(Predicate::Match(
-        field.clone(),
-        Matcher::Compare(CompareOp::Eq, Static::Bool(wanted)),
-    ))
+fn equals_bool(field: &Field, wanted: bool) -> Predicate {
+    Predicate::Match(field.clone(), Matcher::Compare(CompareOp::Eq, Static::Bool(wanted)))
 }
 
 fn compile_compare(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<Predicate> {
@@ -305,21 +295,15 @@ fn compile_match(field: &Field, op: CompareOp, value: &Static) -> Result<Predica
             _ => Predicate::Nothing,
         });
     }
-    let below_zero = matches!(
-        (op, value),
-        (CompareOp::Lt, Static::Int(..=0)) | (CompareOp::Le, Static::Int(..=-1)) | (CompareOp::Eq, Static::Int(-1))
-    );
-    let reaches_roots = match (op, value) {
-        (CompareOp::Lt, Static::Int(n)) => *n > -1,
-        (_, Static::Int(n)) => *n >= -1,
-        _ => false,
-    };
-    if which == Some(Intrinsic::NestedSetParent) && below_zero {
-        return Ok(if reaches_roots {
-            Predicate::IsRoot
-        } else {
-            Predicate::Nothing
-        });
+    if which == Some(Intrinsic::NestedSetParent) {
+        // The only negative value is -1, that of roots.
+        match (op, value) {
+            (CompareOp::Lt, Static::Int(0)) | (CompareOp::Le | CompareOp::Eq, Static::Int(-1)) => {
+                return Ok(Predicate::IsRoot);
+            }
+            (CompareOp::Lt | CompareOp::Le, Static::Int(..0)) => return Ok(Predicate::Nothing),
+            _ => {}
+        }
     }
     let padded = match (which, op, value) {
         (Some(which), CompareOp::Eq | CompareOp::Ne, Static::Str(text)) => padded_id(which, text),

@@ -142,9 +142,9 @@ impl<'c> Context<'c> {
         }
         self.budget.check()?;
         let columns = self.chunk.columns(column)?;
-        self.checked(columns).inspect(|loaded| {
-            self.columns.borrow_mut().insert(column.clone(), loaded.clone());
-        })
+        let columns = self.checked(columns)?;
+        self.columns.borrow_mut().insert(column.clone(), columns.clone());
+        Ok(columns)
     }
 
     /// Whether the physical columns of `column` are in memory.

@@ -324,31 +324,20 @@ impl<'p, 'c> Run<'p, 'c> {
     /// One spanset per value, in the order of the values.
     fn group(&self, program: usize, label: &str, run: TraceRun<'_>, set: Spanset) -> Result<Vec<Spanset>> {
         let runner = self.runner(program)?;
-        let mut groups: Vec<(Static, Vec<u32>)> = Vec::new();
         let mut keyed = Vec::with_capacity(set.positions.len());
         for at in set.positions {
             keyed.push((runner.run(self.ctx, run.row(at))?.value, at));
         }
         // Stable, so that positions stay ascending inside a group.
         keyed.sort_by(|(a, _), (b, _)| a.total_order(b));
-        for (value, at) in keyed {
-            match groups.last_mut() {
-                Some((known, positions)) if known.total_order(&value).is_eq() => positions.push(at),
-                _ => groups.push((value, vec![at])),
-            }
-        }
-        let with_label = |value: Static| {
+        let spanset = |group: &[(Static, u32)]| {
             let mut attributes = set.attributes.clone();
-            attributes.push((label.to_owned(), value));
-            attributes
+            attributes.push((label.to_owned(), group[0].0.clone()));
+            let positions = group.iter().map(|(_, at)| *at).collect();
+            Spanset { positions, attributes }
         };
-        Ok(groups
-            .into_iter()
-            .map(|(value, positions)| Spanset {
-                positions,
-                attributes: with_label(value),
-            })
-            .collect())
+        let groups = keyed.chunk_by(|(a, _), (b, _)| a.total_order(b).is_eq());
+        Ok(groups.map(spanset).collect())
     }
 
     fn scalar_filter(

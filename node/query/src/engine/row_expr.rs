@@ -227,17 +227,17 @@ pub(crate) fn arith(op: ArithOp, lhs: &Static, rhs: &Static) -> Static {
             _ => float(op, *a as f64, *b as f64),
         },
         (Duration(a), Int(b)) | (Int(a), Duration(b)) if op != ArithOp::Pow => whole(integer(op, *a, *b), Duration),
-        (Duration(_), Float(_)) | (Float(_), Duration(_)) if op != ArithOp::Pow => match (lhs.as_f64(), rhs.as_f64()) {
-            (Some(a), Some(b)) => match float(op, a, b) {
+        _ => {
+            let (Some(a), Some(b)) = (lhs.as_f64(), rhs.as_f64()) else {
+                return Static::Nil;
+            };
+            let is_duration = op != ArithOp::Pow && (matches!(lhs, Duration(_)) || matches!(rhs, Duration(_)));
+            match float(op, a, b) {
+                value if !is_duration => value,
                 Float(v) if v.is_finite() && v.abs() < 9.2e18 => Duration(v.round() as i64),
                 _ => Static::Nil,
-            },
-            _ => Static::Nil,
-        },
-        _ => match (lhs.as_f64(), rhs.as_f64()) {
-            (Some(a), Some(b)) => float(op, a, b),
-            _ => Static::Nil,
-        },
+            }
+        }
     }
 }
 

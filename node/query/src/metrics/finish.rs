@@ -163,11 +163,6 @@ fn evaluate<'a>(plan: &MetricsPlan, expr: &MetricsExpr, legs: &mut Legs<'a>, bud
             let left = evaluate(plan, lhs, legs, budget)?;
             let right = evaluate(plan, rhs, legs, budget)?;
             let lines = match (&**lhs, &**rhs) {
-                (MetricsExpr::Scalar(a), MetricsExpr::Scalar(_)) => {
-                    // Two constants have no series to be applied to.
-                    let _ = a;
-                    Vec::new()
-                }
                 (MetricsExpr::Scalar(a), _) => map_values(right, |v| apply(*op, *a, v)),
                 (_, MetricsExpr::Scalar(b)) => map_values(left, |v| apply(*op, v, *b)),
                 _ => join(*op, left, right),
