@@ -19,6 +19,18 @@ pub enum Levels {
     All,
 }
 
+/// The distance of a span that has no match above, or none below.
+const FAR: u32 = u32::MAX;
+
+impl Levels {
+    fn reaches(self, distance: u32) -> bool {
+        match self {
+            Levels::All => distance != FAR,
+            Levels::UpTo(levels) => distance <= levels.min(FAR - 1),
+        }
+    }
+}
+
 /// A filter, and the levels to keep above and below its matches.
 #[derive(Clone, Debug)]
 pub struct SpanPick {
@@ -39,12 +51,11 @@ impl SpanPick {
     ///
     /// Errors: [`Error::Invalid`] for every other query.
     pub fn new(query: &Query, above: Levels, below: Levels) -> Result<SpanPick> {
-        let filter = match &query.body {
-            Body::Search(pipeline) => match pipeline.stages.as_slice() {
-                [Stage::Spanset(SpansetExpr::Filter(filter))] => filter,
-                _ => return Err(not_a_filter()),
-            },
-            Body::Metrics(_) => return Err(not_a_filter()),
+        let Body::Search(pipeline) = &query.body else {
+            return Err(not_a_filter());
+        };
+        let [Stage::Spanset(SpansetExpr::Filter(filter))] = pipeline.stages.as_slice() else {
+            return Err(not_a_filter());
         };
         Ok(SpanPick {
             predicate: Predicate::compile(filter.as_ref())?,
@@ -86,7 +97,6 @@ pub fn pick_spans(pick: &SpanPick, chunk: &dyn Chunk, budget: &Budget) -> Result
 
 /// Parents come before children in the tree's order, so one pass carries down how far the nearest match is.
 fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) {
-    const FAR: u32 = u32::MAX;
     let mut distance = vec![FAR; matched.len()];
     for at in &tree.order {
         let at = *at as usize;
@@ -95,26 +105,19 @@ fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) 
             (false, NONE) => FAR,
             (false, parent) => distance[parent as usize].saturating_add(1),
         };
-        keep[at] |= match levels {
-            Levels::All => distance[at] != FAR,
-            Levels::UpTo(levels) => distance[at] <= levels.min(FAR - 1),
-        };
+        keep[at] |= levels.reaches(distance[at]);
     }
 }
 
 /// The other way round: children before parents.
 fn keep_above(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool], budget: &Budget) -> Result<()> {
-    const FAR: u32 = u32::MAX;
     let mut distance: Vec<u32> = matched.iter().map(|matched| if *matched { 0 } else { FAR }).collect();
     for (i, at) in tree.order.iter().rev().enumerate() {
         if i % BATCH == 0 {
             budget.check()?;
         }
         let at = *at as usize;
-        keep[at] |= match levels {
-            Levels::All => distance[at] != FAR,
-            Levels::UpTo(levels) => distance[at] <= levels.min(FAR - 1),
-        };
+        keep[at] |= levels.reaches(distance[at]);
         if tree.parent[at] != NONE {
             let (parent, from_here) = (tree.parent[at] as usize, distance[at].saturating_add(1));
             distance[parent] = distance[parent].min(from_here);

@@ -16,7 +16,7 @@ use crate::engine::pipeline::Marks;
 use crate::engine::row_expr::Program;
 use crate::error::{Error, Result};
 use crate::field::{Field, Name};
-use crate::predicate::{self, Predicate, expr_fields};
+use crate::predicate::{self, Predicate, add_field, expr_fields};
 use crate::source::{Chunk, TimeRange};
 use crate::value::{CompareOp, Static};
 
@@ -351,13 +351,7 @@ pub(crate) fn mentioned(pipeline: &Pipeline, out: &mut Vec<Field>) {
             }
             Stage::By(expr) => expr_fields(expr, out),
             Stage::Coalesce => {}
-            Stage::Select(fields) => {
-                for field in fields {
-                    if !out.contains(field) {
-                        out.push(field.clone());
-                    }
-                }
-            }
+            Stage::Select(fields) => fields.iter().for_each(|field| add_field(field, out)),
         }
     }
 }

@@ -109,18 +109,20 @@ impl Predicate {
 
     /// Fields it reads, in order of mention, each once.
     pub(crate) fn fields(&self, out: &mut Vec<Field>) {
-        let mut add = |field: &Field| {
-            if !out.contains(field) {
-                out.push(field.clone());
-            }
-        };
         match self {
             Predicate::All | Predicate::Nothing | Predicate::NamesNoParent | Predicate::IsRoot => {}
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.fields(out)),
             Predicate::Not(inner) => inner.fields(out),
-            Predicate::Match(field, _) | Predicate::Exists(field) => add(field),
-            Predicate::PerSpan(program) => program.fields.iter().for_each(&mut add),
+            Predicate::Match(field, _) | Predicate::Exists(field) => add_field(field, out),
+            Predicate::PerSpan(program) => program.fields.iter().for_each(|field| add_field(field, out)),
         }
+    }
+}
+
+/// Appends the field unless it is there.
+pub(crate) fn add_field(field: &Field, out: &mut Vec<Field>) {
+    if !out.contains(field) {
+        out.push(field.clone());
     }
 }
 
@@ -128,11 +130,7 @@ impl Predicate {
 pub(crate) fn expr_fields(expr: &Expr, out: &mut Vec<Field>) {
     match expr {
         Expr::Static(_) => {}
-        Expr::Field(field) => {
-            if !out.contains(field) {
-                out.push(field.clone());
-            }
-        }
+        Expr::Field(field) => add_field(field, out),
         Expr::Not(inner) | Expr::Neg(inner) => expr_fields(inner, out),
         Expr::Logic(_, operands) => operands.iter().for_each(|operand| expr_fields(operand, out)),
         Expr::Compare { lhs, rhs, .. } | Expr::Arith { lhs, rhs, .. } => {
@@ -148,11 +146,7 @@ fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
         return None;
     }
     Some(match &field.name {
-        Name::Attribute(Some(scope), key) => vec![ColumnRef::Attribute(*scope, key.clone())],
-        Name::Attribute(None, key) => PRECEDENCE
-            .iter()
-            .map(|scope| ColumnRef::Attribute(*scope, key.clone()))
-            .collect(),
+        Name::Attribute(scope, key) => attribute_columns(*scope, key),
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Name => vec![ColumnRef::Name],
             Intrinsic::StatusMessage => vec![ColumnRef::StatusMessage],
@@ -360,9 +354,9 @@ fn write_parts(f: &mut fmt::Formatter<'_>, parts: &[Predicate], separator: &str)
     write!(f, "{parts}")
 }
 
-/// The attribute columns a field may be read from, in order of precedence, with their scopes.
-pub(crate) fn attribute_columns(scope: Option<Scope>, key: &std::sync::Arc<str>) -> Vec<(Scope, ColumnRef)> {
-    let column = |scope: Scope| (scope, ColumnRef::Attribute(scope, key.clone()));
+/// The attribute columns a field may be read from, in order of precedence.
+pub(crate) fn attribute_columns(scope: Option<Scope>, key: &std::sync::Arc<str>) -> Vec<ColumnRef> {
+    let column = |scope| ColumnRef::Attribute(scope, key.clone());
     match scope {
         Some(scope) => vec![column(scope)],
         None => PRECEDENCE.into_iter().map(column).collect(),

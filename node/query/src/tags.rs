@@ -18,9 +18,9 @@ use model::column::{DictView, Rows, Values, slice_at};
 
 use crate::ast::Expr;
 use crate::budget::{BATCH, Budget};
-use crate::engine::context::Context;
+use crate::engine::context::{Context, service_column};
 use crate::engine::filter::{filter, present_rows};
-use crate::engine::physical::{Meaning, Physical, value_at};
+use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
 use crate::engine::read::{Group, intrinsic_column};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
@@ -515,10 +515,7 @@ impl TagValues {
             _ => {}
         }
         let Some(kind) = kind_of(value) else { return };
-        self.add(TagValue {
-            kind,
-            text: value.display(),
-        });
+        self.add_text(kind_number(kind), value.display().as_bytes());
     }
 }
 
@@ -537,34 +534,26 @@ pub fn collect_tag_values(
     if field.of_parent || ctx.rows == 0 || !wanted.may_match(chunk) {
         return Ok(());
     }
-    let columns: Vec<(ColumnRef, Meaning)> = match &field.name {
-        Name::Attribute(scope, key) => attribute_columns(*scope, key)
-            .into_iter()
-            .map(|(_, column)| (column, Meaning::Plain))
-            .collect(),
+    let columns = match &field.name {
+        Name::Attribute(scope, key) => attribute_columns(*scope, key),
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Status | Intrinsic::Kind => {
                 add_keywords(*which, into);
                 return Ok(());
             }
             Intrinsic::RootName => return collect_roots(wanted, &ctx, &ColumnRef::Name, into),
-            Intrinsic::RootService => {
-                return collect_roots(wanted, &ctx, &crate::engine::context::service_column(), into);
-            }
+            Intrinsic::RootService => return collect_roots(wanted, &ctx, &service_column(), into),
             Intrinsic::Name
             | Intrinsic::StatusMessage
             | Intrinsic::EventName
             | Intrinsic::InstrumentationName
-            | Intrinsic::InstrumentationVersion => intrinsic_column(*which)
-                .map(|(column, meaning, _)| (column, meaning))
-                .into_iter()
-                .collect(),
+            | Intrinsic::InstrumentationVersion => Vec::from_iter(intrinsic_column(*which).map(|(column, ..)| column)),
             _ => return Ok(()),
         },
     };
     if let Some(rows) = wanted.rows(&ctx)? {
-        for (column, meaning) in &columns {
-            collect_columns(&ctx, &ctx.columns(column)?, *meaning, Some(&rows), into)?;
+        for column in &columns {
+            collect_columns(&ctx, &ctx.columns(column)?, Some(&rows), into)?;
         }
         return Ok(());
     }
@@ -575,14 +564,14 @@ pub fn collect_tag_values(
         return Ok(());
     }
     let mut own = TagValues::new(0);
-    for (column, meaning) in &columns {
-        match chunk.listed_values(column).filter(|_| *meaning == Meaning::Plain) {
+    for column in &columns {
+        match chunk.listed_values(column) {
             Some(values) => values.iter().for_each(|value| own.add_static(value)),
             None => {
                 budget.check()?;
                 // Cached columns would push the notes of other chunks out, which then need their columns again.
                 let columns = ctx.checked(chunk.columns_uncached(column)?)?;
-                collect_columns(&ctx, &columns, *meaning, None, &mut own)?;
+                collect_columns(&ctx, &columns, None, &mut own)?;
             }
         }
     }
@@ -601,12 +590,9 @@ pub fn add_keywords(which: Intrinsic, into: &mut TagValues) {
         Intrinsic::Kind => SpanKind::ALL.map(SpanKind::word).to_vec(),
         _ => Vec::new(),
     };
-    words.into_iter().for_each(|word| {
-        into.add(TagValue {
-            kind: "keyword",
-            text: word.to_owned(),
-        })
-    });
+    for word in words {
+        into.add_text(kind_number("keyword"), word.as_bytes());
+    }
 }
 
 /// Values at the roots of traces that have a wanted span.
@@ -616,14 +602,13 @@ fn collect_roots(wanted: &TagFilter, ctx: &Context<'_>, column: &ColumnRef, into
         roots.keep_common(&ctx.rows_of_traces(&ctx.traces_of_rows(&rows)?)?);
     }
     let columns = ctx.columns(column)?;
-    collect_columns(ctx, &columns, Meaning::Plain, Some(&roots), into)
+    collect_columns(ctx, &columns, Some(&roots), into)
 }
 
 /// Distinct values at the rows; of a dictionary each used entry is looked at once.
 fn collect_columns(
     ctx: &Context<'_>,
     columns: &Physical<'_>,
-    meaning: Meaning,
     rows: Option<&RowSet>,
     into: &mut TagValues,
 ) -> Result<()> {
@@ -660,14 +645,14 @@ fn collect_columns(
                     }
                 }
                 Values::Int(values) if !seen_ints.insert(values[at]) => {}
-                values => into.add_static(&value_at(&values, at, meaning)),
+                values => into.add_static(&value_at(&values, at, Meaning::Plain)),
             }
         }
         if let Values::Dict { dict, .. } = view.values {
             let used = (0..used_ids.len()).filter(|id| used_ids[*id]);
             match &dict {
                 DictView::Bytes { offsets, bytes } => into.add_column(used, offsets, bytes),
-                _ => used.for_each(|id| into.add_static(&crate::engine::physical::dict_value(&dict, id, meaning))),
+                _ => used.for_each(|id| into.add_static(&dict_value(&dict, id, Meaning::Plain))),
             }
         }
     }

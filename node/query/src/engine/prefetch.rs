@@ -15,10 +15,7 @@ impl Expected {
         for field in fields {
             self.structure |= field.of_parent;
             match &field.name {
-                Name::Attribute(scope, key) => {
-                    let columns = attribute_columns(*scope, key).into_iter();
-                    self.columns.extend(columns.map(|(_, column)| column));
-                }
+                Name::Attribute(scope, key) => self.columns.extend(attribute_columns(*scope, key)),
                 Name::Intrinsic(which, _) => self
                     .columns
                     .extend(intrinsic_column(*which).map(|(column, _, _)| column)),

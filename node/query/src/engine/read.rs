@@ -75,13 +75,13 @@ impl<'c> Reader<'c> {
         Ok(match &field.name {
             Name::Attribute(scope, key) => {
                 let mut groups = Vec::new();
-                for (scope, column) in attribute_columns(*scope, key) {
+                for column in attribute_columns(*scope, key) {
                     let columns = load(&column)?;
                     if !columns.is_empty() {
                         groups.push(Group {
                             columns,
                             meaning: Meaning::Plain,
-                            each: scope_repeats(scope),
+                            each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(scope)),
                         });
                     }
                 }

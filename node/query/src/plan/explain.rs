@@ -87,10 +87,7 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
     let is_one_text = is_text && matches!(matcher, Some(Matcher::OneOf(_) | Matcher::Compare(CompareOp::Eq, _)));
     let columns: Vec<ColumnRef> = match &field.name {
         _ if field.of_parent => return "per span".to_owned(),
-        Name::Attribute(scope, key) => attribute_columns(*scope, key)
-            .into_iter()
-            .map(|(_, column)| column)
-            .collect(),
+        Name::Attribute(scope, key) => attribute_columns(*scope, key),
         Name::Intrinsic(which, _) => match (intrinsic_column(*which), which) {
             (Some((column, ..)), _) => vec![column],
             (None, Intrinsic::TraceId) if is_one_text => return "index, bloom, per trace".to_owned(),
