@@ -30,7 +30,7 @@ pub struct Budget {
     pause: Option<Pause>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Spent {
     spans: AtomicU64,
     bytes: AtomicU64,
@@ -42,21 +42,6 @@ struct Spent {
     left_out_count: AtomicU64,
     /// Memory pools shared with other queries: per tenant and per node.
     shared: Vec<Arc<SharedMemory>>,
-}
-
-impl Spent {
-    fn new(shared: Vec<Arc<SharedMemory>>) -> Spent {
-        Spent {
-            spans: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-            held: AtomicU64::new(0),
-            held_most: AtomicU64::new(0),
-            cancelled: AtomicBool::new(false),
-            left_out: Mutex::default(),
-            left_out_count: AtomicU64::new(0),
-            shared,
-        }
-    }
 }
 
 impl Drop for Spent {
@@ -160,18 +145,16 @@ impl SharedMemory {
 impl Budget {
     /// A fresh budget.
     pub fn new(limits: Limits) -> Budget {
-        Budget {
-            limits,
-            spent: Arc::new(Spent::new(Vec::new())),
-            pause: None,
-        }
+        Budget::sharing(limits, Vec::new())
     }
 
     /// A fresh budget whose memory is also charged to each of `shared`.
     pub fn sharing(limits: Limits, shared: Vec<Arc<SharedMemory>>) -> Budget {
+        let mut spent = Spent::default();
+        spent.shared = shared;
         Budget {
             limits,
-            spent: Arc::new(Spent::new(shared)),
+            spent: Arc::new(spent),
             pause: None,
         }
     }

@@ -45,7 +45,7 @@ pub struct SearchPlan {
 }
 
 /// A pipeline, compiled.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     pub(crate) leaves: Vec<Predicate>,
@@ -89,12 +89,7 @@ pub(crate) enum Scalar {
 
 impl Plan {
     pub(crate) fn new(pipeline: &Pipeline) -> Result<Plan> {
-        let mut plan = Plan {
-            steps: Vec::new(),
-            leaves: Vec::new(),
-            first_leaves: 0,
-            programs: Vec::new(),
-        };
+        let mut plan = Plan::default();
         let mut stages = pipeline.stages.iter();
         let first = match pipeline.stages.first() {
             Some(Stage::Spanset(expr)) => {

@@ -24,7 +24,6 @@ use crate::value::Static;
 /// Selectivity below which traces are looked up one by one: a lookup takes a microsecond, as long as scanning a thousand rows.
 const FEW_TRACES: usize = 256;
 
-/// See the module's documentation.
 pub(crate) struct Context<'c> {
     pub(crate) chunk: &'c dyn Chunk,
     pub(crate) budget: &'c Budget,
