@@ -16,6 +16,14 @@ pub struct Query {
     pub hints: Vec<Hint>,
 }
 
+impl Query {
+    /// Whether `with(...)` sets this hint to `true`.
+    pub(crate) fn is_hinted(&self, key: &str) -> bool {
+        let mut hints = self.hints.iter();
+        hints.any(|hint| hint.key == key && hint.value == Static::Bool(true))
+    }
+}
+
 /// A query without its hints.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body {

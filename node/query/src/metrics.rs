@@ -258,10 +258,7 @@ impl MetricsPlan {
         let needs_whole_trace = legs.iter().any(Leg::needs_whole_trace);
         Ok(MetricsPlan {
             sampling: Sampling::of(&query.hints, needs_whole_trace),
-            extrapolates: query
-                .hints
-                .iter()
-                .any(|hint| hint.key == "extrapolate" && hint.value == Static::Bool(true)),
+            extrapolates: query.is_hinted("extrapolate"),
             intervals: request.intervals,
             exemplars: exemplars.min(limits::EXEMPLARS_MAX),
             legs,

@@ -266,8 +266,7 @@ impl SearchPlan {
         let mut shown = Vec::new();
         mentioned(pipeline, &mut shown);
         shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_place_in_answer()));
-        let mut hints = query.hints.iter();
-        let is_slowest = hints.any(|hint| hint.key == Order::SLOWEST_HINT && hint.value == Static::Bool(true));
+        let is_slowest = query.is_hinted(Order::SLOWEST_HINT);
         Ok(SearchPlan {
             request,
             order: if is_slowest { Order::Slowest } else { Order::Newest },

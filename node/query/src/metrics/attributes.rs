@@ -10,7 +10,7 @@ use super::partial::GroupKey;
 use super::weight::Weights;
 use crate::budget::BATCH;
 use crate::engine::context::{Context, Ints};
-use crate::engine::physical::{Physical, dict_value, value_at};
+use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
 use crate::engine::read::{Reader, intrinsic_column};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
@@ -205,20 +205,15 @@ fn count_columns(
             match view.values {
                 Values::Dict { ids, .. } => *by_id.entry((ids[at], side, index)).or_default() += weights.of(row),
                 values => {
-                    let value = value_at(&values, at, Default::default());
+                    let value = value_at(&values, at, Meaning::Plain);
                     add_value(&mut counts, value, side, index, weights.of(row));
                 }
             }
         }
         if let Values::Dict { dict, .. } = view.values {
             for ((id, side, index), count) in by_id {
-                add_value(
-                    &mut counts,
-                    dict_value(&dict, id as usize, Default::default()),
-                    side,
-                    index,
-                    count,
-                );
+                let value = dict_value(&dict, id as usize, Meaning::Plain);
+                add_value(&mut counts, value, side, index, count);
             }
         }
     }

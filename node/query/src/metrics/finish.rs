@@ -293,7 +293,13 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
             .filter_map(|bucket| bucket.exemplar.as_deref().copied())
             .filter(|exemplar| partial.chosen.contains(exemplar.hash))
             .collect();
-        let line = |value: &dyn Fn(&Bucket) -> f64, empty: f64| fill(points, empty, buckets, value);
+        let line = |value: &dyn Fn(&Bucket) -> f64, empty: f64| {
+            fill(
+                points,
+                empty,
+                buckets.iter().map(|(index, bucket)| (index, value(bucket))),
+            )
+        };
         match &leg.first.function {
             Function::QuantileOverTime(_, quantiles) => {
                 for (i, q) in quantiles.iter().enumerate() {
@@ -304,11 +310,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                     // An exemplar is shown once, with the quantile it comes closest to.
                     let mine = |e: &&Exemplar| nearest_quantile(e, buckets, quantiles, &plan.intervals) == Some(i);
                     let exemplars = exemplars.iter().filter(mine).copied().collect();
-                    lines.push(Line {
-                        labels,
-                        values,
-                        exemplars,
-                    })?;
+                    lines.push(labels, values, exemplars)?;
                 }
             }
             Function::HistogramOverTime(_) => {
@@ -319,24 +321,15 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                     .collect();
                 for power in powers {
                     let value = |bucket: &Bucket| {
-                        bucket
-                            .measured
-                            .as_ref()
-                            .and_then(|m| m.powers.get(&power))
-                            .copied()
-                            .unwrap_or(0) as f64
-                            * scale
+                        let count = bucket.measured.as_ref().and_then(|m| m.powers.get(&power));
+                        count.copied().unwrap_or(0) as f64 * scale
                     };
                     let values = line(&value, 0.0);
                     let mut labels = labels.clone();
                     labels.push(("__bucket".to_owned(), Static::Float(power.edge())));
                     let inside = |e: &&Exemplar| e.value.is_some_and(|v| v <= power.edge() && v > power.edge() / 2.0);
                     let exemplars = exemplars.iter().filter(inside).copied().collect();
-                    lines.push(Line {
-                        labels,
-                        values,
-                        exemplars,
-                    })?;
+                    lines.push(labels, values, exemplars)?;
                 }
             }
             function => {
@@ -358,11 +351,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                         f64::NAN,
                     ),
                 };
-                lines.push(Line {
-                    labels,
-                    values,
-                    exemplars,
-                })?;
+                lines.push(labels, values, exemplars)?;
             }
         }
     }
@@ -388,10 +377,14 @@ impl<'a> Lines<'a> {
         }
     }
 
-    fn push(&mut self, line: Line) -> Result<()> {
+    fn push(&mut self, labels: Vec<(String, Static)>, values: Vec<f64>, exemplars: Vec<Exemplar>) -> Result<()> {
         self.budget.check()?;
         self.budget.hold(self.points * POINT_BYTES)?;
-        self.made.push(line);
+        self.made.push(Line {
+            labels,
+            values,
+            exemplars,
+        });
         let samples_max = self.budget.limits().samples_max;
         if self.made.len().saturating_mul(self.points) as u64 > samples_max {
             return Err(Error::Exhausted {
@@ -404,11 +397,12 @@ impl<'a> Lines<'a> {
     }
 }
 
-fn fill(points: usize, empty: f64, buckets: &Timeline, value: &dyn Fn(&Bucket) -> f64) -> Vec<f64> {
+/// A value for each point: that of its sample, else `empty`.
+fn fill(points: usize, empty: f64, samples: impl Iterator<Item = (u32, f64)>) -> Vec<f64> {
     let mut values = vec![empty; points];
-    for (index, bucket) in buckets.iter() {
+    for (index, value) in samples {
         if let Some(slot) = values.get_mut(index as usize) {
-            *slot = value(bucket);
+            *slot = value;
         }
     }
     values
@@ -466,23 +460,11 @@ fn group_labels(leg: &Leg, key: &GroupKey) -> Vec<(String, Static)> {
 }
 
 fn compare_lines(partial: &LegPartial, top: usize, points: usize, scale: f64, lines: &mut Lines<'_>) -> Result<()> {
-    let values_of = |counts: &Counts| {
-        let mut values = vec![f64::NAN; points];
-        for (index, count) in counts {
-            if let Some(slot) = values.get_mut(*index as usize) {
-                *slot = *count as f64 * scale;
-            }
-        }
-        values
-    };
-    let line = |kind: &str, more: Vec<(String, Static)>, counts: &Counts| {
+    let mut push = |kind: &str, more: Vec<(String, Static)>, counts: &Counts| {
         let mut labels = vec![(META_TYPE.to_owned(), Static::str(kind))];
         labels.extend(more);
-        Line {
-            labels,
-            values: values_of(counts),
-            exemplars: Vec::new(),
-        }
+        let samples = counts.iter().map(|(index, count)| (*index, *count as f64 * scale));
+        lines.push(labels, fill(points, f64::NAN, samples), Vec::new())
     };
     for (field, counts) in &partial.comparison.attributes {
         let label = field.to_string();
@@ -495,10 +477,10 @@ fn compare_lines(partial: &LegPartial, top: usize, points: usize, scale: f64, li
                 continue;
             }
             let nil = (label.clone(), Static::str("nil"));
-            lines.push(line(total, vec![nil.clone()], totals))?;
+            push(total, vec![nil.clone()], totals)?;
             if counts.too_many {
                 let error = (META_ERROR.to_owned(), Static::str(TOO_MANY));
-                lines.push(line(kind, vec![error, nil], totals))?;
+                push(kind, vec![error, nil], totals)?;
                 continue;
             }
             let sum = |counts: &Counts| counts.values().sum::<u64>();
@@ -512,7 +494,7 @@ fn compare_lines(partial: &LegPartial, top: usize, points: usize, scale: f64, li
             values.sort_by_key(|(_, counts)| std::cmp::Reverse(sum(counts)));
             for (value, counts) in values.into_iter().take(top) {
                 let value = value.0.first().cloned().unwrap_or(Static::Nil);
-                lines.push(line(kind, vec![(label.clone(), value)], counts))?;
+                push(kind, vec![(label.clone(), value)], counts)?;
             }
         }
     }
@@ -533,13 +515,7 @@ mod tests {
         });
         let lines = |count: usize, points: usize| {
             let mut lines = Lines::new(points, &budget);
-            (0..count).try_for_each(|_| {
-                lines.push(Line {
-                    labels: Vec::new(),
-                    values: Vec::new(),
-                    exemplars: Vec::new(),
-                })
-            })
+            (0..count).try_for_each(|_| lines.push(Vec::new(), Vec::new(), Vec::new()))
         };
         let points = 10;
         let most = SAMPLES_MAX / points;

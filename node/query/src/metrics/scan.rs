@@ -298,14 +298,6 @@ enum Measure<'p, 'c> {
     Field(Runner<'p, 'c>),
 }
 
-fn weights<'c>(ctx: &Context<'c>, plan: &MetricsPlan) -> Result<Weights<'c>> {
-    if plan.extrapolates {
-        Weights::said(ctx)
-    } else {
-        Ok(Weights::Even)
-    }
-}
-
 /// Measures `rows` into `partial`.
 fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, partial: &mut LegPartial) -> Result<()> {
     if let (Function::Compare { window_unix_nanos, .. }, Some(selection)) = (&leg.first.function, &leg.selection) {
@@ -315,11 +307,11 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
                 *from <= start && start <= *to
             }));
         }
-        let weights = weights(ctx, plan)?;
+        let weights = Weights::new(ctx, plan.extrapolates)?;
         partial.comparison = compare_rows(ctx, rows, &selected, &plan.intervals, &weights)?;
         return Ok(());
     }
-    let weights = weights(ctx, plan)?;
+    let weights = Weights::new(ctx, plan.extrapolates)?;
     let source = match &leg.measured {
         None => Measure::Nothing,
         Some(program) => match program.fields.first() {

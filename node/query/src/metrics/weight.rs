@@ -93,8 +93,11 @@ pub(crate) enum Weights<'c> {
 }
 
 impl<'c> Weights<'c> {
-    pub(crate) fn said(ctx: &Context<'c>) -> Result<Weights<'c>> {
-        Ok(Weights::Said(ctx.columns(&ColumnRef::TraceState)?))
+    pub(crate) fn new(ctx: &Context<'c>, extrapolates: bool) -> Result<Weights<'c>> {
+        Ok(match extrapolates {
+            true => Weights::Said(ctx.columns(&ColumnRef::TraceState)?),
+            false => Weights::Even,
+        })
     }
 
     #[inline]
