@@ -11,8 +11,8 @@ use crate::parse::{parse_expr_tokens, parse_query};
 /// Most alternatives kept; more make the filter pointless, so then there is none.
 const ALTERNATIVES_MAX: usize = 100;
 
-/// The filter that a finished or unfinished query asks spans to satisfy. None keeps all spans.
-pub(crate) fn parse_lenient(text: &str) -> Option<Expr> {
+/// The filter that a finished or unfinished query asks spans to satisfy. None keeps all spans. Never fails.
+pub fn parse_lenient(text: &str) -> Option<Expr> {
     let mut spansets = Vec::new();
     match parse_query(text).map(|query| query.body) {
         Ok(Body::Search(pipeline)) => collect_pipeline(&pipeline, &mut spansets),

@@ -72,8 +72,10 @@ pub mod travel {
 }
 
 pub use engine::pipeline::Marks;
-pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate};
+pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate, search_chunk};
 pub use error::{Error, Kind, Result};
+pub use lenient::parse_lenient;
+pub use parse::parse_field;
 pub use pick::{Levels, SpanPick, pick_spans};
 pub use plan::{SearchPlan, SearchRequest};
 pub use selector::TraceSelector;
@@ -99,33 +101,6 @@ pub fn parse(text: &str) -> Result<ast::Query> {
 /// Parses a query without type checking. For tools that print and format.
 pub fn parse_unchecked(text: &str) -> Result<ast::Query> {
     parse::parse_query(text)
-}
-
-/// Parses a field as URLs name it: `.foo`, `span.foo`, `name`, `event:name`.
-pub fn parse_field(text: &str) -> Result<field::Field> {
-    parse::parse_field(text)
-}
-
-/// Reads a query that may be unfinished and gives the filter its spans must satisfy; None keeps all spans. Never fails.
-pub fn parse_lenient(text: &str) -> Option<ast::Expr> {
-    lenient::parse_lenient(text)
-}
-
-/// Searches one chunk. See the crate's documentation for how the executor uses it.
-///
-/// `is_split` says which traces are also elsewhere: they are not judged but named in [`ChunkFinds::split`]. Traces whose
-/// place is behind `floor` are left out.
-///
-/// Errors: [`Kind::TooExpensive`] and [`Kind::Cancelled`] from the budget, [`Kind::Unavailable`] and [`Kind::Corrupt`] from
-/// the chunk. Nothing of the chunk is in the answer then.
-pub fn search_chunk(
-    plan: &SearchPlan,
-    chunk: &dyn source::Chunk,
-    is_split: &dyn Fn(&TraceId) -> bool,
-    floor: Option<answer::Place>,
-    budget: &budget::Budget,
-) -> Result<ChunkFinds> {
-    engine::search::search_chunk(plan, chunk, is_split, floor, budget)
 }
 
 /// The first half of [`search_chunk`]: finds the matching traces without reading their result columns. For callers that scan

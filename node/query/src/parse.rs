@@ -36,7 +36,7 @@ pub(crate) fn parse_query(text: &str) -> Result<Query> {
 }
 
 /// Parses one field as a URL path segment or a parameter names it (`.foo`, `span.foo`, `name`, `event:name`).
-pub(crate) fn parse_field(text: &str) -> Result<Field> {
+pub fn parse_field(text: &str) -> Result<Field> {
     let tokens = lex(text)?;
     let mut parser = Parser::new(text, &tokens);
     let field = parser.field()?;

@@ -120,8 +120,14 @@ pub struct Finds {
     pub inspected: Inspected,
 }
 
-/// See [`crate::search_chunk`].
-pub(crate) fn search_chunk(
+/// Searches one chunk. See the crate's documentation for how the executor uses it.
+///
+/// `is_split` says which traces are also elsewhere: they are not judged but named in [`ChunkFinds::split`]. Traces whose
+/// place is behind `floor` are left out.
+///
+/// Errors: [`crate::Kind::TooExpensive`] and [`crate::Kind::Cancelled`] from the budget, [`crate::Kind::Unavailable`] and
+/// [`crate::Kind::Corrupt`] from the chunk. Nothing of the chunk is in the answer then.
+pub fn search_chunk(
     search: &SearchPlan,
     chunk: &dyn Chunk,
     is_split: &dyn Fn(&TraceId) -> bool,
