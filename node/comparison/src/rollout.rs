@@ -4,13 +4,13 @@
 //! make more harmless rollouts fail.
 
 use crate::MINUTE;
-use crate::answer::{Answer, Outcome, Sides, Verdict, rounded};
+use crate::answer::{Answer, Outcome, Verdict, rounded};
 pub use crate::differences::Thresholds;
 use crate::differences::{OLD_MIN, Rules, TIMED_MIN, differences};
 use crate::facts::{Request, Requests};
 use crate::findings::{findings, short};
 use crate::scan::NEW;
-use crate::table::{OPERATIONS_MAX, Period, Table, tables};
+use crate::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 
 /// After the first request of the new pods.
 pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
@@ -52,13 +52,14 @@ impl Checkpoint {
 pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
     let (mut tables, left_out) = tables(requests, |request| checkpoint.period(request));
     tables.sort_by(|a, b| b.share.total_cmp(&a.share));
-    let count = |first, last| tables.iter().map(|table| table.rows(first, last).len()).sum::<usize>();
     let number = MINUTES.partition_point(|minutes| *minutes <= checkpoint.minutes);
     let rules = Rules {
         thresholds,
         level: 0.01 / (number * (number + 1)) as f64,
         is_rollout: true,
-        together: count(Period::OldLate, Period::OldLate) > 0,
+        together: tables
+            .iter()
+            .any(|table| !table.rows(Period::OldLate, Period::OldLate).is_empty()),
         // Times of the first minute are those of a cold start.
         timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
     };
@@ -66,14 +67,8 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
         .into_iter()
         .partition(|one| one.is_confirmed);
     let [findings, doubts] = [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
-    let compared = tables
-        .iter()
-        .filter(|table| is_compared(table))
-        .fold(0.0, |sum, table| sum + table.share);
-    let counts = Sides {
-        old: count(Period::Before, Period::OldLate),
-        new: count(Period::NewEarly, Period::NewLate),
-    };
+    let compared = compared_share(&tables, is_compared);
+    let counts = request_counts(&tables);
 
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
         (Verdict::Fail, finding.message.clone())

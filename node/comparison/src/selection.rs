@@ -9,13 +9,13 @@ use std::sync::Arc;
 use query::SearchPlan;
 use query::source::TimeRange;
 
-use crate::answer::{Answer, Outcome, Sides, Split, Verdict, rounded};
+use crate::answer::{Answer, Outcome, Split, Verdict, rounded};
 use crate::differences::{NEW_MIN, OLD_MIN, Rules, Thresholds, differences};
 use crate::facts::{Measure, Operation, Request};
 use crate::findings::findings;
 use crate::scan::{OUTSIDE, ROOTS_MAX, SELECTED, STRATA_PER_ROOT, Sample, Scan, UNMATCHED, Unit};
 use crate::statistics::quantile;
-use crate::table::{Period, Table, tables};
+use crate::table::{Period, Table, compared_share, request_counts, tables};
 use crate::{MINUTE, between};
 
 /// Traces of each stratum. Each has a hundred facts or more.
@@ -88,14 +88,8 @@ impl Selection {
 
     /// The answer from the sample of [`Selection::scan_for_facts`]. A second [`Split`] is tried if the first shows nothing.
     pub fn explain(&self, roots: &Roots, sample: &Sample, thresholds: &Thresholds) -> Answer {
-        let count = |class| {
-            sample
-                .requests
-                .rows
-                .iter()
-                .filter(|request| request.stratum % STRATA_PER_ROOT == class)
-                .count()
-        };
+        let classes = || sample.requests.rows.iter().map(class);
+        let count = |wanted| classes().filter(|class| *class == wanted).count();
         let [first, second] = if count(UNMATCHED) < OLD_MIN {
             [Split::Window, Split::Slowest]
         } else if count(SELECTED) < SELECTED_MIN && count(OUTSIDE) > 0 {
@@ -140,10 +134,7 @@ impl Selection {
         };
         let findings = findings(differences(&tables, &rules), &rules, "");
         let is_compared = |table: &Table<'_>| table.old_rows().len() >= OLD_MIN && table.new_rows().len() >= NEW_MIN;
-        let compared = tables
-            .iter()
-            .filter(|table| is_compared(table))
-            .fold(0.0, |sum, table| sum + table.share);
+        let compared = compared_share(&tables, is_compared);
         let (verdict, message) = match findings.first() {
             Some(finding) => (Verdict::Different, finding.message.clone()),
             None if compared >= 0.5 => (
@@ -168,10 +159,7 @@ impl Selection {
             new: new.to_owned(),
             compared: rounded(compared),
             together: true,
-            requests: Sides {
-                old: tables.iter().map(|table| table.old_rows().len()).sum(),
-                new: tables.iter().map(|table| table.new_rows().len()).sum(),
-            },
+            requests: request_counts(&tables),
             sampled: sample.is_partial(),
             left_out: left_out + roots.left_out,
             selection: Some(split),
@@ -185,9 +173,13 @@ impl Selection {
     }
 }
 
+/// [`UNMATCHED`], [`SELECTED`] or [`OUTSIDE`].
+fn class(request: &Request) -> u8 {
+    request.stratum % STRATA_PER_ROOT
+}
+
 fn split_tables(split: Split, sample: &Sample) -> (Vec<Table<'_>>, usize) {
     let requests = &sample.requests;
-    let class = |request: &Request| request.stratum % STRATA_PER_ROOT;
     let period = |is_new| if is_new { Period::NewLate } else { Period::Before };
     if split == Split::Slowest {
         let duration = |request: &Request| {
@@ -208,16 +200,9 @@ fn split_tables(split: Split, sample: &Sample) -> (Vec<Table<'_>>, usize) {
     // Matching traces outside the window join one side. Both of its strata are thinned to the same rate.
     let joined = if split == Split::Widened { SELECTED } else { UNMATCHED };
     tables(requests, |request| {
-        let side = if class(request) == OUTSIDE {
-            joined
-        } else {
-            class(request)
-        };
-        let keeps = |other| {
-            sample
-                .levels
-                .keeps(request.stratum - class(request) + other, &request.trace)
-        };
+        let own = class(request);
+        let side = if own == OUTSIDE { joined } else { own };
+        let keeps = |other| sample.levels.keeps(request.stratum - own + other, &request.trace);
         (side != joined || (keeps(joined) && keeps(OUTSIDE))).then(|| period(side == SELECTED))
     })
 }

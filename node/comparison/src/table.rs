@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use crate::answer::{OperationSummary, SideSummary, rounded};
+use crate::answer::{OperationSummary, SideSummary, Sides, rounded};
 use crate::facts::{Fact, Measure, Operation, Request, Requests};
 use crate::statistics::{Count, quantile};
 
@@ -79,6 +79,21 @@ pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>
         table
     });
     (tables.collect(), left_out)
+}
+
+/// The summed shares of the tables that have enough requests on both sides.
+pub(crate) fn compared_share(tables: &[Table<'_>], is_compared: impl Fn(&Table<'_>) -> bool) -> f64 {
+    let compared = tables.iter().filter(|table| is_compared(table));
+    // `sum` of no floats is -0.0.
+    compared.fold(0.0, |sum, table| sum + table.share)
+}
+
+/// The requests of all tables by side.
+pub(crate) fn request_counts(tables: &[Table<'_>]) -> Sides<usize> {
+    Sides {
+        old: tables.iter().map(|table| table.old_rows().len()).sum(),
+        new: tables.iter().map(|table| table.new_rows().len()).sum(),
+    }
 }
 
 impl<'a> Table<'a> {
