@@ -48,13 +48,7 @@ pub(crate) fn cached_or_extracted(
         scan.window.start_unix_nanos.max(starts.start_unix_nanos),
         scan.window.end_unix_nanos.min(starts.end_unix_nanos),
     );
-    let sides = |extracted: &Extracted| {
-        extracted
-            .pods
-            .iter()
-            .map(|pod| sides_of(sides, pod))
-            .collect::<Vec<_>>()
-    };
+    let sides = |extracted: &Extracted| Vec::from_iter(extracted.pods.iter().map(|pod| sides_of(sides, pod)));
     if let Some(entry) = chunk.recall(&name)?.and_then(|note| note.downcast::<Entry>().ok())
         && entry.window == window
         && entry.levels.includes(&levels)

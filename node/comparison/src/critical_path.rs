@@ -42,14 +42,12 @@ impl CriticalPath {
         open.clear();
         own.clear();
         for (at, span) in (0..).zip(&*spans) {
-            let (from, to) = if span.parent == NONE {
-                (span.start, span.end)
+            if span.parent == NONE {
+                open.push((span.start, span.end));
+                own.push(span.end - span.start);
             } else {
-                (0, 0)
-            };
-            open.push((from, to));
-            own.push(to - from);
-            if span.parent != NONE {
+                open.push((0, 0));
+                own.push(0);
                 order.push(at);
             }
         }

@@ -212,10 +212,8 @@ impl Extraction<'_> {
             window.overlaps(&crate::between(start, start.saturating_add(durations[row as usize])))
         };
         let mut rows: Vec<u32> = (0..self.starts.len() as u32).collect();
-        let (names, matches) = (
-            self.reader.group(&[ColumnRef::Name], &rows)?,
-            self.reader.matches(search)?,
-        );
+        let names = self.reader.group(&[ColumnRef::Name], &rows)?;
+        let matches = self.reader.matches(search)?;
         rows.retain(|row| overlaps(self.window, self.starts[*row as usize], *row));
         let mut is_match = vec![false; self.traces.ids.len()];
         for (ordinal, matches) in self.traces.ordinals.iter().zip(matches) {
@@ -227,14 +225,10 @@ impl Extraction<'_> {
                 continue;
             }
             self.reader.tree(ordinal, &mut tree)?;
+            let is_in_selection = |node: &TreeNode| overlaps(selected, self.starts[node.row as usize], node.row);
             let class = match is_match[ordinal as usize] {
                 false => UNMATCHED,
-                true if tree
-                    .iter()
-                    .any(|node| overlaps(selected, self.starts[node.row as usize], node.row)) =>
-                {
-                    SELECTED
-                }
+                true if tree.iter().any(is_in_selection) => SELECTED,
                 true => OUTSIDE,
             };
             let Some(&TreeNode { row, .. }) = tree.first() else {

@@ -119,17 +119,10 @@ impl<'a> Effect<'a> {
             if rows.is_empty() {
                 return String::new();
             }
-            let order = |at: &usize| {
-                (
-                    values[*at].to_bits(),
-                    durations[*at].to_bits(),
-                    table.requests[*at].trace,
-                )
-            };
+            let trace = |at: usize| table.requests[at].trace;
+            let order = |&at: &usize| (values[at].to_bits(), durations[at].to_bits(), trace(at));
             let middle = (rows.len() - 1) / 2;
-            table.requests[*rows.select_nth_unstable_by_key(middle, order).1]
-                .trace
-                .to_string()
+            trace(*rows.select_nth_unstable_by_key(middle, order).1).to_string()
         };
         let traces = Sides {
             old: example(usual),
@@ -153,12 +146,10 @@ impl<'a> Effect<'a> {
 
     /// The increase in the mean of all requests, roughly.
     fn growth(&self) -> f64 {
-        (self.new - self.old)
-            * if self.fact.measure.is_binary() {
-                1.0
-            } else {
-                self.difference.new.share()
-            }
+        match self.fact.measure.is_binary() {
+            true => self.new - self.old,
+            false => (self.new - self.old) * self.difference.new.share(),
+        }
     }
 
     /// `time`: the time of the same calls, if that differs too.

@@ -133,17 +133,12 @@ impl Question {
         };
 
         let window = between(new.first.saturating_sub(BASELINE), checkpoint.end() - 1);
-        let old = Some(Side {
-            pods: old_pods,
-            filter: self.old.filter().cloned(),
-        });
-        let (first, new) = (
-            new.first,
-            Some(Side {
-                pods: listed(&new.pods),
-                filter: self.new.filter().cloned(),
-            }),
-        );
+        let side = |pods, selector: &Selector| {
+            let filter = selector.filter().cloned();
+            Some(Side { pods, filter })
+        };
+        let first = new.first;
+        let (old, new) = (side(old_pods, &self.old), side(listed(&new.pods), &self.new));
         let scan = |window, old, new| Scan {
             window,
             unit: Unit::Requests(Box::new([old, new])),
@@ -154,13 +149,8 @@ impl Question {
         };
         let earlier = |time: u64| time.saturating_sub(ago).min(first.saturating_sub(1));
         let before = between(earlier(window.start_unix_nanos), earlier(window.end_unix_nanos));
-        Ok((
-            checkpoint,
-            vec![
-                scan(before, old, None),
-                scan(between(first, window.end_unix_nanos), None, new),
-            ],
-        ))
+        let since = between(first, window.end_unix_nanos);
+        Ok((checkpoint, vec![scan(before, old, None), scan(since, None, new)]))
     }
 
     fn service(&self, pods: &[(&Pod, &Activity)]) -> Result<String, String> {

@@ -4,7 +4,7 @@
 //! make more harmless rollouts fail.
 
 use crate::MINUTE;
-use crate::answer::{Answer, Outcome, Verdict, rounded};
+use crate::answer::{Answer, Finding, Outcome, Sides, Verdict, rounded};
 pub use crate::differences::Thresholds;
 use crate::differences::{OLD_MIN, Rules, TIMED_MIN, differences};
 use crate::facts::{Request, Requests};
@@ -72,33 +72,21 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
 
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
         (Verdict::Fail, finding.message.clone())
-    } else if let Some(doubt) = doubts.iter().find(|finding| finding.fails) {
-        (
-            Verdict::Inconclusive,
-            format!(
-                "{}, but the old pods may do the same now; wait for more of their requests",
-                doubt.message
-            ),
-        )
+    } else if let Some(Finding { message, .. }) = doubts.iter().find(|finding| finding.fails) {
+        let message = format!("{message}, but the old pods may do the same now; wait for more of their requests");
+        (Verdict::Inconclusive, message)
     } else if compared < PASS_SHARE {
         (Verdict::Inconclusive, too_little_traffic(&tables, compared))
     } else if checkpoint.minutes < PASS_MINUTES {
-        (
-            Verdict::Inconclusive,
-            format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest"),
-        )
+        let message = format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest");
+        (Verdict::Inconclusive, message)
     } else {
-        let note = findings
-            .first()
-            .map(|finding| format!("; but note {}", finding.message))
-            .unwrap_or_default();
-        (
-            Verdict::Pass,
-            format!(
-                "no regression in {} requests, against {} old ones{note}",
-                counts.new, counts.old
-            ),
-        )
+        let Sides { old, new } = counts;
+        let mut message = format!("no regression in {new} requests, against {old} old ones");
+        if let Some(finding) = findings.first() {
+            message += &format!("; but note {}", finding.message);
+        }
+        (Verdict::Pass, message)
     };
     Answer {
         result: Outcome { verdict, message },

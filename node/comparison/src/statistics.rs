@@ -22,7 +22,7 @@ impl Count {
 }
 
 /// One-sided: the probability that at least so many of all hits fall on the new side by chance.
-pub(crate) fn fisher(old: Count, new: Count) -> f64 {
+pub(crate) fn fisher(mut old: Count, mut new: Count) -> f64 {
     if new.hits == 0 || old.hits == old.of {
         return 1.0;
     }
@@ -30,16 +30,9 @@ pub(crate) fn fisher(old: Count, new: Count) -> f64 {
         return upper_tail(old, new);
     }
     // Below the mean the first term may underflow, so the other tail is summed.
-    1.0 - upper_tail(
-        Count {
-            hits: new.hits - 1,
-            ..new
-        },
-        Count {
-            hits: old.hits + 1,
-            ..old
-        },
-    )
+    new.hits -= 1;
+    old.hits += 1;
+    1.0 - upper_tail(new, old)
 }
 
 fn upper_tail(old: Count, new: Count) -> f64 {

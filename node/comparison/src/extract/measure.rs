@@ -119,10 +119,8 @@ impl Extraction<'_> {
             columns: expected,
             ..Expected::default()
         })?;
-        let (durations, statuses) = (
-            self.reader.numbers(&ColumnRef::Duration)?,
-            self.reader.numbers(&ColumnRef::Status)?,
-        );
+        let durations = self.reader.numbers(&ColumnRef::Duration)?;
+        let statuses = self.reader.numbers(&ColumnRef::Status)?;
         let mut binary = self.errors(&statuses, is_whole_trace)?;
         if is_whole_trace {
             self.add_attributes(&rows, &request_of_row, &mut binary)?;
@@ -195,10 +193,8 @@ impl Extraction<'_> {
         for (request, extent) in self.extents.iter().enumerate() {
             let spans = &self.spans[extent.clone()];
             for span in spans.iter().rev() {
-                let (has_failed, is_passed_on) = (
-                    statuses[span.row as usize] == STATUS_ERROR,
-                    has_error_below[span.row as usize],
-                );
+                let has_failed = statuses[span.row as usize] == STATUS_ERROR;
+                let is_passed_on = has_error_below[span.row as usize];
                 if has_failed && !is_passed_on {
                     origins.push((span.row, request));
                 }
@@ -232,17 +228,11 @@ impl Extraction<'_> {
         }
         let error = |values: &Vec<Static>| {
             let (class, message) = (first_text(&values[3..]), without_numbers(&text(&values[2])));
-            let colon = if class.is_empty() || message.is_empty() {
-                ""
-            } else {
-                ": "
+            let detail = match class.is_empty() || message.is_empty() {
+                true => class + &message,
+                false => format!("{class}: {message}"),
             };
-            facts.intern(&fact(
-                Measure::Error,
-                values,
-                with_service,
-                format!("{class}{colon}{message}"),
-            ))
+            facts.intern(&fact(Measure::Error, values, with_service, detail))
         };
         let errors: Vec<u32> = groups.values.iter().map(error).collect();
         for (row, request) in origins {
@@ -316,14 +306,8 @@ fn without_numbers(message: &str) -> String {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '-' && c != '_';
     let pieces = message.split_inclusive(is_separator).flat_map(|piece| {
         let (word, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
-        [
-            if word.bytes().any(|byte| byte.is_ascii_digit()) {
-                "#"
-            } else {
-                word
-            },
-            separator,
-        ]
+        let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
+        [if has_digit { "#" } else { word }, separator]
     });
     pieces.flat_map(str::chars).take(CHARS_MAX).collect()
 }
