@@ -46,8 +46,14 @@ impl Failure {
 /// A third-party API that is called over HTTPS.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Provider {
-    pub(crate) host: &'static str,
-    pub(crate) path: &'static str,
+    host: &'static str,
+    path: &'static str,
+}
+
+impl Provider {
+    pub(crate) const fn new(host: &'static str, path: &'static str) -> Self {
+        Self { host, path }
+    }
 }
 
 const BROWSERS: [&str; 6] = [
@@ -153,15 +159,17 @@ impl Recorder<'_> {
                 outcome
             });
             run.network();
-            match outcome {
-                Ok(()) => run.int("http.response.status_code", 200),
-                Err(failure) => {
-                    run.int("http.response.status_code", failure.http());
-                    run.fail(&failure.http().to_string(), "");
-                }
-            }
+            run.http_response(outcome.map_or_else(Failure::http, |()| 200));
             outcome
         })
+    }
+
+    /// Records the status that an HTTP client received. For a client, every status from 400 on is an error.
+    pub(crate) fn http_response(&mut self, status: u64) {
+        self.int("http.response.status_code", status);
+        if status >= 400 {
+            self.fail(&status.to_string(), "");
+        }
     }
 
     /// Calls another service over gRPC.
@@ -217,6 +225,14 @@ impl Recorder<'_> {
             run.int("server.port", 443);
             answer(run)
         })
+    }
+
+    /// Calls a third-party API that answers with this status after about this long.
+    pub(crate) fn call_provider(&mut self, to: Provider, median_nanos: u64, status: u64) {
+        self.provider(to, |run| {
+            run.pass(median_nanos);
+            run.http_response(status);
+        });
     }
 
     /// A statement to the service's own database; now and then it waits for a lock or for a disk.

@@ -31,26 +31,11 @@ const SESSION: u32 = 1 << 24;
 const ORDER: u32 = 2 << 24;
 const PAYMENT: u32 = 3 << 24;
 
-const CARDGATE: Provider = Provider {
-    host: "api.cardgate.example",
-    path: "/v2/charges",
-};
-const CARRIER_RATES: Provider = Provider {
-    host: "api.parcelpost.example",
-    path: "/v2/rates",
-};
-const CARRIER_LABELS: Provider = Provider {
-    host: "api.parcelpost.example",
-    path: "/v2/parcels",
-};
-const FRAUD_CHECK: Provider = Provider {
-    host: "api.riskscore.example",
-    path: "/v1/fraud",
-};
-const MAIL: Provider = Provider {
-    host: "api.postbox.example",
-    path: "/v3/messages",
-};
+const CARDGATE: Provider = Provider::new("api.cardgate.example", "/v2/charges");
+const CARRIER_RATES: Provider = Provider::new("api.parcelpost.example", "/v2/rates");
+const CARRIER_LABELS: Provider = Provider::new("api.parcelpost.example", "/v2/parcels");
+const FRAUD_CHECK: Provider = Provider::new("api.riskscore.example", "/v1/fraud");
+const MAIL: Provider = Provider::new("api.postbox.example", "/v3/messages");
 
 /// An entry point of the shop, where a trace begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -378,10 +363,7 @@ fn shipping_quote(run: &mut Recorder<'_>, country: &str) -> Outcome {
     run.http(Service::Shipping, ("POST", "/v1/quotes", "/v1/quotes"), |run| {
         run.text("app.shipping.country", country);
         if !run.is_cached("rates:?", 800) {
-            run.provider(CARRIER_RATES, |run| {
-                run.pass(85 * MILLIS);
-                run.int("http.response.status_code", 200);
-            });
+            run.call_provider(CARRIER_RATES, 85 * MILLIS, 200);
         }
         Ok(())
     })
@@ -432,10 +414,7 @@ fn ask_cardgate(run: &mut Recorder<'_>, resend: Option<u64>, is_declined: bool) 
             run.int("http.request.resend_count", resend);
         }
         run.pass(160 * MILLIS);
-        run.int("http.response.status_code", if is_declined { 402 } else { 200 });
-        if is_declined {
-            run.fail("402", "");
-        }
+        run.http_response(if is_declined { 402 } else { 200 });
     });
 }
 
@@ -453,10 +432,7 @@ fn fulfil(run: &mut Recorder<'_>, message: Message, order: u32, items: usize) {
             return;
         }
         let _ = run.http(Service::Shipping, ("POST", "/v1/labels", "/v1/labels"), |run| {
-            run.provider(CARRIER_LABELS, |run| {
-                run.pass(140 * MILLIS);
-                run.int("http.response.status_code", 200);
-            });
+            run.call_provider(CARRIER_LABELS, 140 * MILLIS, 200);
             Ok(())
         });
         run.sql(&statements::ADD_SHIPMENT, 1);
@@ -521,13 +497,7 @@ pub(crate) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
                 run.text("app.mail.language", language);
                 run.text("app.mail.template", "shipment");
                 let is_refused = run.dice.happens(30);
-                run.provider(MAIL, |run| {
-                    run.pass(70 * MILLIS);
-                    run.int("http.response.status_code", if is_refused { 503 } else { 202 });
-                    if is_refused {
-                        run.fail("503", "");
-                    }
-                });
+                run.call_provider(MAIL, 70 * MILLIS, if is_refused { 503 } else { 202 });
                 if is_refused {
                     run.throw(&exceptions::MAIL_REFUSED);
                 }
