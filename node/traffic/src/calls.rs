@@ -79,14 +79,14 @@ impl Recorder<'_> {
         self.span_in(pod, Library::HttpServer, Kind::Server, name, |run| {
             run.http_server(to, (method, route, path));
             run.text("url.scheme", "https");
-            let browser = run.dice.pick(&BROWSERS);
+            let browser = run.rng.pick(&BROWSERS);
             run.text("user_agent.original", agent.unwrap_or(browser));
-            let address = format!("203.0.113.{}", 1 + run.dice.below(254));
+            let address = format!("203.0.113.{}", 1 + run.rng.below(254));
             run.text("client.address", &address);
             run.pass(150 * MICROS);
             let outcome = body(run);
             run.pass(200 * MICROS);
-            run.http_answered(outcome);
+            run.http_server_response(outcome);
         });
     }
 
@@ -108,7 +108,7 @@ impl Recorder<'_> {
         let number = self.number();
         self.unique("app.request.id", number);
         if let Some(caller) = self.caller() {
-            let port = 32_768 + self.dice.below(28_000);
+            let port = 32_768 + self.rng.below(28_000);
             self.peer(&caller.ip, port);
         }
     }
@@ -119,7 +119,7 @@ impl Recorder<'_> {
         self.int("network.peer.port", port);
     }
 
-    fn http_answered(&mut self, outcome: Outcome) {
+    fn http_server_response(&mut self, outcome: Outcome) {
         let outcome = match self.fault() {
             Some(Fault::Fail(_)) => Err(Failure::Internal),
             _ => outcome,
@@ -155,7 +155,7 @@ impl Recorder<'_> {
                 run.pass(120 * MICROS);
                 let outcome = body(run);
                 run.pass(60 * MICROS);
-                run.http_answered(outcome);
+                run.http_server_response(outcome);
                 outcome
             });
             run.network();
@@ -237,7 +237,7 @@ impl Recorder<'_> {
 
     /// A statement to the service's own database; now and then it waits for a lock or for a disk.
     pub(crate) fn sql(&mut self, statement: &Statement, rows: u64) {
-        let waits = if self.dice.happens(4) { 60 * MILLIS } else { 0 };
+        let waits = if self.rng.happens(4) { 60 * MILLIS } else { 0 };
         self.sql_in(statement, 800 * MICROS + waits, |run| {
             run.int("db.response.returned_rows", rows)
         });
@@ -280,7 +280,7 @@ impl Recorder<'_> {
 
     /// Looks up `key` in the cache, with a hit rate of `per_mille`.
     pub(crate) fn is_cached(&mut self, key: &str, per_mille: u64) -> bool {
-        let is_hit = self.dice.happens(per_mille) && self.fault() != Some(Fault::CacheMiss);
+        let is_hit = self.rng.happens(per_mille) && self.fault() != Some(Fault::CacheMiss);
         self.redis("GET", key, |run| run.flag("app.cache.hit", is_hit));
         if !is_hit {
             self.event("cache miss", &[("app.cache.key", key)]);
@@ -323,7 +323,7 @@ impl Recorder<'_> {
                 run.queue(topic, "process", "process");
                 run.text("messaging.consumer.group.name", by.name());
                 run.unique("messaging.message.id", message.span);
-                let offset = 48_000_000 + run.dice.below(1 << 20);
+                let offset = 48_000_000 + run.rng.below(1 << 20);
                 run.int("messaging.kafka.offset", offset);
                 run.int("app.consumer.lag_ms", lag / MILLIS);
                 run.link(message);
@@ -335,7 +335,7 @@ impl Recorder<'_> {
 
     /// Adds the attributes common to all messaging spans.
     pub(crate) fn queue(&mut self, topic: &str, operation: &str, operation_type: &str) {
-        let partition = self.dice.below(12).to_string();
+        let partition = self.rng.below(12).to_string();
         self.text("messaging.system", "kafka");
         self.text("messaging.destination.name", topic);
         self.text("messaging.operation.name", operation);

@@ -2,7 +2,7 @@
 //!
 //! Owns [`Recorder`]. The simulated services ([`crate::requests`]) open spans around their work and advance the clock,
 //! so children lie inside their parents and durations add up. Concurrent branches start together
-//! ([`Recorder::side_by_side`]); asynchronous work ([`Recorder::later`]) may end after its parent.
+//! ([`Recorder::concurrently`]); asynchronous work ([`Recorder::later`]) may end after its parent.
 //!
 //! Times are relative to the start of the trace; [`crate::template`] assigns each trace its start.
 
@@ -65,7 +65,7 @@ struct Open {
 #[derive(Debug)]
 pub(crate) struct Recorder<'a> {
     pub(crate) shop: &'a Shop,
-    pub(crate) dice: &'a mut SeededRng,
+    pub(crate) rng: &'a mut SeededRng,
     pub(crate) trace: u32,
     /// The last number that a span got.
     number: u32,
@@ -84,11 +84,11 @@ pub(crate) struct Recorder<'a> {
 
 impl<'a> Recorder<'a> {
     /// Spans get the numbers after `number`.
-    pub(crate) fn new(shop: &'a Shop, dice: &'a mut SeededRng, trace: u32, number: u32) -> Self {
-        let is_sampled = dice.happens(100);
+    pub(crate) fn new(shop: &'a Shop, rng: &'a mut SeededRng, trace: u32, number: u32) -> Self {
+        let is_sampled = rng.happens(100);
         Self {
             shop,
-            dice,
+            rng,
             trace,
             number,
             now: 0,
@@ -126,7 +126,7 @@ impl<'a> Recorder<'a> {
     pub(crate) fn pod_of(&mut self, service: Service) -> usize {
         match self.rollout {
             Some((rolled_out, visit)) if rolled_out == service => self.shop.first_pod_of(service) + visit.pod,
-            _ => self.shop.pod_of(service, self.dice),
+            _ => self.shop.pod_of(service, self.rng),
         }
     }
 
@@ -161,7 +161,7 @@ impl<'a> Recorder<'a> {
 
     /// Advances the clock by a random duration around `median_nanos`.
     pub(crate) fn pass(&mut self, median_nanos: u64) {
-        self.now += (self.dice.about(median_nanos) as f64 * self.slowness) as u64;
+        self.now += (self.rng.log_normal(median_nanos) as f64 * self.slowness) as u64;
     }
 
     /// Advances the clock by exactly `nanos`.
@@ -194,7 +194,7 @@ impl<'a> Recorder<'a> {
         let caller = self.open.last().filter(|open| open.pod == pod);
         let thread = match caller {
             Some(caller) => caller.thread,
-            None => self.dice.below(24),
+            None => self.rng.below(24),
         };
         self.open.push(Open {
             number: self.number,
@@ -257,7 +257,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Branches that start together; goes on when the last has ended.
-    pub(crate) fn side_by_side(&mut self, branches: usize, mut body: impl FnMut(&mut Self, usize)) {
+    pub(crate) fn concurrently(&mut self, branches: usize, mut body: impl FnMut(&mut Self, usize)) {
         let begins = self.now;
         let mut ends = begins;
         for branch in 0..branches {

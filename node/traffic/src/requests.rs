@@ -51,8 +51,8 @@ pub enum Entry {
 }
 
 impl Entry {
-    pub(crate) fn draw(dice: &mut SeededRng) -> Self {
-        match dice.below(100) {
+    pub(crate) fn draw(rng: &mut SeededRng) -> Self {
+        match rng.below(100) {
             0..30 => Self::Product,
             30..44 => Self::Category,
             44..60 => Self::Search,
@@ -83,11 +83,11 @@ fn customer(run: &mut Recorder<'_>, call: (&str, &str, &str), body: impl FnOnce(
     run.visit(Service::Storefront, call, None, |run| {
         let number = run.number();
         run.unique("session.id", SESSION + number);
-        if run.dice.happens(600) {
-            let user = format!("u-{:06}", run.dice.below(200_000));
+        if run.rng.happens(600) {
+            let user = format!("u-{:06}", run.rng.below(200_000));
             run.text("user.id", &user);
         }
-        let (flag, is_on) = (run.dice.pick(&FLAGS), run.dice.happens(500));
+        let (flag, is_on) = (run.rng.pick(&FLAGS), run.rng.happens(500));
         run.flag(&format!("app.flag.{flag}"), is_on);
         run.redis("GET", "session:?", |run| run.flag("app.cache.hit", true));
         body(run)
@@ -97,18 +97,18 @@ fn customer(run: &mut Recorder<'_>, call: (&str, &str, &str), body: impl FnOnce(
 fn render(run: &mut Recorder<'_>, page: &str) {
     run.step("render", 6 * MILLIS, |run| {
         run.text("app.page.template", page);
-        let bytes = 18_000 + run.dice.below(60_000);
+        let bytes = 18_000 + run.rng.below(60_000);
         run.int("app.page.bytes", bytes);
     });
 }
 
 fn product_page(run: &mut Recorder<'_>) {
-    let product = &PRODUCTS[run.dice.index(PRODUCTS.len())];
+    let product = &PRODUCTS[run.rng.index(PRODUCTS.len())];
     let path = format!("/products/{}", product.slug);
     customer(run, ("GET", "/products/{slug}", &path), |run| {
-        let is_gone = run.dice.happens(30);
+        let is_gone = run.rng.happens(30);
         let mut found = Ok(());
-        run.side_by_side(3, |run, branch| match branch {
+        run.concurrently(3, |run, branch| match branch {
             0 => found = get_product(run, product, is_gone),
             1 => {
                 let _ = run.grpc(
@@ -159,12 +159,12 @@ fn similar_products(run: &mut Recorder<'_>, product: &Product) -> Outcome {
     let path = format!("/v1/similar/{}", product.sku);
     run.http(Service::Recommendation, ("GET", "/v1/similar/{sku}", &path), |run| {
         if !run.is_cached("similar:?", 750) {
-            let is_refused = run.dice.happens(120);
+            let is_refused = run.rng.happens(120);
             run.step("rank candidates", 9 * MILLIS, |run| {
-                let candidates = 50 + run.dice.below(400);
+                let candidates = 50 + run.rng.below(400);
                 run.int("app.recommendation.candidates", candidates);
                 run.text("app.recommendation.model", "two-tower-2026-11");
-                let score = 0.5 + run.dice.below(5_000) as f64 / 10_000.0;
+                let score = 0.5 + run.rng.below(5_000) as f64 / 10_000.0;
                 run.double("app.recommendation.score", score);
                 if is_refused {
                     run.throw(&exceptions::MODEL_UNAVAILABLE);
@@ -178,12 +178,12 @@ fn similar_products(run: &mut Recorder<'_>, product: &Product) -> Outcome {
 }
 
 fn category_page(run: &mut Recorder<'_>) {
-    let category = PRODUCTS[run.dice.index(PRODUCTS.len())].category;
-    let page = 1 + run.dice.below(3);
+    let category = PRODUCTS[run.rng.index(PRODUCTS.len())].category;
+    let page = 1 + run.rng.below(3);
     let path = format!("/categories/{category}?page={page}");
     customer(run, ("GET", "/categories/{slug}", &path), |run| {
         run.grpc(Service::Catalog, "shop.catalog.v1.Catalog/ListCategory", |run| {
-            let products = 12 + run.dice.below(13);
+            let products = 12 + run.rng.below(13);
             run.text("app.category", category);
             run.int("app.products.count", products);
             run.sql(&statements::PRODUCTS_OF_CATEGORY, products);
@@ -203,10 +203,10 @@ fn category_page(run: &mut Recorder<'_>) {
 }
 
 fn search(run: &mut Recorder<'_>) {
-    let words = run.dice.pick(&SEARCHES);
+    let words = run.rng.pick(&SEARCHES);
     let query = words.replace(' ', "+");
     customer(run, ("GET", "/search", &format!("/search?q={query}")), |run| {
-        let (mut hits, is_refused) = (0, run.dice.happens(50));
+        let (mut hits, is_refused) = (0, run.rng.happens(50));
         run.http(Service::Search, ("GET", "/v1/products", &format!("/v1/products?q={query}&size=24")), |run| {
             run.text("app.search.words", words);
             run.span(Library::HttpClient, Kind::Client, "search products", |run| {
@@ -224,7 +224,7 @@ fn search(run: &mut Recorder<'_>) {
                     run.throw(&exceptions::SEARCH_REFUSED);
                     return;
                 }
-                hits = run.dice.below(25);
+                hits = run.rng.below(25);
                 run.int("db.response.returned_rows", hits);
             });
             if is_refused {
@@ -242,11 +242,11 @@ fn search(run: &mut Recorder<'_>) {
 }
 
 fn add_to_cart(run: &mut Recorder<'_>) {
-    let product = &PRODUCTS[run.dice.index(PRODUCTS.len())];
+    let product = &PRODUCTS[run.rng.index(PRODUCTS.len())];
     customer(run, ("POST", "/cart/items", "/cart/items"), |run| {
         run.grpc(Service::Cart, "shop.cart.v1.Cart/AddItem", |run| {
             run.text("app.product.sku", product.sku);
-            let quantity = 1 + run.dice.below(3);
+            let quantity = 1 + run.rng.below(3);
             run.int("app.cart.quantity", quantity);
             run.redis("HGETALL", "cart:?", |_| ());
             get_product(run, product, false)?;
@@ -259,7 +259,7 @@ fn add_to_cart(run: &mut Recorder<'_>) {
 
 fn view_cart(run: &mut Recorder<'_>) {
     customer(run, ("GET", "/cart", "/cart"), |run| {
-        let items = 1 + run.dice.below(5);
+        let items = 1 + run.rng.below(5);
         get_cart(run, items)?;
         render(run, "cart.html");
         Ok(())
@@ -269,7 +269,7 @@ fn view_cart(run: &mut Recorder<'_>) {
 fn get_cart(run: &mut Recorder<'_>, items: u64) -> Outcome {
     run.grpc(Service::Cart, "shop.cart.v1.Cart/GetCart", |run| {
         run.int("app.cart.items", items);
-        if run.dice.happens(25) {
+        if run.rng.happens(25) {
             run.redis("HGETALL", "cart:?", |run| {
                 run.wait(250 * MILLIS);
                 run.throw(&exceptions::CART_CACHE_TIMEOUT);
@@ -283,8 +283,8 @@ fn get_cart(run: &mut Recorder<'_>, items: u64) -> Outcome {
 fn place_order(run: &mut Recorder<'_>) {
     customer(run, ("POST", "/checkout", "/checkout"), |run| {
         run.grpc(Service::Checkout, "shop.checkout.v1.Checkout/PlaceOrder", |run| {
-            let items: Vec<&Product> = (0..1 + run.dice.below(4))
-                .map(|_| &PRODUCTS[run.dice.index(PRODUCTS.len())])
+            let items: Vec<&Product> = (0..1 + run.rng.below(4))
+                .map(|_| &PRODUCTS[run.rng.index(PRODUCTS.len())])
                 .collect();
             let total: u64 = items.iter().map(|product| product.cents).sum();
             let skus: Vec<&str> = items.iter().map(|product| product.sku).collect();
@@ -293,14 +293,14 @@ fn place_order(run: &mut Recorder<'_>) {
             run.double("app.order.total", total as f64 / 100.0);
             run.list("app.order.skus", &skus);
             let (country, postcode) =
-                run.dice
+                run.rng
                     .pick(&[("DE", "10115"), ("DE", "80331"), ("NL", "1012"), ("FR", "69002")]);
             run.map("app.order.destination", &[("country", country), ("postcode", postcode)]);
 
             get_cart(run, items.len() as u64)?;
-            let is_sold_out = run.dice.happens(40);
+            let is_sold_out = run.rng.happens(40);
             let mut reserved = Ok(());
-            run.side_by_side(2, |run, branch| match branch {
+            run.concurrently(2, |run, branch| match branch {
                 0 => reserved = change_stock(run, "Reserve", &statements::RESERVE, items.len(), is_sold_out),
                 _ => drop(shipping_quote(run, country)),
             });
@@ -374,14 +374,14 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
         let payment = PAYMENT + run.number();
         run.unique("app.payment.id", payment);
         run.double("app.payment.amount", cents as f64 / 100.0);
-        let network = run.dice.pick(&["visa", "visa", "mastercard", "mastercard", "amex"]);
+        let network = run.rng.pick(&["visa", "visa", "mastercard", "mastercard", "amex"]);
         run.text("app.payment.card_network", network);
-        let fingerprint = run.dice.roll().to_be_bytes();
+        let fingerprint = run.rng.next_u64().to_be_bytes();
         run.bytes("app.payment.card_fingerprint", &fingerprint);
         run.sql(&statements::ADD_PAYMENT, 1);
         let outcome = run.step("charge card", 40 * MICROS, |run| {
-            let is_declined = run.dice.happens(100);
-            if run.dice.happens(30) {
+            let is_declined = run.rng.happens(100);
+            if run.rng.happens(30) {
                 // A retry with the same idempotency key.
                 run.provider(CARDGATE, |run| {
                     run.wait(2 * SECONDS);
@@ -393,7 +393,7 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
                 ask_cardgate(run, None, is_declined);
             }
             if is_declined {
-                let declined = &exceptions::DECLINED[run.dice.index(exceptions::DECLINED.len())];
+                let declined = &exceptions::DECLINED[run.rng.index(exceptions::DECLINED.len())];
                 run.throw(declined);
                 return Err(Failure::Declined);
             }
@@ -420,14 +420,14 @@ fn ask_cardgate(run: &mut Recorder<'_>, resend: Option<u64>, is_declined: bool) 
 
 /// An order is packed soon after it was placed; some wait while the consumers are busy.
 fn fulfil(run: &mut Recorder<'_>, message: Message, order: u32, items: usize) {
-    let lag = match run.dice.happens(80) {
-        true => run.dice.about(1_200 * MILLIS),
-        false => run.dice.about(25 * MILLIS),
+    let lag = match run.rng.happens(80) {
+        true => run.rng.log_normal(1_200 * MILLIS),
+        false => run.rng.log_normal(25 * MILLIS),
     };
     run.consume(Service::Fulfilment, "orders", message, lag, |run| {
         run.unique("app.order.id", order);
         let _ = change_stock(run, "Commit", &statements::RELEASE, items, false);
-        if run.pod().is_canary && run.dice.happens(200) {
+        if run.pod().is_canary && run.rng.happens(200) {
             run.throw(&exceptions::LABEL_WITHOUT_ADDRESS);
             return;
         }
@@ -444,11 +444,11 @@ fn order_history(run: &mut Recorder<'_>) {
     customer(run, ("GET", "/account/orders", "/account/orders"), |run| {
         run.grpc(Service::Checkout, "shop.checkout.v1.Checkout/ListOrders", |run| {
             // The query takes seconds for a customer with years of orders.
-            let (orders, median) = match run.dice.happens(250) {
+            let (orders, median) = match run.rng.happens(250) {
                 true => (50, 1_100 * MILLIS),
-                false => (run.dice.below(12), 14 * MILLIS),
+                false => (run.rng.below(12), 14 * MILLIS),
             };
-            let is_cancelled = orders == 50 && run.dice.happens(300);
+            let is_cancelled = orders == 50 && run.rng.happens(300);
             run.sql_in(&statements::HISTORY, median, |run| match is_cancelled {
                 true => run.throw(&exceptions::HISTORY_CANCELLED),
                 false => run.int("db.response.returned_rows", orders),
@@ -466,12 +466,12 @@ fn order_history(run: &mut Recorder<'_>) {
 fn payment_webhook(run: &mut Recorder<'_>) {
     let call = ("POST", "/webhooks/cardgate", "/webhooks/cardgate");
     run.visit(Service::Payment, call, Some("Cardgate-Webhooks/2.4"), |run| {
-        let event = run.dice.pick(&["charge.settled", "charge.settled", "charge.refunded"]);
+        let event = run.rng.pick(&["charge.settled", "charge.settled", "charge.refunded"]);
         run.text("app.webhook.event", event);
         run.step("verify signature", 60 * MICROS, |_| ());
         run.sql(&statements::SET_PAYMENT, 1);
         run.publish("payments", "payment-?", |run, message| {
-            let lag = run.dice.about(15 * MILLIS);
+            let lag = run.rng.log_normal(15 * MILLIS);
             run.consume(Service::Checkout, "payments", message, lag, |run| {
                 run.sql(&statements::SET_ORDER, 1)
             });
@@ -482,7 +482,7 @@ fn payment_webhook(run: &mut Recorder<'_>) {
 
 /// Customers are told what was shipped: one batch of messages from as many traces, which it links to.
 pub(crate) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
-    let pod = run.shop.pod_of(Service::Notification, run.dice);
+    let pod = run.shop.pod_of(Service::Notification, run.rng);
     run.span_in(pod, Library::Kafka, Kind::Consumer, "process shipments", |run| {
         run.queue("shipments", "process", "process");
         run.text("messaging.consumer.group.name", "notification");
@@ -491,12 +491,12 @@ pub(crate) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
             run.link(*shipment);
         }
         run.pass(100 * MICROS);
-        run.side_by_side(shipments.len(), |run, _| {
+        run.concurrently(shipments.len(), |run, _| {
             run.step("send shipment mail", 900 * MICROS, |run| {
-                let language = run.dice.pick(&["de", "de", "nl", "fr", "en"]);
+                let language = run.rng.pick(&["de", "de", "nl", "fr", "en"]);
                 run.text("app.mail.language", language);
                 run.text("app.mail.template", "shipment");
-                let is_refused = run.dice.happens(30);
+                let is_refused = run.rng.happens(30);
                 run.call_provider(MAIL, 70 * MILLIS, if is_refused { 503 } else { 202 });
                 if is_refused {
                     run.throw(&exceptions::MAIL_REFUSED);

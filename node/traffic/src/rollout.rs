@@ -47,7 +47,7 @@ impl Visit {
 pub struct Rollout {
     scenario: Scenario,
     shop: Shop,
-    dice: SeededRng,
+    rng: SeededRng,
     /// By pod.
     slowness: Vec<f64>,
     /// Seconds of [`Effect::Burst`].
@@ -59,16 +59,16 @@ impl Rollout {
     pub fn new(scenario: Scenario, seed: u64, hashes: Option<[String; 2]>) -> Self {
         let shop = Shop::rolling_out(seed, &scenario, hashes);
         let name = scenario.to_string();
-        let mut dice = SeededRng::new(name.bytes().fold(mix(seed), |seed, byte| mix(seed ^ u64::from(byte))));
+        let mut rng = SeededRng::new(name.bytes().fold(mix(seed), |seed, byte| mix(seed ^ u64::from(byte))));
         // The sum of twelve uniform numbers is close to normal, with a variance of one.
-        let mut normal = || (0..12).map(|_| dice.fraction()).sum::<f64>() - 6.0;
+        let mut normal = || (0..12).map(|_| rng.fraction()).sum::<f64>() - 6.0;
         let pods = 0..OLD_PODS + scenario.new_pods;
         let slowness = pods.map(|_| (scenario.pod_spread * normal()).exp()).collect();
-        let burst = dice.fraction() * 290.0;
+        let burst = rng.fraction() * 290.0;
         Self {
             scenario,
             shop,
-            dice,
+            rng,
             slowness,
             burst: burst..burst + 10.0,
         }
@@ -78,7 +78,7 @@ impl Rollout {
     pub fn visits(&mut self, nanos: Range<u64>) -> Vec<Visit> {
         let (mut visits, mut at) = (Vec::new(), nanos.start);
         loop {
-            let pause = -(1.0 - self.dice.fraction()).ln() / self.scenario.requests_per_second;
+            let pause = -(1.0 - self.rng.fraction()).ln() / self.scenario.requests_per_second;
             at = at.saturating_add((pause * 1e9) as u64);
             if at >= nanos.end {
                 return visits;
@@ -88,20 +88,20 @@ impl Rollout {
     }
 
     fn visit(&mut self, at_nanos: u64) -> Visit {
-        let (scenario, dice) = (&self.scenario, &mut self.dice);
+        let (scenario, rng) = (&self.scenario, &mut self.rng);
         let age = (at_nanos as f64 - BASELINE_NANOS as f64) / 1e9;
-        let is_new = age >= 0.0 && dice.fraction() < scenario.new_share;
+        let is_new = age >= 0.0 && rng.fraction() < scenario.new_share;
         let mut pod = match is_new {
-            true => OLD_PODS + dice.index(scenario.new_pods),
-            false => dice.index(OLD_PODS),
+            true => OLD_PODS + rng.index(scenario.new_pods),
+            false => rng.index(OLD_PODS),
         };
-        let mut entry = Entry::draw(dice);
+        let mut entry = Entry::draw(rng);
         while !scenario.is_reached_from(entry) {
-            entry = Entry::draw(dice);
+            entry = Entry::draw(rng);
         }
         let (mut fault, mut slowness) = (None, 1.0);
         for effect in scenario.effects {
-            let chance = dice.fraction();
+            let chance = rng.fraction();
             let is_hit = |only: Option<Entry>, share| only.is_none_or(|only| only == entry) && chance < share;
             match *effect {
                 Effect::Known(only, share, known) if is_hit(only, share) => fault = Some(known),
@@ -118,7 +118,7 @@ impl Rollout {
                 Effect::Burst if entry == Entry::PlaceOrder && self.burst.contains(&age) => {
                     fault = Some(Fault::Fail("connection reset by peer"));
                 }
-                Effect::OtherMix if chance < 0.4 => entry = dice.pick(&[Entry::Search, Entry::History]),
+                Effect::OtherMix if chance < 0.4 => entry = rng.pick(&[Entry::Search, Entry::History]),
                 _ => {}
             }
         }
@@ -128,7 +128,7 @@ impl Rollout {
             pod,
             fault,
             slowness: slowness * self.slowness[pod],
-            seed: dice.roll(),
+            seed: rng.next_u64(),
         }
     }
 
@@ -136,8 +136,8 @@ impl Rollout {
     pub fn record(&self, visits: &[Visit], start_unix_nanos: u64) -> Templates {
         let mut spans = 0;
         let traces = (0..).zip(visits).map(|(trace, visit)| {
-            let mut dice = SeededRng::new(visit.seed);
-            let mut run = Recorder::new(&self.shop, &mut dice, trace, spans);
+            let mut rng = SeededRng::new(visit.seed);
+            let mut run = Recorder::new(&self.shop, &mut rng, trace, spans);
             run.rollout = Some((self.scenario.service, *visit));
             run.wait(visit.at_nanos);
             visit.entry.record(&mut run);

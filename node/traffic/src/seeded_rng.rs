@@ -12,19 +12,19 @@ impl SeededRng {
         Self(mix(seed))
     }
 
-    pub(crate) fn roll(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
-    /// 0 to `sides` - 1.
-    pub(crate) fn below(&mut self, sides: u64) -> u64 {
-        self.roll() % sides.max(1)
+    /// 0 to `bound` - 1.
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        self.next_u64() % bound.max(1)
     }
 
     /// From 0 to below 1.
     pub(crate) fn fraction(&mut self) -> f64 {
-        (self.roll() >> 11) as f64 / (1_u64 << 53) as f64
+        (self.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
     pub(crate) fn index(&mut self, length: usize) -> usize {
@@ -42,7 +42,7 @@ impl SeededRng {
 
     /// A duration around `median`, from a quarter of it to four times as long; about a log-normal distribution, as
     /// latencies have.
-    pub(crate) fn about(&mut self, median: u64) -> u64 {
+    pub(crate) fn log_normal(&mut self, median: u64) -> u64 {
         // The sum of four uniform distributions is close to normal: octaves above a quarter, with 16 bits of fraction.
         let octaves: u64 = (0..4).map(|_| self.below(1 << 16)).sum();
         let (whole, fraction) = (octaves >> 16, octaves & 0xffff);

@@ -126,14 +126,14 @@ pub(crate) struct Shop {
 }
 
 impl Shop {
-    pub(crate) fn new(dice: &mut SeededRng) -> Self {
+    pub(crate) fn new(rng: &mut SeededRng) -> Self {
         let mut pods = Vec::new();
         for service in SERVICES {
             // One replica set of each release.
-            let hashes = draw_hashes(dice);
+            let hashes = draw_hashes(rng);
             for replica in 0..service.profile().replicas {
                 let is_canary = replica + 1 == service.profile().replicas;
-                pods.push(pod(dice, service, replica, is_canary, &hashes));
+                pods.push(pod(rng, service, replica, is_canary, &hashes));
             }
         }
         Self { pods }
@@ -144,12 +144,12 @@ impl Shop {
         let mut pods = Vec::new();
         for service in SERVICES {
             // The old pods are the same in every scenario, so that several scenarios can be sent to one store.
-            let dice = &mut SeededRng::new(seed ^ ((service as u64) << 32));
+            let rng = &mut SeededRng::new(seed ^ ((service as u64) << 32));
             let is_rolled_out = service == scenario.service;
-            let drawn = draw_hashes(dice);
+            let drawn = draw_hashes(rng);
             let hashes = hashes.take_if(|_| is_rolled_out).unwrap_or(drawn);
             for replica in 0..OLD_PODS + if is_rolled_out { scenario.new_pods } else { 0 } {
-                let pod = pod(dice, service, replica as u64, replica >= OLD_PODS, &hashes);
+                let pod = pod(rng, service, replica as u64, replica >= OLD_PODS, &hashes);
                 pods.push(Pod {
                     is_canary: false,
                     ..pod
@@ -164,17 +164,17 @@ impl Shop {
     }
 
     /// The pod that a load balancer picks.
-    pub(crate) fn pod_of(&self, service: Service, dice: &mut SeededRng) -> usize {
+    pub(crate) fn pod_of(&self, service: Service, rng: &mut SeededRng) -> usize {
         let count = self.pods.iter().filter(|pod| pod.service == service).count();
-        self.first_pod_of(service) + dice.index(count)
+        self.first_pod_of(service) + rng.index(count)
     }
 }
 
-fn draw_hashes(dice: &mut SeededRng) -> [String; 2] {
-    [(); 2].map(|()| format!("{:08x}", dice.below(1 << 32)))
+fn draw_hashes(rng: &mut SeededRng) -> [String; 2] {
+    [(); 2].map(|()| format!("{:08x}", rng.below(1 << 32)))
 }
 
-fn pod(dice: &mut SeededRng, service: Service, replica: u64, is_canary: bool, hashes: &[String; 2]) -> Pod {
+fn pod(rng: &mut SeededRng, service: Service, replica: u64, is_canary: bool, hashes: &[String; 2]) -> Pod {
     let profile = service.profile();
     let (version, hash) = match is_canary {
         true => (profile.canary, &hashes[1]),
@@ -182,10 +182,10 @@ fn pod(dice: &mut SeededRng, service: Service, replica: u64, is_canary: bool, ha
     };
     let zone = replica % 3;
     let suffix: String = (0..5)
-        .map(|_| char::from(dice.pick(b"bcdfghjklmnpqrstvwxz2456789")))
+        .map(|_| char::from(rng.pick(b"bcdfghjklmnpqrstvwxz2456789")))
         .collect();
     let name = format!("{}-{hash}-{suffix}", profile.name);
-    let subnet = 32 * zone + dice.below(32);
+    let subnet = 32 * zone + rng.below(32);
     let (sdk, sdk_version) = match profile.language {
         Language::Node => ("nodejs", "2.6.0"),
         Language::Go => ("go", "1.43.0"),
@@ -196,11 +196,11 @@ fn pod(dice: &mut SeededRng, service: Service, replica: u64, is_canary: bool, ha
     };
     let uid = format!(
         "{:08x}-{:04x}-4{:03x}-a{:03x}-{:012x}",
-        dice.below(1 << 32),
-        dice.below(1 << 16),
-        dice.below(1 << 12),
-        dice.below(1 << 12),
-        dice.below(1 << 48)
+        rng.below(1 << 32),
+        rng.below(1 << 16),
+        rng.below(1 << 12),
+        rng.below(1 << 12),
+        rng.below(1 << 48)
     );
     let mut resource = Piece::default();
     for (key, value) in [
@@ -223,17 +223,17 @@ fn pod(dice: &mut SeededRng, service: Service, replica: u64, is_canary: bool, ha
         ("k8s.pod.name", &name),
         (
             "k8s.node.name",
-            &format!("ip-10-0-{subnet}-{}.eu-central-1.compute.internal", 4 + dice.below(250)),
+            &format!("ip-10-0-{subnet}-{}.eu-central-1.compute.internal", 4 + rng.below(250)),
         ),
     ] {
         resource.attribute(1, key, |any| any.text(1, value));
     }
     // In a container the program is the first process, or a child of an init.
-    resource.attribute(1, "process.pid", |any| any.varint(3, dice.pick(&[1, 1, 7])));
+    resource.attribute(1, "process.pid", |any| any.varint(3, rng.pick(&[1, 1, 7])));
     Pod {
         service,
         is_canary,
-        ip: format!("10.0.{subnet}.{}", 4 + dice.below(250)),
+        ip: format!("10.0.{subnet}.{}", 4 + rng.below(250)),
         resource,
     }
 }

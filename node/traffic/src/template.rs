@@ -81,14 +81,14 @@ impl Templates {
 
     /// The same traces as in any other layout, as many as are asked for.
     pub fn laid_out(seed: u64, layout: Layout) -> Self {
-        let mut dice = SeededRng::new(seed);
-        let shop = Shop::new(&mut dice);
-        let mut traces = record(&shop, &mut dice, layout.spans);
-        place(&mut traces, &mut dice, layout.window_nanos);
+        let mut rng = SeededRng::new(seed);
+        let shop = Shop::new(&mut rng);
+        let mut traces = record(&shop, &mut rng, layout.spans);
+        place(&mut traces, &mut rng, layout.window_nanos);
         let trace_count = u32::try_from(traces.len()).expect("a copy has some thousand traces");
         let requests = match layout.is_live {
             true => live_requests(&shop, traces),
-            false => busy_requests(&shop, &mut dice, traces),
+            false => busy_requests(&shop, &mut rng, traces),
         };
         Self::of(requests, layout, trace_count, seed)
     }
@@ -229,15 +229,15 @@ struct Trace {
 }
 
 /// Records traces until they total `spans` spans.
-fn record(shop: &Shop, dice: &mut SeededRng, spans: u64) -> Vec<Trace> {
+fn record(shop: &Shop, rng: &mut SeededRng, spans: u64) -> Vec<Trace> {
     let (mut traces, mut shipments) = (Vec::new(), Vec::new());
     let mut recorded = 0;
     while recorded < spans.max(1) {
         let trace = u32::try_from(traces.len()).expect("a copy has some thousand traces");
         let number = u32::try_from(recorded).expect("a copy has some ten thousand spans");
-        let mut run = Recorder::new(shop, dice, trace, number);
+        let mut run = Recorder::new(shop, rng, trace, number);
         let takes = if shipments.len() < SHIPMENTS {
-            requests::Entry::draw(run.dice).record(&mut run);
+            requests::Entry::draw(run.rng).record(&mut run);
             Vec::new()
         } else {
             let takes = std::mem::take(&mut shipments);
@@ -253,7 +253,7 @@ fn record(shop: &Shop, dice: &mut SeededRng, spans: u64) -> Vec<Trace> {
 }
 
 /// Gives each trace its time: spans are evenly spread, so that a rate is kept by sending them in order.
-fn place(traces: &mut [Trace], dice: &mut SeededRng, window_nanos: u64) {
+fn place(traces: &mut [Trace], rng: &mut SeededRng, window_nanos: u64) {
     let total: u64 = traces.iter().map(|trace| trace.spans.len() as u64).sum();
     let mut begins = Vec::with_capacity(traces.len());
     let mut before = 0;
@@ -265,7 +265,7 @@ fn place(traces: &mut [Trace], dice: &mut SeededRng, window_nanos: u64) {
             .map(|message| begins[message.trace as usize] + message.sent);
         let begin = taken
             .max()
-            .map_or(even, |sent| even.max(sent + dice.about(SECONDS / 4)));
+            .map_or(even, |sent| even.max(sent + rng.log_normal(SECONDS / 4)));
         for span in &mut trace.spans {
             span.ends += begin;
             span.span.delay(begin);
@@ -277,10 +277,10 @@ fn place(traces: &mut [Trace], dice: &mut SeededRng, window_nanos: u64) {
 
 /// Requests in the order in which busy pods would send them. Each pod sends when it has a full batch, and a Collector merges
 /// some of them, so a trace is spread over many requests.
-fn busy_requests(shop: &Shop, dice: &mut SeededRng, traces: Vec<Trace>) -> Vec<Template> {
+fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Template> {
     let spans = traces.into_iter().flat_map(|trace| trace.spans);
     let mut sent: Vec<(u64, Recorded)> = spans
-        .map(|span| (span.ends + if dice.happens(10) { LATE } else { 0 }, span))
+        .map(|span| (span.ends + if rng.happens(10) { LATE } else { 0 }, span))
         .collect();
     sent.sort_by_key(|(at, _)| *at);
     let mut open: Vec<Vec<Recorded>> = shop.pods.iter().map(|_| Vec::new()).collect();

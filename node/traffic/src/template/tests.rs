@@ -160,7 +160,7 @@ fn decoded(templates: &Templates) -> HashMap<Vec<u8>, Decoded> {
 }
 
 #[test]
-fn who_looks_at_a_trace_believes_it() {
+fn traces_are_plausible() {
     let all = decoded(&Templates::new(1));
     let mut callers = HashSet::new();
     for Decoded { service, pod, span } in all.values() {
@@ -210,7 +210,7 @@ fn who_looks_at_a_trace_believes_it() {
 
 /// The README's and the benchmarks' queries rely on these spans.
 #[test]
-fn there_is_something_to_find() {
+fn traffic_contains_the_planted_faults() {
     let all = decoded(&Templates::new(1));
     let count = |is_so: &dyn Fn(&Decoded) -> bool| all.values().filter(|span| is_so(span)).count() as f64;
     let took = |span: &Span| span.end_time_unix_nano - span.start_time_unix_nano;
@@ -279,7 +279,7 @@ fn a_rate_sends_spans_as_they_happen() {
 }
 
 #[test]
-fn other_layouts_have_the_same_traces_and_none_is_torn() {
+fn other_layouts_have_the_same_complete_traces() {
     let all = Templates::new(1);
     let few = Templates::laid_out(
         1,
