@@ -16,7 +16,6 @@ use crate::value::Static;
 /// One found trace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TraceMatch {
-    /// Its id.
     pub trace_id: TraceId,
     /// First start of its spans.
     pub start_unix_nanos: u64,
@@ -35,14 +34,12 @@ pub struct TraceMatch {
 pub struct Root {
     /// Its `service.name`; empty when it has none.
     pub service: String,
-    /// Its name.
     pub name: String,
 }
 
 /// Counts over the spans of one service in one trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServiceStats {
-    /// Spans.
     pub span_count: u32,
     /// Spans with status error.
     pub error_count: u32,
@@ -62,11 +59,8 @@ pub struct SpansetMatch {
 /// One found span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpanMatch {
-    /// Its id.
     pub span_id: SpanId,
-    /// Its name.
     pub name: String,
-    /// Its start.
     pub start_unix_nanos: u64,
     /// End minus start.
     pub duration_nanos: u64,
@@ -112,7 +106,6 @@ impl Place {
         self.0.0
     }
 
-    /// The trace at this place.
     pub fn trace_id(&self) -> TraceId {
         self.1
     }
@@ -279,7 +272,6 @@ impl TopTraces {
         self.by_place.len()
     }
 
-    /// Whether it holds none.
     pub fn is_empty(&self) -> bool {
         self.by_place.is_empty()
     }

@@ -27,9 +27,7 @@ impl Query {
 /// A query without its hints.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body {
-    /// A search for traces.
     Search(Pipeline),
-    /// A metrics query.
     Metrics(MetricsExpr),
 }
 
@@ -67,13 +65,9 @@ pub enum Stage {
 pub enum SpansetExpr {
     /// `{ … }`; None for `{ }`, which keeps all.
     Filter(Option<Expr>),
-    /// Two spansets combined.
     Op {
-        /// The operator.
         op: SpansetOp,
-        /// Left side.
         lhs: Box<SpansetExpr>,
-        /// Right side.
         rhs: Box<SpansetExpr>,
     },
     /// A pipeline in brackets.
@@ -122,9 +116,7 @@ pub enum Flavour {
 pub struct ScalarFilter {
     /// Never a regex operator.
     pub op: CompareOp,
-    /// Left side.
     pub lhs: ScalarExpr,
-    /// Right side.
     pub rhs: ScalarExpr,
 }
 
@@ -135,13 +127,9 @@ pub enum ScalarExpr {
     Static(Static),
     /// An aggregate over the spans of the spanset; only `count` has no operand.
     Aggregate(Aggregate, Option<Expr>),
-    /// Arithmetic.
     Arith {
-        /// The operator.
         op: ArithOp,
-        /// Left side.
         lhs: Box<ScalarExpr>,
-        /// Right side.
         rhs: Box<ScalarExpr>,
     },
     /// A pipeline in brackets that ends in a value: `({ … } | count())`.
@@ -153,13 +141,9 @@ pub enum ScalarExpr {
 pub enum Aggregate {
     /// Number of spans.
     Count,
-    /// Smallest.
     Min,
-    /// Largest.
     Max,
-    /// Mean.
     Avg,
-    /// Sum.
     Sum,
 }
 
@@ -202,22 +186,14 @@ pub enum Expr {
     Neg(Box<Expr>),
     /// `&&` or `||` over two or more.
     Logic(LogicOp, Vec<Expr>),
-    /// Comparison.
     Compare {
-        /// The operator.
         op: CompareOp,
-        /// Left side.
         lhs: Box<Expr>,
-        /// Right side.
         rhs: Box<Expr>,
     },
-    /// Arithmetic.
     Arith {
-        /// The operator.
         op: ArithOp,
-        /// Left side.
         lhs: Box<Expr>,
-        /// Right side.
         rhs: Box<Expr>,
     },
 }
@@ -262,11 +238,8 @@ pub enum MetricsExpr {
     },
     /// Series combined label by label. Only `+ - * /`.
     Math {
-        /// The operator.
         op: ArithOp,
-        /// Left side.
         lhs: Box<MetricsExpr>,
-        /// Right side.
         rhs: Box<MetricsExpr>,
     },
     /// A number that takes part in [`MetricsExpr::Math`].
@@ -288,15 +261,10 @@ pub struct FirstStage {
 pub enum Function {
     /// Spans per second.
     Rate,
-    /// Spans.
     CountOverTime,
-    /// Smallest value.
     MinOverTime(Field),
-    /// Largest value.
     MaxOverTime(Field),
-    /// Sum of values.
     SumOverTime(Field),
-    /// Mean of values.
     AvgOverTime(Field),
     /// Quantiles of values, each in `0.0..=1.0`.
     QuantileOverTime(Field, Vec<f64>),

@@ -143,7 +143,6 @@ impl SharedMemory {
 }
 
 impl Budget {
-    /// A fresh budget.
     pub fn new(limits: Limits) -> Budget {
         Budget::sharing(limits, Vec::new())
     }
@@ -167,7 +166,6 @@ impl Budget {
         }
     }
 
-    /// The limits it was made with.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }

@@ -55,7 +55,6 @@ pub enum Error {
     Exhausted {
         /// The exhausted resource, as a plural noun.
         what: &'static str,
-        /// The limit that was reached.
         limit: u64,
         /// The limit's name in the settings.
         name: &'static str,
@@ -70,7 +69,6 @@ pub enum Error {
         what: &'static str,
         /// How much the whole query would take.
         expected: u64,
-        /// The limit.
         limit: u64,
         /// The limit's name in the settings.
         name: &'static str,

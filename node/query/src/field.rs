@@ -39,21 +39,15 @@ pub(crate) fn scope_repeats(scope: Scope) -> bool {
 pub enum Type {
     /// Only the data tells (attributes).
     Unknown,
-    /// `nil`.
     Nil,
-    /// 64-bit integer.
     Int,
-    /// 64-bit float.
     Float,
-    /// Text.
     String,
-    /// true or false.
     Bool,
     /// Nanoseconds.
     Duration,
     /// ok, error or unset.
     Status,
-    /// Span kind.
     Kind,
 }
 
@@ -84,7 +78,6 @@ macro_rules! intrinsics {
                 match self { $(Intrinsic::$name => $scoped,)* }
             }
 
-            /// The intrinsic's static type.
             pub fn ty(self) -> Type {
                 match self { $(Intrinsic::$name => Type::$ty,)* }
             }
@@ -99,9 +92,7 @@ intrinsics! {
     Name Some("name"), Some("span:name"), String;
     /// Status code.
     Status Some("status"), Some("span:status"), Status;
-    /// Status text.
     StatusMessage Some("statusMessage"), Some("span:statusMessage"), String;
-    /// Span kind.
     Kind Some("kind"), Some("span:kind"), Kind;
     /// Number of direct children in the trace.
     ChildCount None, Some("span:childCount"), Int;
@@ -133,9 +124,7 @@ intrinsics! {
     LinkTraceId None, Some("link:traceID"), String;
     /// Span id of any link.
     LinkSpanId None, Some("link:spanID"), String;
-    /// Name of the instrumentation scope.
     InstrumentationName None, Some("instrumentation:name"), String;
-    /// Version of the instrumentation scope.
     InstrumentationVersion None, Some("instrumentation:version"), String;
 }
 

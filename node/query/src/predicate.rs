@@ -18,12 +18,9 @@ use crate::matcher::Matcher;
 use crate::source::{Chunk, ColumnRef};
 use crate::value::{CompareOp, Static};
 
-/// See the module's documentation.
 #[derive(Clone, Debug)]
 pub(crate) enum Predicate {
-    /// True.
     All,
-    /// False.
     Nothing,
     And(Vec<Predicate>),
     Or(Vec<Predicate>),
@@ -32,7 +29,6 @@ pub(crate) enum Predicate {
     Match(Field, Matcher),
     /// The field has a value.
     Exists(Field),
-    /// The span names no parent.
     NamesNoParent,
     /// The span names no parent and has none in the tree. Decided without the rest of the trace, which is wrong only for a
     /// server span without a parent id whose client span, with the same id, is in another chunk: see [`model::tree`].

@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use crate::budget::BATCH;
 
-/// See the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowSet {
     words: Vec<u64>,

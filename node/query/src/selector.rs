@@ -8,7 +8,6 @@ use crate::error::{Error, Result};
 use crate::plan::{SearchPlan, SearchRequest};
 use crate::source::{Chunk, TimeRange};
 
-/// See the module's documentation.
 #[derive(Clone, Debug)]
 pub struct TraceSelector(SearchPlan);
 

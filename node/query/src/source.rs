@@ -22,9 +22,7 @@ use crate::value::Static;
 /// An inclusive span of time in nanoseconds since the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    /// First instant.
     pub start_unix_nanos: u64,
-    /// Last instant.
     pub end_unix_nanos: u64,
 }
 
@@ -73,7 +71,6 @@ pub struct Preorder<'a> {
 /// A column's distinct values.
 #[derive(Clone, Copy, Debug)]
 pub enum Distinct<'a> {
-    /// The values.
     Values(DictView<'a>),
     /// Ranges that hold them, with first and last.
     Ranges(&'a [(i64, i64)]),

@@ -155,7 +155,6 @@ impl TagNames {
         })
     }
 
-    /// Adds a name.
     pub fn add(&mut self, scope: Scope, name: &Arc<str>) {
         self.add_ascending(scope, std::slice::from_ref(name));
     }
@@ -356,7 +355,6 @@ impl TagValues {
         self.is_cut
     }
 
-    /// Adds a value.
     pub fn add(&mut self, value: TagValue) {
         self.add_text(kind_number(value.kind), value.text.as_bytes());
     }

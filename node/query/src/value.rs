@@ -19,9 +19,7 @@ use crate::limits;
 #[repr(u8)]
 pub enum Status {
     Unset = 0,
-    /// Explicitly fine.
     Ok = 1,
-    /// Failed.
     Error = 2,
 }
 
@@ -111,19 +109,13 @@ impl SpanKind {
 pub enum Static {
     /// Absent.
     Nil,
-    /// Integer.
     Int(i64),
-    /// Float.
     Float(f64),
-    /// Text.
     Str(Arc<str>),
-    /// Boolean.
     Bool(bool),
     /// Nanoseconds.
     Duration(i64),
-    /// Span status.
     Status(Status),
-    /// Span kind.
     Kind(SpanKind),
     /// Several values of one attribute (an array, or one per event or link). Never a literal, never nested.
     List(Arc<[Static]>),
@@ -198,7 +190,6 @@ impl CompareOp {
 }
 
 impl Static {
-    /// Text value.
     pub fn str(text: &str) -> Static {
         Static::Str(text.into())
     }

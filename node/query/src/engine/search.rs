@@ -24,7 +24,6 @@ pub struct ChunkFinds {
     pub traces: Vec<TraceMatch>,
     /// Traces that are also elsewhere and may be in the answer: to be loaded whole and searched again.
     pub split: Vec<SplitCandidate>,
-    /// Spans and traces scanned.
     pub inspected: Inspected,
     /// Memory of the results, charged to the budget until the caller releases it.
     pub held_bytes: usize,
@@ -33,7 +32,6 @@ pub struct ChunkFinds {
 /// A trace to be joined before it can be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SplitCandidate {
-    /// The trace.
     pub trace_id: TraceId,
     /// Earliest start seen of it in this chunk; the whole trace starts no later. A candidate whose place by this start is
     /// already behind the floor of the answer need not be loaded.
@@ -45,14 +43,11 @@ pub struct SplitCandidate {
 /// Counts of the spans and traces that a query scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inspected {
-    /// Spans.
     pub spans: u64,
-    /// Traces.
     pub traces: u64,
 }
 
 impl Inspected {
-    /// Adds another count.
     pub fn add(&mut self, other: Inspected) {
         self.spans += other.spans;
         self.traces += other.traces;
@@ -116,7 +111,6 @@ pub struct Finds {
     pub whole: Vec<Find>,
     /// See [`ChunkFinds::split`].
     pub split: Vec<SplitCandidate>,
-    /// Spans and traces scanned.
     pub inspected: Inspected,
 }
 

@@ -11,7 +11,6 @@ use model::tree::{Linker, Node};
 /// Stands for "no position".
 pub(crate) const NONE: u32 = model::tree::NONE;
 
-/// See the module's documentation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tree {
     /// By position: position of the parent, [`NONE`] for roots and orphans.

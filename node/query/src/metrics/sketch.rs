@@ -10,7 +10,6 @@ use model::log_buckets::representative;
 pub use model::log_buckets::{RELATIVE_ERROR, SMALLEST, code};
 use model::weight::ONE;
 
-/// See the module's documentation.
 #[derive(Clone, Debug, Default)]
 pub struct Sketch {
     /// The count of code 0, which is far from all other codes.

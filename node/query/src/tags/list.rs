@@ -5,7 +5,6 @@
 use super::{Entry, kind_number, kind_of, kind_word};
 use crate::value::Static;
 
-/// See the module's documentation.
 #[derive(Clone, Debug, Default)]
 pub struct ValueList {
     texts: Vec<u8>,
@@ -17,12 +16,10 @@ impl ValueList {
         ValueList { texts, entries }
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
