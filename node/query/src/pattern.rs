@@ -21,16 +21,16 @@ pub(crate) struct Pattern {
 
 impl Pattern {
     pub(crate) fn new(written: &str) -> Pattern {
-        let signs: Vec<char> = written.chars().collect();
+        let chars: Vec<char> = written.chars().collect();
         let mut pattern = Pattern::default();
-        let mut rest = signs.as_slice();
+        let mut rest = chars.as_slice();
         let mut in_class = false;
         while let Some(first) = rest.first() {
             let (taken, text) = match (in_class, first) {
                 (_, '\\') => escaped(rest, in_class),
                 (false, '[') => {
                     in_class = true;
-                    opened(rest)
+                    class_start(rest)
                 }
                 (false, '{') => match repetition(rest) {
                     Some(len) => as_written(rest, len),
@@ -70,24 +70,24 @@ impl Pattern {
     }
 }
 
-fn as_written(signs: &[char], len: usize) -> (usize, String) {
-    (len, signs[..len].iter().collect())
+fn as_written(chars: &[char], len: usize) -> (usize, String) {
+    (len, chars[..len].iter().collect())
 }
 
 /// Translates an escape sequence.
-fn escaped(signs: &[char], in_class: bool) -> (usize, String) {
-    let text = match signs.get(1) {
-        None => return as_written(signs, 1),
+fn escaped(chars: &[char], in_class: bool) -> (usize, String) {
+    let text = match chars.get(1) {
+        None => return as_written(chars, 1),
         Some('Q') if !in_class => {
-            let quoted = &signs[2..];
+            let quoted = &chars[2..];
             let len = quoted.windows(2).position(|pair| pair == ['\\', 'E']);
             let text: String = quoted[..len.unwrap_or(quoted.len())].iter().collect();
-            return (len.map_or(signs.len(), |len| len + 4), escape(&text));
+            return (len.map_or(chars.len(), |len| len + 4), escape(&text));
         }
         // The name or number in braces belongs to the escape.
-        Some('p' | 'P' | 'x') if signs.get(2) == Some(&'{') => {
-            let end = signs.iter().position(|sign| *sign == '}');
-            return as_written(signs, end.map_or(signs.len(), |end| end + 1));
+        Some('p' | 'P' | 'x') if chars.get(2) == Some(&'{') => {
+            let end = chars.iter().position(|c| *c == '}');
+            return as_written(chars, end.map_or(chars.len(), |end| end + 1));
         }
         Some('d') => "[0-9]",
         Some('D') => "[^0-9]",
@@ -96,17 +96,17 @@ fn escaped(signs: &[char], in_class: bool) -> (usize, String) {
         Some('s') => r"[\t\n\f\r ]",
         Some('S') => r"[^\t\n\f\r ]",
         Some('b') if !in_class => r"(?-u:\b)",
-        Some(sign @ ('<' | '>')) => return (2, sign.to_string()),
-        Some(_) => return as_written(signs, 2),
+        Some(c @ ('<' | '>')) => return (2, c.to_string()),
+        Some(_) => return as_written(chars, 2),
     };
     (2, text.to_owned())
 }
 
 /// The beginning of a class; a closing bracket right behind it is a member.
-fn opened(signs: &[char]) -> (usize, String) {
-    let len = 1 + usize::from(signs.get(1) == Some(&'^'));
-    let (_, mut text) = as_written(signs, len);
-    match signs.get(len) {
+fn class_start(chars: &[char]) -> (usize, String) {
+    let len = 1 + usize::from(chars.get(1) == Some(&'^'));
+    let (_, mut text) = as_written(chars, len);
+    match chars.get(len) {
         Some(']') => {
             text.push_str(r"\]");
             (len + 1, text)
@@ -116,9 +116,9 @@ fn opened(signs: &[char]) -> (usize, String) {
 }
 
 /// The length of `{2}`, `{2,}` or `{2,5}`.
-fn repetition(signs: &[char]) -> Option<usize> {
-    let end = signs.iter().take(BRACKETED_MAX).position(|sign| *sign == '}')?;
-    let mut bounds = signs[1..end].split(|sign| *sign == ',');
+fn repetition(chars: &[char]) -> Option<usize> {
+    let end = chars.iter().take(BRACKETED_MAX).position(|c| *c == '}')?;
+    let mut bounds = chars[1..end].split(|c| *c == ',');
     let is_number = |bound: &[char]| bound.iter().all(char::is_ascii_digit);
     let (least, most) = (bounds.next()?, bounds.next().unwrap_or_default());
     let is_one = !least.is_empty() && is_number(least) && is_number(most) && bounds.next().is_none();
@@ -126,11 +126,11 @@ fn repetition(signs: &[char]) -> Option<usize> {
 }
 
 /// The length of `[:alpha:]`.
-fn named_class(signs: &[char]) -> Option<usize> {
-    if signs.get(1) != Some(&':') {
+fn named_class(chars: &[char]) -> Option<usize> {
+    if chars.get(1) != Some(&':') {
         return None;
     }
-    let mut pairs = signs.windows(2).skip(2).take(BRACKETED_MAX);
+    let mut pairs = chars.windows(2).skip(2).take(BRACKETED_MAX);
     let end = pairs.position(|pair| pair == [':', ']'])?;
     Some(end + 4)
 }

@@ -109,7 +109,7 @@ fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) 
     }
 }
 
-/// The other way round: children before parents.
+/// Visits children before parents, so one pass carries up how far the nearest match is.
 fn keep_above(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool], budget: &Budget) -> Result<()> {
     let mut distance: Vec<u32> = matched.iter().map(|matched| if *matched { 0 } else { FAR }).collect();
     for (i, at) in tree.order.iter().rev().enumerate() {

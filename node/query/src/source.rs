@@ -1,6 +1,6 @@
 //! The interface that storage implements for queries: spans in chunks of rows, seen as columns.
 //!
-//! A [`Chunk`] is one head table or one row group of a block. The search crate implements it, this crate asks it; neither
+//! A [`Chunk`] is one head table or one row group of a block. The search crate implements it; neither
 //! this crate nor the block crate knows the other. A chunk borrows or decodes columns on demand, so the engine asks for as
 //! few as it can, those of predicates first, those of answers last and only for the rows that are answered.
 //!

@@ -134,7 +134,7 @@ impl TagNames {
         self.scopes.get(&scope).into_iter().flatten().map(|name| &**name)
     }
 
-    /// Whether there were more.
+    /// Whether the limit left some out.
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }
@@ -283,8 +283,8 @@ pub struct TagValues {
     texts: Vec<u8>,
     /// Ascending, each once.
     sorted: Vec<Entry>,
-    waiting: Vec<Entry>,
-    /// Other collections, whose own values are sorted and do not wait.
+    pending: Vec<Entry>,
+    /// Other collections, none of which has pending values.
     others: Vec<Arc<TagValues>>,
     /// The memory held by `others`.
     others_bytes: usize,
@@ -349,7 +349,7 @@ impl TagValues {
         ValueList::new(self.texts, self.sorted)
     }
 
-    /// Whether there were more.
+    /// Whether the limit left some out.
     pub fn is_cut(&mut self) -> bool {
         self.sort();
         self.is_cut
@@ -368,9 +368,9 @@ impl TagValues {
             return self.is_cut = true;
         };
         self.texts.extend_from_slice(text);
-        self.waiting.push(entry);
+        self.pending.push(entry);
         // Truncated and duplicate values occupy the buffer until the next sort.
-        if self.waiting.len() > self.sorted.len().max(SORTED_AT_ONCE)
+        if self.pending.len() > self.sorted.len().max(SORTED_AT_ONCE)
             || self.texts.len() > 4 * limits::TAG_VALUES_BYTES_MAX
         {
             self.sort();
@@ -432,26 +432,26 @@ impl TagValues {
     fn settle(&mut self) {
         self.sort();
         self.texts.shrink_to_fit();
-        self.waiting = Vec::new();
+        self.pending = Vec::new();
         self.sorted.shrink_to_fit();
     }
 
     fn heap_bytes(&self) -> usize {
-        self.texts.capacity() + (self.sorted.capacity() + self.waiting.capacity()) * size_of::<Entry>()
+        self.texts.capacity() + (self.sorted.capacity() + self.pending.capacity()) * size_of::<Entry>()
     }
 
     /// Merges the pending values into the sorted ones and truncates to the limit.
     fn sort(&mut self) {
         let mut others = std::mem::take(&mut self.others);
         self.others_bytes = 0;
-        if self.waiting.is_empty() && others.is_empty() {
+        if self.pending.is_empty() && others.is_empty() {
             return;
         }
         self.is_cut |= others.iter().any(|other| other.is_cut);
         // Values above any input's ceiling are unusable: they would take the place of smaller ones that it dropped.
         let ceilings = others.iter().filter_map(|other| other.ceiling.as_ref());
         self.ceiling = ceilings.chain(&self.ceiling).min().cloned();
-        let is_new = self.sorted.is_empty() && self.waiting.is_empty();
+        let is_new = self.sorted.is_empty() && self.pending.is_empty();
         if is_new
             && let [only] = &*others
             && (self.limit == 0 || only.sorted.len() <= self.limit)
@@ -462,9 +462,9 @@ impl TagValues {
             return;
         }
         let (texts, known) = (std::mem::take(&mut self.texts), std::mem::take(&mut self.sorted));
-        let mut waiting = std::mem::take(&mut self.waiting);
-        entry::sort(&mut waiting, &texts);
-        let own = [&known, &waiting].map(|entries| (entries.as_slice(), texts.as_slice()));
+        let mut pending = std::mem::take(&mut self.pending);
+        entry::sort(&mut pending, &texts);
+        let own = [&known, &pending].map(|entries| (entries.as_slice(), texts.as_slice()));
         let theirs = others
             .iter()
             .map(|other| (other.sorted.as_slice(), other.texts.as_slice()));

@@ -306,7 +306,7 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
 }
 
 /// Most distinct integers per column whose pattern verdict is memoized: codes are few, and ids never repeat.
-const JUDGED_MAX: usize = 4096;
+const MEMOIZED_MAX: usize = 4096;
 
 /// A matcher bound to a view: answers by position.
 struct BoundMatcher<'v> {
@@ -372,10 +372,10 @@ impl<'v> BoundMatcher<'v> {
             }
             Values::Int(values) => {
                 let (yes, no) = (wanted(Verdict::Yes), wanted(Verdict::No));
-                let judged = RefCell::new(HashMap::new());
+                let memo = RefCell::new(HashMap::new());
                 RowSet::from_values_within(values, within, |v| {
                     let is_accepted = match self.matcher.is_slow_with_numbers() {
-                        true => self.accepts_known(v, &mut judged.borrow_mut()),
+                        true => self.accepts_memoized(v, &mut memo.borrow_mut()),
                         false => self.accepts_int(v),
                     };
                     if is_accepted { yes } else { no }
@@ -400,14 +400,14 @@ impl<'v> BoundMatcher<'v> {
         })
     }
 
-    /// Tests an integer, memoizing the result in `judged`.
-    fn accepts_known(&self, value: i64, judged: &mut HashMap<i64, bool>) -> bool {
-        if let Some(known) = judged.get(&value) {
+    /// Tests an integer, memoizing the result in `memo`.
+    fn accepts_memoized(&self, value: i64, memo: &mut HashMap<i64, bool>) -> bool {
+        if let Some(known) = memo.get(&value) {
             return *known;
         }
         let is_accepted = self.accepts_int(value);
-        if judged.len() < JUDGED_MAX {
-            judged.insert(value, is_accepted);
+        if memo.len() < MEMOIZED_MAX {
+            memo.insert(value, is_accepted);
         }
         is_accepted
     }

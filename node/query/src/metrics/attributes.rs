@@ -141,7 +141,7 @@ pub(crate) fn compare_rows(
         let reader = Reader::new(ctx, &field, None)?;
         let mut counts = AttributeCounts::default();
         let mut by_value: BTreeMap<(GroupKey, Side, u32), u64> = BTreeMap::new();
-        let missing_is_news = intrinsic_column(which).is_none();
+        let is_computed = intrinsic_column(which).is_none();
         for (i, row) in rows.iter().enumerate() {
             if i % BATCH == 0 {
                 ctx.budget.check()?;
@@ -150,7 +150,7 @@ pub(crate) fn compare_rows(
                 continue;
             };
             let value = reader.read(ctx, row)?.value;
-            if value == Static::str("") && (missing_is_news || which == Intrinsic::StatusMessage) {
+            if value == Static::str("") && (is_computed || which == Intrinsic::StatusMessage) {
                 continue;
             }
             *by_value

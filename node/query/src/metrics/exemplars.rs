@@ -23,7 +23,7 @@ use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 
 /// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
-const MORE: usize = 4;
+const EXTRA_TRACES: usize = 4;
 
 /// The smallest hashes of traces with a counted span.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -89,7 +89,7 @@ pub(super) fn offer(
     value: &dyn Fn(u32) -> Result<Option<f64>>,
 ) -> Result<ExemplarCandidates> {
     let traces = ctx.traces()?;
-    let most = shown_max.saturating_add(shown_max / 4 + MORE);
+    let most = shown_max.saturating_add(shown_max / 4 + EXTRA_TRACES);
     let mut hashes: Vec<(u64, u32)> = match counted.len() == ctx.rows {
         true => traces.ids.iter().map(hash).zip(0..).collect(),
         false => {

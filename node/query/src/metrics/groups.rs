@@ -21,7 +21,7 @@ use crate::value::Static;
 const NIL: u32 = 0;
 
 /// Marks a dictionary entry that no row has used yet.
-const NOT_MET: u32 = u32::MAX;
+const UNSEEN: u32 = u32::MAX;
 
 /// Group numbers of rows.
 pub(super) enum Groups {
@@ -248,10 +248,10 @@ fn is_simple(rows: usize, group: &Group<'_>) -> bool {
 /// Encodes a column with a dictionary and a value in every row: each used entry is looked at once, when it is first
 /// met.
 fn code_dense(ids: &[u32], dict: &DictView<'_>, meaning: Meaning, codes: &mut [u32], coder: &mut Coder) {
-    let mut by_id = vec![NOT_MET; dict.len()];
+    let mut by_id = vec![UNSEEN; dict.len()];
     for (code, id) in codes.iter_mut().zip(ids) {
         let known = by_id.get(*id as usize).copied().unwrap_or(NIL);
-        let of_id = if known == NOT_MET {
+        let of_id = if known == UNSEEN {
             let new = coder.code_of(dict, *id as usize, meaning);
             by_id[*id as usize] = new;
             new

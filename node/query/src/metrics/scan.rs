@@ -13,7 +13,7 @@ use super::attributes::compare_rows;
 use super::exemplars::{self, ExemplarCandidates};
 use super::groups::group_rows;
 use super::partial::{LegPartial, MetricsPartial, seconds};
-use super::series_cells::{OUT_OF_RANGE, SeriesCells, only_interval, to_the_second};
+use super::series_cells::{OUT_OF_RANGE, SeriesCells, only_interval, start_seconds};
 use super::tables::Buckets;
 use super::tally::{Batch, Tally};
 use super::weight::Weights;
@@ -262,7 +262,7 @@ fn rows_in_time(ctx: &Context<'_>, plan: &MetricsPlan) -> Result<RowSet> {
         start_unix_nanos,
         end_unix_nanos,
     } = window;
-    if let Some(seconds) = to_the_second(ctx, &plan.intervals)? {
+    if let Some(seconds) = start_seconds(ctx, &plan.intervals)? {
         let inside = |(first, last): &(u64, u64)| start_unix_nanos <= *first && *last <= end_unix_nanos;
         let inside: Vec<bool> = seconds.bounds.iter().map(inside).collect();
         return Ok(RowSet::from_values(&seconds.rows, |at| inside[at as usize]));
@@ -363,13 +363,13 @@ fn tally_spans(
     durations: &[i64],
     (leg, weights): (&Leg, &Weights<'_>),
 ) -> Result<()> {
-    let is_even = matches!(weights, Weights::Even);
+    let is_unweighted = matches!(weights, Weights::Unweighted);
     let buckets = match &leg.first.function {
-        Function::QuantileOverTime(..) if is_even => Some(Buckets::of(ctx, durations)?),
+        Function::QuantileOverTime(..) if is_unweighted => Some(Buckets::of(ctx, durations)?),
         _ => None,
     };
     let first_places = series_cells.first_places(tally)?;
-    let needs_rows = !is_even || !durations.is_empty();
+    let needs_rows = !is_unweighted || !durations.is_empty();
     let mut batch = Batch::default();
     for part in rows.batches() {
         ctx.budget.check()?;

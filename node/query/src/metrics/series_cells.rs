@@ -20,7 +20,7 @@ pub(super) const OUT_OF_RANGE: Error = Error::inconsistent("a span starts outsid
 const SECOND: u64 = 1_000_000_000;
 
 /// The spans' start seconds, if that precision determines their intervals.
-pub(super) fn to_the_second(ctx: &Context<'_>, intervals: &Intervals) -> Result<Option<Arc<Seconds>>> {
+pub(super) fn start_seconds(ctx: &Context<'_>, intervals: &Intervals) -> Result<Option<Arc<Seconds>>> {
     if !intervals.are_of_whole_seconds() {
         return Ok(None);
     }
@@ -36,11 +36,11 @@ pub(super) fn only_interval(ctx: &Context<'_>, intervals: &Intervals) -> Option<
     (intervals.index(range.end_unix_nanos) == Some(index)).then_some(index)
 }
 
-/// A stretch of time whose interval is known: first and last instant, and the interval.
-type Stretch = (u64, u64, u32);
+/// An interval's first and last instant, and its index.
+type KnownInterval = (u64, u64, u32);
 
 /// An empty range, which matches no start.
-const FIRST_STRETCH: Stretch = (1, 0, 0);
+const NO_INTERVAL: KnownInterval = (1, 0, 0);
 
 pub(super) struct SeriesCells<'a, 'c> {
     /// By row, unless there is one group.
@@ -50,7 +50,7 @@ pub(super) struct SeriesCells<'a, 'c> {
     range: (u32, u32),
     when: RowIntervals<'c>,
     /// The last looked-up interval: adjacent spans usually start at similar times.
-    last: Cell<Stretch>,
+    last: Cell<KnownInterval>,
 }
 
 /// How the interval of a row is known.
@@ -72,7 +72,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
     ) -> Result<SeriesCells<'a, 'c>> {
         let when = match only_interval(ctx, intervals) {
             Some(index) => RowIntervals::Same(index),
-            None => match to_the_second(ctx, intervals)? {
+            None => match start_seconds(ctx, intervals)? {
                 Some(seconds) => {
                     let indices = seconds.bounds.iter().map(|(first, _)| intervals.index(*first));
                     let indices = indices.collect();
@@ -89,7 +89,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
             intervals,
             range: interval_range(ctx, intervals),
             when,
-            last: Cell::new(FIRST_STRETCH),
+            last: Cell::new(NO_INTERVAL),
         })
     }
 

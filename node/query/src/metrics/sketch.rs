@@ -1,7 +1,7 @@
 //! Quantiles (percentiles) with a bounded relative error: counts in buckets whose edges grow by a constant factor
 //! (DDSketch).
 //!
-//! Merging adds counts, so it loses nothing and knows no order. Values below [`SMALLEST`] in size count as zero.
+//! Merging adds counts, so it loses nothing and is commutative. Values below [`SMALLEST`] in size count as zero.
 
 use bytes::Bytes;
 use model::cells::Durations;
@@ -22,22 +22,22 @@ pub struct Sketch {
     packed: Bytes,
 }
 
-/// Counts in parts of [`ONE`] by [`code`]. Few stand in a list. A long one becomes a table of all codes between the first and
-/// the last, to which others are added without looking for anything.
+/// Counts in parts of [`ONE`] by [`code`]. A few are kept in a sorted list. A long list becomes a dense table from its first
+/// code to its last, so that adding needs no search.
 #[derive(Clone, Debug)]
 enum Counts {
     /// Ascending.
     Few(Vec<(i32, u64)>),
-    /// The count of `first`, and of those behind it; of the first and the last there are some.
+    /// The counts of the codes from `first` on. The first and the last are not zero.
     Many { first: i32, counts: Vec<u64> },
 }
 
-/// A list of so many entries may become a table …
+/// The least number of entries at which a list may become a table.
 const MANY: usize = 16;
-/// … if one code in so many has a count: the table then takes four times as much memory, and a tenth of the time to add to …
+/// A table needs a count for one in this many codes. It then takes four times the memory of a list, and adding to it takes a
+/// tenth of the time.
 const SPARSE: usize = 8;
-/// … and a table of more than so many codes becomes a list again: all positive numbers there are in daily life have some two
-/// thousand, but negative ones are far from them.
+/// The most codes in a table. Usual positive values span about two thousand codes, but negative values are far from them.
 const RANGE_MAX: usize = 4096;
 
 impl Default for Counts {
@@ -174,7 +174,7 @@ impl Counts {
     }
 }
 
-/// However they are kept.
+/// Compares the counts, whatever their representation.
 impl PartialEq for Sketch {
     fn eq(&self, other: &Sketch) -> bool {
         self.count == other.count && self.codes().eq(other.codes())

@@ -11,7 +11,7 @@ use model::weight::ONE;
 
 use super::partial::Log2Bucket;
 use super::sketch::{NanosCodes, Sketch};
-use super::tally::{Batch, TURNS};
+use super::tally::{Batch, LANES};
 use super::weight::mix;
 use crate::budget::BATCH;
 use crate::engine::context::Context;
@@ -123,20 +123,20 @@ impl BucketCounts {
         // A counting sort. Adjacent rows usually share a place, and incrementing a just-written counter stalls on that
         // write, so each place has several segments, filled round-robin. The array holds first their lengths, then
         // their start offsets, and finally their end offsets.
-        let mut stretches = vec![[0u32; TURNS]; count];
-        for places in places.chunks(TURNS) {
-            for (turn, place) in places.iter().enumerate() {
-                stretches[*place as usize][turn] += 1;
+        let mut segments = vec![[0u32; LANES]; count];
+        for places in places.chunks(LANES) {
+            for (lane, place) in places.iter().enumerate() {
+                segments[*place as usize][lane] += 1;
             }
         }
         let mut next = 0;
-        for stretch in stretches.iter_mut().flatten() {
-            next += std::mem::replace(stretch, next);
+        for segment in segments.iter_mut().flatten() {
+            next += std::mem::replace(segment, next);
         }
         let mut sorted = vec![0; buckets.len()];
-        for (places, buckets) in places.chunks(TURNS).zip(buckets.chunks(TURNS)) {
-            for (turn, (place, bucket)) in places.iter().zip(buckets).enumerate() {
-                let next = &mut stretches[*place as usize][turn];
+        for (places, buckets) in places.chunks(LANES).zip(buckets.chunks(LANES)) {
+            for (lane, (place, bucket)) in places.iter().zip(buckets).enumerate() {
+                let next = &mut segments[*place as usize][lane];
                 sorted[*next as usize] = *bucket;
                 *next += 1;
             }
@@ -144,7 +144,7 @@ impl BucketCounts {
         Sketches::Sorted {
             first,
             buckets: sorted,
-            ends: stretches.iter().map(|[.., last]| *last).collect(),
+            ends: segments.iter().map(|[.., last]| *last).collect(),
             counts: vec![0; BUCKETS],
             used: Box::new([0; BUCKETS / 64]),
         }
@@ -228,11 +228,11 @@ pub(super) struct Buckets {
     first: i32,
     /// The number of buckets from `first` up to that of the longest duration.
     count: usize,
-    /// By row, the offset from `first`; [`NO_TIME`] for durations of zero or less.
+    /// By row, the offset from `first`; [`ZERO_DURATION`] for durations of zero or less.
     by_row: Vec<u16>,
 }
 
-const NO_TIME: u16 = u16::MAX;
+const ZERO_DURATION: u16 = u16::MAX;
 
 impl Buckets {
     /// Calls `between` periodically.
@@ -252,7 +252,7 @@ impl Buckets {
                 if *nanos > 0 {
                     (codes.of(*nanos) - first) as u16
                 } else {
-                    NO_TIME
+                    ZERO_DURATION
                 }
             };
             by_row.extend(part.iter().map(bucket));
@@ -349,21 +349,21 @@ mod tests {
             let place = |row: usize| row * row % 11 % count;
             let codes = NanosCodes::get();
             let buckets = Buckets::new(durations, || Ok(())).unwrap();
-            let (mut map, mut spread) = (Codes::default(), BucketCounts::new(&buckets, count));
+            let (mut map, mut bucket_counts) = (Codes::default(), BucketCounts::new(&buckets, count));
             for (row, nanos) in durations.iter().enumerate() {
                 map.add(place(row) as u32, codes.of(*nanos), ONE);
                 let batch = Batch {
                     rows: vec![row as u32],
                     places: vec![place(row) as u32],
                 };
-                spread.add(&batch, &buckets);
+                bucket_counts.add(&batch, &buckets);
             }
             let mut expected: Vec<Option<Sketch>> = vec![None; count];
             for (place, code, weight) in map.all() {
                 expected[place as usize].get_or_insert_default().add_code(code, weight);
             }
-            let is_table = matches!(spread, BucketCounts::Table { .. });
-            let mut sketches = spread.by_place(count);
+            let is_table = matches!(bucket_counts, BucketCounts::Table { .. });
+            let mut sketches = bucket_counts.by_place(count);
             assert_eq!((0..count).map(|place| sketches.of(place)).collect::<Vec<_>>(), expected);
             is_table
         };

@@ -38,30 +38,30 @@ struct Nanos {
 const NO_NANOS: Nanos = Nanos { min: i64::MAX, max: -1 };
 
 /// Places aggregated between two budget checks: each may take microseconds, and other queries wait meanwhile.
-const PLACES: usize = 256;
+const PLACES_PER_CHECK: usize = 256;
 
 /// How places are numbered.
 enum Numbers {
-    /// Dense: every combination, ordered by interval and then group, plus one interval for uncounted rows.
-    All { groups: u32, first: u32, count: u32 },
-    /// Sparse: numbered on demand.
-    Met {
+    /// Every combination, ordered by interval and then group, plus one interval for uncounted rows.
+    Dense { groups: u32, first: u32, count: u32 },
+    /// Numbered on demand.
+    Sparse {
         numbers: HashMap<(u32, u32), u32>,
         places: Vec<(u32, u32)>,
     },
 }
 
 /// The limit for dense numbering, where most places may be empty. About 100 bytes each if a value is measured.
-const ALL_PLACES_MAX: usize = 1 << 14;
+const DENSE_PLACES_MAX: usize = 1 << 14;
 
 /// Counters per place, used round-robin. Adjacent spans usually share a place, and consecutive increments of one
 /// counter would stall on each other.
-pub(super) const TURNS: usize = 4;
+pub(super) const LANES: usize = 4;
 
 pub(super) struct Tally {
     numbers: Numbers,
     /// By place, the number of spans without a sampling weight.
-    spans: Vec<[u32; TURNS]>,
+    spans: Vec<[u32; LANES]>,
     /// By place, the weighted spans in parts of [`ONE`]. `spans` is added at the end.
     counts: Vec<u64>,
     /// By place, the aggregates of values other than span durations.
@@ -71,7 +71,7 @@ pub(super) struct Tally {
     /// By place, their sums, times [`ONE`].
     sums: Vec<i128>,
     /// For quantiles: durations of unweighted spans. All other values are in `codes`.
-    spread: Option<BucketCounts>,
+    bucket_counts: Option<BucketCounts>,
     codes: Codes,
     /// Durations of histograms.
     log2_counts: Log2Counts,
@@ -100,9 +100,9 @@ impl Tally {
         };
         let count = last.saturating_sub(first).saturating_add(1);
         let all = groups.saturating_mul(count as usize);
-        let (numbers, places) = match all <= ALL_PLACES_MAX {
+        let (numbers, places) = match all <= DENSE_PLACES_MAX {
             true => (
-                Numbers::All {
+                Numbers::Dense {
                     groups: groups as u32,
                     first,
                     count,
@@ -110,7 +110,7 @@ impl Tally {
                 all + groups,
             ),
             false => (
-                Numbers::Met {
+                Numbers::Sparse {
                     numbers: HashMap::new(),
                     places: Vec::new(),
                 },
@@ -124,7 +124,7 @@ impl Tally {
             measured: Vec::new(),
             nanos: Vec::new(),
             sums: Vec::new(),
-            spread: None,
+            bucket_counts: None,
             codes: Codes::default(),
             log2_counts: Log2Counts::default(),
             powers: HashMap::new(),
@@ -135,7 +135,7 @@ impl Tally {
     }
 
     fn widen(&mut self, places: usize) {
-        self.spans.resize(places, [0; TURNS]);
+        self.spans.resize(places, [0; LANES]);
         self.counts.resize(places, 0);
         if self.kind != Kind::Count {
             self.measured.resize(places, None);
@@ -150,18 +150,18 @@ impl Tally {
     #[inline(always)]
     pub(super) fn place(&mut self, group: u32, index: u32) -> Option<u32> {
         match &self.numbers {
-            Numbers::All { groups, first, count } => {
+            Numbers::Dense { groups, first, count } => {
                 let at = index.wrapping_sub(*first);
                 // No overflow: every place number fits.
                 (at < *count && group < *groups).then(|| at.wrapping_mul(*groups).wrapping_add(group))
             }
-            Numbers::Met { .. } => Some(self.number(group, index)),
+            Numbers::Sparse { .. } => Some(self.number(group, index)),
         }
     }
 
     #[inline(never)]
     fn number(&mut self, group: u32, index: u32) -> u32 {
-        let Numbers::Met { numbers, places } = &mut self.numbers else {
+        let Numbers::Sparse { numbers, places } = &mut self.numbers else {
             return 0;
         };
         let number = *numbers.entry((group, index)).or_insert(places.len() as u32);
@@ -178,16 +178,16 @@ impl Tally {
     /// The first place of an interval; its groups' places follow. With no `index`, the place for uncounted rows. `None`
     /// if places are numbered on demand or the interval is outside the declared range.
     pub(super) fn first_place(&self, index: Option<u32>) -> Option<u32> {
-        let Numbers::All { groups, first, count } = &self.numbers else {
+        let Numbers::Dense { groups, first, count } = &self.numbers else {
             return None;
         };
         let at = index.map_or(*count, |index| index.wrapping_sub(*first));
         (at < *count || index.is_none()).then(|| at * groups)
     }
 
-    /// Whether places are numbered before any row is met.
+    /// Whether places are numbered before any row is seen.
     pub(super) fn knows_places(&self) -> bool {
-        matches!(self.numbers, Numbers::All { .. })
+        matches!(self.numbers, Numbers::Dense { .. })
     }
 
     /// Folds `spans` into `counts`, then lists the non-empty places, sorted by group and interval.
@@ -197,12 +197,12 @@ impl Tally {
         }
         let is_used = |place: usize| self.counts.get(place).is_some_and(|count| *count > 0);
         match &self.numbers {
-            Numbers::All { groups, first, count } => {
+            Numbers::Dense { groups, first, count } => {
                 let of_group = |group| (0..*count).map(move |at| ((group, first + at), (at * groups + group) as usize));
                 let all = (0..*groups).flat_map(of_group);
                 all.filter(|(_, place)| is_used(*place)).collect()
             }
-            Numbers::Met { places, .. } => {
+            Numbers::Sparse { places, .. } => {
                 let all = places.iter().copied().zip(0..);
                 let mut used: Vec<((u32, u32), usize)> = all.filter(|(_, place)| is_used(*place)).collect();
                 used.sort_unstable();
@@ -215,18 +215,18 @@ impl Tally {
     pub(super) fn count(&mut self, batch: &Batch, weights: &Weights<'_>) -> bool {
         let mut are_known = true;
         match weights {
-            Weights::Even => {
-                for together in batch.places.chunks(TURNS) {
-                    for (turn, place) in together.iter().enumerate() {
+            Weights::Unweighted => {
+                for together in batch.places.chunks(LANES) {
+                    for (lane, place) in together.iter().enumerate() {
                         match self.spans.get_mut(*place as usize) {
                             // No overflow: a chunk has fewer rows than `u32::MAX`.
-                            Some(spans) => spans[turn] = spans[turn].wrapping_add(1),
+                            Some(spans) => spans[lane] = spans[lane].wrapping_add(1),
                             None => are_known = false,
                         }
                     }
                 }
             }
-            Weights::Said(_) => {
+            Weights::FromTraceState(_) => {
                 for (place, row) in batch.places.iter().zip(&batch.rows) {
                     match self.counts.get_mut(*place as usize) {
                         Some(count) => *count += weights.of(*row),
@@ -264,11 +264,13 @@ impl Tally {
             (Kind::Quantile, Some(buckets)) => {
                 // With on-demand numbering the number of places is unknown.
                 let places = match &self.numbers {
-                    Numbers::All { .. } => self.counts.len(),
-                    Numbers::Met { .. } => usize::MAX,
+                    Numbers::Dense { .. } => self.counts.len(),
+                    Numbers::Sparse { .. } => usize::MAX,
                 };
-                let spread = self.spread.get_or_insert_with(|| BucketCounts::new(buckets, places));
-                spread.add(batch, buckets);
+                let bucket_counts = self
+                    .bucket_counts
+                    .get_or_insert_with(|| BucketCounts::new(buckets, places));
+                bucket_counts.add(batch, buckets);
             }
             (Kind::Quantile, None) => {
                 let codes = NanosCodes::get();
@@ -327,9 +329,12 @@ impl Tally {
             all.resize(self.counts.len(), None);
             return Ok(all);
         }
-        let mut sketches = self.spread.take().map(|spread| spread.by_place(self.counts.len()));
+        let mut sketches = self
+            .bucket_counts
+            .take()
+            .map(|bucket_counts| bucket_counts.by_place(self.counts.len()));
         for (i, (_, place)) in used.iter().enumerate() {
-            if i % PLACES == 0 {
+            if i % PLACES_PER_CHECK == 0 {
                 budget.check()?;
             }
             let measured = all[*place].get_or_insert_with(|| Box::new(Measured::new()));
@@ -368,7 +373,7 @@ impl Tally {
         let mut measured = self.measured(&places, ctx.budget)?;
         let series_max = ctx.budget.limits().series_max;
         for (i, of_group) in places.chunk_by(|((a, _), _), ((b, _), _)| a == b).enumerate() {
-            if i % PLACES == 0 {
+            if i % PLACES_PER_CHECK == 0 {
                 ctx.budget.check()?;
             }
             let mine: Timeline = of_group

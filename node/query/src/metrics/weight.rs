@@ -87,29 +87,29 @@ pub(crate) fn mix(mut x: u64) -> u64 {
 /// Weights of the rows of a chunk.
 pub(crate) enum Weights<'c> {
     /// Every span has weight one.
-    Even,
+    Unweighted,
     /// Weights come from `tracestate`.
-    Said(Physical<'c>),
+    FromTraceState(Physical<'c>),
 }
 
 impl<'c> Weights<'c> {
     pub(crate) fn new(ctx: &Context<'c>, extrapolates: bool) -> Result<Weights<'c>> {
         Ok(match extrapolates {
-            true => Weights::Said(ctx.columns(&ColumnRef::TraceState)?),
-            false => Weights::Even,
+            true => Weights::FromTraceState(ctx.columns(&ColumnRef::TraceState)?),
+            false => Weights::Unweighted,
         })
     }
 
     #[inline]
     pub(crate) fn of(&self, row: u32) -> u64 {
         match self {
-            Weights::Even => model::weight::ONE,
-            Weights::Said(columns) => said_at(columns, row),
+            Weights::Unweighted => model::weight::ONE,
+            Weights::FromTraceState(columns) => weight_at(columns, row),
         }
     }
 }
 
-fn said_at(columns: &Physical<'_>, row: u32) -> u64 {
+fn weight_at(columns: &Physical<'_>, row: u32) -> u64 {
     for column in columns.iter() {
         let view = column.view();
         let at = match view.rows {

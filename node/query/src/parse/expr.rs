@@ -36,7 +36,7 @@ impl Op {
 
 impl Parser<'_, '_> {
     pub(super) fn expr(&mut self) -> Result<Expr> {
-        self.binary(rank::LOGIC).map(|tall| tall.node)
+        self.binary(rank::LOGIC).map(|parsed| parsed.node)
     }
 
     fn binary(&mut self, rank_min: u8) -> Result<WithHeight<Expr>> {
