@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_of_one_asker_binds_over_all_questions() {
+    fn shared_memory_limits_apply_across_queries() {
         let node = Arc::new(SharedMemory::new(100, "memory.queries"));
         let shared = Arc::new(SharedMemory::new(10, "queries_memory_max"));
         let budget = || Budget::sharing(Limits::default(), vec![Arc::clone(&node), Arc::clone(&shared)]);
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_at_the_budget_lets_others_go_first() {
+    fn a_budget_check_calls_the_pause_hook() {
         let calls = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&calls);
         let budget = Budget::default();

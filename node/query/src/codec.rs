@@ -562,7 +562,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_arrives_is_what_was_sent(
+        fn values_round_trip(
             numbers in any::<(u64, i64)>(),
             found in finds(),
             partial in partials(),
@@ -576,7 +576,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_is_refused_or_read_and_nothing_else(noise in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn random_bytes_never_panic(noise in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Vec::<TraceMatch>::read(&mut &noise[..]);
             let _ = MetricsPartial::read(&mut &noise[..]);
             let _ = SearchPlan::read(&mut &noise[..]);
@@ -585,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_mean_the_same_elsewhere() {
+    fn plans_round_trip() {
         let query = crate::parse("{ duration > 10ms && resource.service.name =~ \"a.*\" } | by(name) | count() > 2");
         let request = SearchRequest {
             window: TimeRange {

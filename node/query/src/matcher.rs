@@ -184,7 +184,7 @@ mod tests {
 
     /// Operator, text, and which of these values satisfy it.
     #[test]
-    fn a_text_is_compared_with_what_it_says() {
+    fn string_literals_also_match_numbers_and_booleans() {
         let values = [
             Static::Int(404),
             Static::Int(-1),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_a_range_holds_for_all_of_it() {
+    fn the_verdict_on_a_range_holds_for_each_value() {
         for (op, text) in [
             (CompareOp::Eq, "5"),
             (CompareOp::Ne, "5"),

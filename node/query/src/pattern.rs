@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_that_of_what_was_written() {
+    fn positions_refer_to_the_original_pattern() {
         let pattern = Pattern::new(r"é{a}\d(\Qx.\E)");
         assert_eq!(pattern.text(), r"é\{a}[0-9](x\.)");
         let places: Vec<usize> = ["é", "{", "a", "0", "(", "x", ")"]

@@ -73,7 +73,7 @@ const USUAL: Ask = Ask {
 };
 
 #[test]
-fn cached_requests_are_used_only_while_they_are_right() {
+fn cached_requests_are_used_only_while_valid() {
     let requests = |ids: std::ops::Range<u128>| {
         let lines: Vec<_> = ids
             .map(|id| (id, format!("1 0 cart server Get {id}000 {id}001")))

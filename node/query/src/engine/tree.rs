@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_opened_at_its_own_earliest_span() {
+    fn a_cycle_is_broken_at_its_earliest_span() {
         // 1 and 2 name each other; 3, older than both, hangs from 2.
         let tree = build(&[(20, 1, 2), (30, 2, 1), (5, 3, 2)]);
         assert_eq!(tree.parent, [NONE, 0, 1]);

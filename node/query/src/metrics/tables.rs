@@ -325,7 +325,7 @@ mod tests {
     use crate::value::Static;
 
     #[test]
-    fn octaves_are_those_of_the_powers() {
+    fn log2_counts_agree_with_log2_bucket() {
         let mut all = vec![0, 1, 2, 3, i64::MAX, i64::MAX - 1];
         for bit in 1..63 {
             all.extend([(1 << bit) - 1, 1 << bit, (1 << bit) + 1]);
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn sketches_hold_what_a_map_does() {
+    fn bucket_counts_agree_with_a_map() {
         let check = |durations: &[i64], count: usize| {
             let place = |row: usize| row * row % 11 % count;
             let codes = NanosCodes::get();

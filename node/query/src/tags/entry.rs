@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_value_comes_once_in_its_order(
+        fn sorting_orders_and_deduplicates(
             values in proptest::collection::vec((4..6u8, "(https://)?(a\\.example/){0,2}[ab\0]{0,9}"), 0..200),
         ) {
             let (mut texts, mut entries) = (Vec::new(), Vec::new());

@@ -138,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn everything_comes_in_its_order(
+        fn merging_yields_all_entries_in_order(
             mut lists in proptest::collection::vec(proptest::collection::vec("(prefixed-)?[ab\0]{0,3}", 0..9), 0..9),
         ) {
             lists.iter_mut().for_each(|list| list.sort());

@@ -36,7 +36,7 @@ fn search(text: &str, spans: Vec<Span>, budget: &Budget) -> Result<ChunkFinds> {
 }
 
 #[test]
-fn a_cancelled_question_stops() {
+fn a_cancelled_query_stops() {
     let budget = Budget::default();
     budget.cancel();
     let error = search("{ name = \"op\" }", chain(3), &budget).unwrap_err();
@@ -86,7 +86,7 @@ fn a_trace_of_too_many_join_steps_is_left_out_and_the_others_are_answered() {
 }
 
 #[test]
-fn so_many_traces_are_left_out_of_one_answer() {
+fn the_number_of_left_out_traces_is_bounded() {
     let of = |traces: u64| {
         let pair = |trace| chain(2).into_iter().map(move |span| Span { trace, ..span });
         let spans = (1..=traces as u8).flat_map(pair).collect();

@@ -397,7 +397,7 @@ fn the_number_of_groups_quantiles_and_tops_is_bounded() {
 }
 
 #[test]
-fn refusals_quote_so_much_and_no_more() {
+fn error_messages_are_truncated() {
     let quoting = |n: usize| refused(&format!("{{ name = 1 || .x = `{}` }}", "é".repeat(n)));
     let wrong = "both sides must be of one type: name = 1 (line 1, col 3)";
     assert_eq!(quoting(100_000 / 2), wrong);

@@ -115,7 +115,7 @@ fn measured(data: &str, text: &str) -> String {
 
 /// A sender may claim any sampling weight.
 #[test]
-fn spans_that_stand_for_many_overflow_nothing() {
+fn large_sampling_weights_do_not_overflow() {
     let one = read_spans("1.1 1000+100 a span.tracestate=ot=th:ffffffffffffff span.n=9223372036854775807");
     let spans = vec![one; 5_000].concat();
     let intervals = Intervals::range(1_000, 2_000, 1_000).unwrap();
