@@ -6,6 +6,16 @@ pub mod memory;
 
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
+/// The pause of a periodic task. Returns false as soon as `stop` is cancelled.
+pub(crate) async fn sleep_unless_stopped(pause: Duration, stop: &CancellationToken) -> bool {
+    tokio::select! {
+        () = stop.cancelled() => false,
+        () = tokio::time::sleep(pause) => true,
+    }
+}
+
 /// The number of cores that this process may use.
 pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)

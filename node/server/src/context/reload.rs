@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::exposure::Exposure;
 use crate::context::NodeContext;
+use crate::process::sleep_unless_stopped;
 
 /// How often the file is read.
 const EVERY: Duration = Duration::from_secs(10);
@@ -101,11 +102,7 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
 /// Polls the file until stopped.
 pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) {
     let mut last_problems = String::new();
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(EVERY) => {}
-        }
+    while sleep_unless_stopped(EVERY, &stop).await {
         match reload(&path, &common) {
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {

@@ -14,6 +14,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
 
+use crate::process::sleep_unless_stopped;
 use crate::telemetry::error_chain;
 use crate::telemetry::metrics::{CertificateLabels, Metrics};
 use crate::telemetry::notice::Notices;
@@ -95,9 +96,8 @@ pub(crate) async fn watch(
 ) {
     loop {
         report(setting, reload(), &metrics, &notices);
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(POLL) => {}
+        if !sleep_unless_stopped(POLL, &stop).await {
+            return;
         }
     }
 }

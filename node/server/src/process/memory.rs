@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::process::sleep_unless_stopped;
 use query::budget::SharedMemory;
 use settings::ByteSize;
 use tokio_util::sync::CancellationToken;
@@ -149,9 +150,8 @@ pub(crate) async fn keep_queries_within(
                 );
             }
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(POLL) => {}
+        if !sleep_unless_stopped(POLL, &stop).await {
+            return;
         }
     }
 }

@@ -20,6 +20,7 @@ use wal::Wal;
 use super::members::{self, KEPT_UP_ENTRIES};
 use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
+use crate::process::sleep_unless_stopped;
 
 const POLL: Duration = Duration::from_millis(500);
 /// Longer than a disk that is merely slow takes: the p99 of shared virtual disks is 10 to 60 ms, and bursts of others' writes
@@ -50,11 +51,7 @@ impl StalledDisks {
 /// Watches the log's disk for stalls.
 pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let mut renewed = None::<Instant>;
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(POLL) => {}
-        }
+    while sleep_unless_stopped(POLL, &stop).await {
         let stalled = wal.writing_for();
         if stalled < STALL_MAX {
             continue;

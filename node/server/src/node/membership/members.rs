@@ -23,6 +23,7 @@ use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
+use crate::process::sleep_unless_stopped;
 
 const POLL: Duration = Duration::from_millis(500);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
@@ -117,10 +118,7 @@ pub(crate) async fn join(
                 *last_problem = problem;
             }
         }
-        tokio::select! {
-            () = stop.cancelled() => anyhow::bail!("stopped while joining"),
-            () = tokio::time::sleep(JOIN_PAUSE) => {}
-        }
+        anyhow::ensure!(sleep_unless_stopped(JOIN_PAUSE, stop).await, "stopped while joining");
     }
 }
 
@@ -165,9 +163,8 @@ pub(crate) async fn discover(
             // A node that answers is recorded; the other addresses are retried.
             let _ = peers.identify(address).await;
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(JOIN_PAUSE) => {}
+        if !sleep_unless_stopped(JOIN_PAUSE, &stop).await {
+            return;
         }
     }
 }
@@ -304,11 +301,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
 /// transfers all of them, because it can neither accept nor flush spans.
 pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let (mut idle_rounds, mut full) = (0, 0);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(TRANSFER_EVERY) => {}
-        }
+    while sleep_unless_stopped(TRANSFER_EVERY, &stop).await {
         let view = ring.ring_view();
         let me = ring.node();
         let restarts = Restarts::of(&view);
@@ -328,10 +321,8 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             // The others' disks may be full too; the pause limits how fast leaderships circulate.
             full = 0;
             idle_rounds = 0;
-            let pause = tokio::time::sleep(HAND_OVER_AFTER);
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = pause => {}
+            if !sleep_unless_stopped(HAND_OVER_AFTER, &stop).await {
+                return;
             }
             continue;
         }

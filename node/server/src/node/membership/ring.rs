@@ -25,6 +25,7 @@ use crate::api_error::ApiError;
 use crate::node::View;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
+use crate::process::sleep_unless_stopped;
 
 /// The ring's time must move at least once a minute, or it is not trusted to delete by age. Every voter reports its own
 /// clock at the same interval.
@@ -286,11 +287,7 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
 /// only gives up leadership.
 pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
     let mut has_stepped_aside = false;
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(DAMAGE_CHECK_EVERY) => {}
-        }
+    while sleep_unless_stopped(DAMAGE_CHECK_EVERY, &stop).await {
         let Some(ConsensusError::Log { source, .. }) = ring.group.damage() else {
             continue;
         };

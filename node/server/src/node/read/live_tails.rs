@@ -43,6 +43,7 @@ use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::{Replica, Shards};
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse, TailEntry};
+use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
 /// Timeout for a majority to confirm a leader (ReadIndex).
@@ -413,11 +414,7 @@ impl LiveTails {
     /// Drops idle mirrors and reports stuck generations.
     pub(crate) async fn evict_idle(self: Arc<Self>, stop: CancellationToken) {
         let mut stuck = BTreeSet::new();
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(EVICT_EVERY) => {}
-            }
+        while sleep_unless_stopped(EVICT_EVERY, &stop).await {
             let now = self.clock.monotonic();
             let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.used.lock()) < IDLE_MAX;
             self.slots.lock().retain(|_, slot| is_used(slot));

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::housekeeping::set_notice;
 use crate::context::NodeContext;
+use crate::process::sleep_unless_stopped;
 
 /// How often the clocks are compared.
 const POLL: Duration = Duration::from_secs(10);
@@ -69,9 +70,8 @@ impl ClockWatch {
     pub(super) async fn run(mut self, stop: CancellationToken) {
         loop {
             self.check();
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(POLL) => {}
+            if !sleep_unless_stopped(POLL, &stop).await {
+                return;
             }
         }
     }

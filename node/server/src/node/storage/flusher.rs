@@ -23,6 +23,7 @@ use super::scrub::DamagedLog;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::state_machine::ShardMachine;
+use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::{Notices, shard_part};
 
 /// Polling interval. A tail grows by some megabytes in that time.
@@ -66,11 +67,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
         notices: Arc::clone(&flush.common.notices),
         part: shard_part(group),
     };
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+    while sleep_unless_stopped(pause, &stop).await {
         let outcome = tokio::select! {
             // Dropping a round leaves the log as it was; at worst it leaves an orphan object.
             () = stop.cancelled() => return,

@@ -46,6 +46,7 @@ use tokio_util::sync::CancellationToken;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
 use crate::context::NodeContext;
 use crate::node::Background;
+use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
 /// Listing the bucket costs a request per thousand objects, so it is done more rarely than looking into the catalog.
@@ -259,9 +260,8 @@ async fn merge(
         if !pause.is_zero() || merges.is_multiple_of(MERGES_PER_MEASUREMENT) {
             compactor.measure_outstanding();
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+        if !sleep_unless_stopped(pause, &stop).await {
+            return;
         }
     }
 }
@@ -289,9 +289,8 @@ async fn index(indexer: Indexer, interval: Duration, is_leader: IsLeader, stop: 
                 }
             }
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(interval) => {}
+        if !sleep_unless_stopped(interval, &stop).await {
+            return;
         }
     }
 }

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use wal::{DamagedPlace, Scrub, Wal};
 
 use crate::context::NodeContext;
+use crate::process::sleep_unless_stopped;
 
 /// Bytes read per step; the scrubber sleeps between steps.
 const STEP_BYTES: u64 = 1 << 20;
@@ -89,11 +90,7 @@ pub(crate) async fn run(common: NodeContext, wal: Wal, damaged: Arc<DamagedLog>,
         return;
     }
     let (mut scrub, mut found, mut pause) = (Scrub::default(), BTreeSet::new(), interval);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+    while sleep_unless_stopped(pause, &stop).await {
         let (log, mut at) = (wal.clone(), scrub);
         let step = tokio::task::spawn_blocking(move || {
             let step = log.scrub(&mut at, STEP_BYTES as usize);

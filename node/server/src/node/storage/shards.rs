@@ -44,6 +44,7 @@ use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::proposal_batcher::ProposalBatcher;
 use crate::node::write::state_machine::ShardMachine;
+use crate::process::sleep_unless_stopped;
 
 /// Interval of reconciliation when the ring does not change, so that failed steps are retried.
 const POLL: Duration = Duration::from_secs(1);
@@ -402,9 +403,8 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
                 Err(_) if group.damage().is_some() => return,
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), shard = %shard.group(), "cannot replay the log tail yet");
-                    tokio::select! {
-                        () = stop.cancelled() => return,
-                        () = tokio::time::sleep(RETRY) => {}
+                    if !sleep_unless_stopped(RETRY, &stop).await {
+                        return;
                     }
                 }
             }

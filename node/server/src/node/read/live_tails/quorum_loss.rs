@@ -134,10 +134,7 @@ impl LiveTails {
                 tokio::time::sleep(PROBE_EVERY).await;
             }
         };
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = resolving => {}
-        }
+        stop.run_until_cancelled(resolving).await;
     }
 }
 

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{FILL_BYTES, Shards};
 use crate::node::membership::placement;
+use crate::process::sleep_unless_stopped;
 
 const POLL: Duration = Duration::from_secs(1);
 /// Delay after a failure, usually of the object store.
@@ -40,11 +41,7 @@ impl Shards {
     /// Replaces damaged copies until stopped.
     pub(in crate::node) async fn run_repair(self: Arc<Self>, stop: CancellationToken) {
         let mut pause = POLL;
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
-            }
+        while sleep_unless_stopped(pause, &stop).await {
             let repairing = async {
                 self.find_damage().await;
                 self.replace_damaged().await?;
