@@ -36,8 +36,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::CONNECTION;
-use http::{HeaderValue, Request, Response, Version};
+use http::header::{CONNECTION, CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
 use http_body_util::{Either as EitherBody, Full};
 use hyper::body::{Bytes, Incoming};
@@ -306,6 +306,24 @@ fn builder(limits: &ConnectionLimits) -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_TIMEOUT);
     http
+}
+
+/// A response with a body of this content type.
+pub(crate) fn response<B: From<Bytes>>(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Bytes>,
+) -> Response<B> {
+    let mut response = Response::new(B::from(body.into()));
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+pub(crate) fn text_response<B: From<Bytes>>(status: StatusCode, text: impl Into<Bytes>) -> Response<B> {
+    response(status, "text/plain; charset=utf-8", text)
 }
 
 /// Records the duration of a request. A gRPC response is labelled as such, with the status in its head or else 0.

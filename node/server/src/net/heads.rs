@@ -22,13 +22,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{Request, Response, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::HEADER_BYTES_MAX;
 use super::lingering::Lingering;
+use super::{HEADER_BYTES_MAX, text_response};
 use crate::api_error::{ApiError, Kind};
 use crate::net::client_identity::Client;
 
@@ -294,11 +294,10 @@ pub(super) fn too_large<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
         return Some(crate::net::grpc::failure(&refusal).map(|_| Bytes::new()));
     }
-    let mut response = Response::new(Bytes::from(refusal.message.into_owned()));
-    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, plain);
-    Some(response)
+    Some(text_response(
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        refusal.message.into_owned(),
+    ))
 }
 
 /// The answer to write in the place of `written`, if that is a refusal of hyper's own: a head without a body.
@@ -472,7 +471,7 @@ mod tests {
         let grpc = of_bytes(HEADER_BYTES_MAX + 1, Version::HTTP_2, "application/grpc").unwrap();
         assert_eq!(
             (grpc.status().as_u16(), &grpc.headers()["grpc-status"]),
-            (200, &HeaderValue::from(8))
+            (200, &http::HeaderValue::from(8))
         );
     }
 

@@ -65,9 +65,5 @@ pub(crate) fn failure<B: From<Bytes>>(refusal: &ApiError, form: BodyFormat) -> R
 }
 
 fn answer<B: From<Bytes>>(status: StatusCode, form: BodyFormat, body: Vec<u8>) -> Response<B> {
-    let mut answer = Response::new(B::from(Bytes::from(body)));
-    *answer.status_mut() = status;
-    let content_type = HeaderValue::from_static(if form == BodyFormat::Json { JSON } else { PROTOBUF });
-    answer.headers_mut().insert(CONTENT_TYPE, content_type);
-    answer
+    super::response(status, if form == BodyFormat::Json { JSON } else { PROTOBUF }, body)
 }

@@ -16,8 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response};
+use http::{Request, Response};
 use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use settings::ClientTlsSettings;
@@ -31,7 +30,7 @@ use tokio_util::either::Either;
 use crate::api_error::{ApiError, Kind};
 use crate::net::certificates::{FromFiles, TlsError, authorities, identity};
 use crate::net::client_identity::ClientCertificate;
-use crate::net::{grpc, otlp_response};
+use crate::net::{grpc, otlp_response, text_response};
 
 /// The first byte of a TLS connection: a record with a handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -174,9 +173,5 @@ pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
     if let Ok(form) = otlp_response::form(request.headers()) {
         return otlp_response::failure(&refusal, form);
     }
-    let mut response = Response::new(Bytes::from_static(message.as_bytes()));
-    *response.status_mut() = refusal.kind.http_status();
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, plain);
-    response
+    text_response(refusal.kind.http_status(), message)
 }

@@ -14,14 +14,15 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{Admin, AdminCommand, CommandError};
+use crate::net::{response, text_response};
 use crate::peer::tls::PeerTls;
 
+const JSON: &str = "application/json";
 const CONNECTIONS_MAX: usize = 64;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -85,7 +86,7 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
 async fn answer(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
-        ("/admin/v1/status", &Method::GET) => json_response(StatusCode::OK, &admin.status().await),
+        ("/admin/v1/status", &Method::GET) => response(StatusCode::OK, JSON, admin.status().await.to_string()),
         ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
             Ok(settings) => text_response(StatusCode::OK, settings),
             Err(why) => text_response(StatusCode::CONFLICT, why),
@@ -115,7 +116,7 @@ async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> 
         Err(error) => tracing::warn!(command = description, ?error, "an admin command failed"),
     }
     match outcome {
-        Ok(()) => json_response(StatusCode::OK, &json!({})),
+        Ok(()) => response(StatusCode::OK, JSON, "{}"),
         Err(CommandError::Refused(message)) => text_response(StatusCode::CONFLICT, message),
         Err(CommandError::Unknown(message)) => text_response(StatusCode::SERVICE_UNAVAILABLE, message),
         Err(CommandError::NotLeader(leader)) => {
@@ -128,20 +129,4 @@ async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> 
 
 fn clipped(text: &str) -> String {
     text.chars().take(ECHO_CHARS_MAX).collect()
-}
-
-fn text_response(code: StatusCode, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(text.into()));
-    *response.status_mut() = code;
-    let plain = http::HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(http::header::CONTENT_TYPE, plain);
-    response
-}
-
-fn json_response(code: StatusCode, value: &Value) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(value.to_string())));
-    *response.status_mut() = code;
-    let json = http::HeaderValue::from_static("application/json");
-    response.headers_mut().insert(http::header::CONTENT_TYPE, json);
-    response
 }
