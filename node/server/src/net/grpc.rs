@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use http_body::{Body, Frame, SizeHint};
 use prost::Message as _;
 
@@ -64,11 +64,7 @@ pub(crate) fn stream(messages: Bytes) -> Response<Reply> {
 
 /// "Trailers only": an error is all in the head.
 pub(crate) fn failure(refusal: &ApiError) -> Response<Reply> {
-    let mut answer = Response::new(Reply {
-        message: None,
-        trailers: None,
-    });
-    *answer.status_mut() = StatusCode::OK;
+    let mut answer = Response::new(Reply::default());
     let headers = answer.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
     headers.insert(GRPC_STATUS, HeaderValue::from(refusal.kind.grpc_code()));
@@ -76,7 +72,8 @@ pub(crate) fn failure(refusal: &ApiError) -> Response<Reply> {
         headers.insert(GRPC_MESSAGE, message);
     }
     if refusal.retry_after.is_some() {
-        let details = base64_unpadded(&Status::from(refusal).encode_to_vec());
+        // gRPC sends binary metadata as base64 without padding.
+        let details = STANDARD_NO_PAD.encode(Status::from(refusal).encode_to_vec());
         if let Ok(details) = HeaderValue::from_str(&details) {
             headers.insert(GRPC_DETAILS, details);
         }
@@ -98,13 +95,8 @@ pub(crate) fn percent_encode(text: &str) -> String {
     })
 }
 
-/// gRPC sends binary metadata as base64 without padding.
-fn base64_unpadded(bytes: &[u8]) -> String {
-    STANDARD_NO_PAD.encode(bytes)
-}
-
 /// The body of a unary answer: at most one message, then trailers. Without trailers it is any body of one piece.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Reply {
     message: Option<Bytes>,
     trailers: Option<HeaderMap>,
@@ -145,20 +137,6 @@ mod tests {
     //! The parts of gRPC that are ours.
 
     use super::*;
-
-    #[test]
-    fn base64_as_in_rfc_4648() {
-        for (bytes, text) in [
-            ("", ""),
-            ("f", "Zg"),
-            ("fo", "Zm8"),
-            ("foo", "Zm9v"),
-            ("foobar", "Zm9vYmFy"),
-        ] {
-            assert_eq!(base64_unpadded(bytes.as_bytes()), text);
-        }
-        assert_eq!(base64_unpadded(&[0xfb, 0xff]), "+/8");
-    }
 
     #[test]
     fn messages_are_percent_encoded() {
