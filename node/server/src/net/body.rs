@@ -108,18 +108,13 @@ fn too_large(limits: &BodyLimits, size: &str) -> ApiError {
 
 /// The current time window and the bytes received in it.
 struct Window {
-    length: Duration,
-    needed: u64,
     ends: Instant,
     bytes: u64,
 }
 
 impl Window {
     fn new(limits: &BodyLimits) -> Self {
-        let needed = (limits.rate_min as f64 * limits.rate_window.as_secs_f64()) as u64;
         Self {
-            length: limits.rate_window,
-            needed,
             ends: Instant::now() + limits.rate_window,
             bytes: 0,
         }
@@ -127,17 +122,17 @@ impl Window {
 
     /// Starts the next window, unless this one brought too little.
     fn roll(&mut self, limits: &BodyLimits) -> Result<(), ApiError> {
-        if self.bytes < self.needed.max(1) {
+        let needed = (limits.rate_min as f64 * limits.rate_window.as_secs_f64()) as u64;
+        if self.bytes < needed.max(1) {
             let message = format!(
                 "the request body brought {} bytes in {}; listen.body_rate_min is {} per second: send it again",
                 self.bytes,
-                Period(self.length),
+                Period(limits.rate_window),
                 ByteSize(limits.rate_min)
             );
             return Err(ApiError::new(Kind::TooSlow, message));
         }
-        self.ends = Instant::now() + self.length;
-        self.bytes = 0;
+        *self = Self::new(limits);
         Ok(())
     }
 }
