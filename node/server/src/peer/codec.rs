@@ -142,28 +142,22 @@ impl From<EnvelopeError> for Status {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EnvelopeCodec(pub(super) PartLimit);
 
-#[derive(Debug)]
-pub(super) struct EnvelopeEncoder;
-
-#[derive(Debug)]
-pub(super) struct EnvelopeDecoder(PartLimit);
-
 impl Codec for EnvelopeCodec {
     type Encode = Envelope;
     type Decode = Envelope;
-    type Encoder = EnvelopeEncoder;
-    type Decoder = EnvelopeDecoder;
+    type Encoder = Self;
+    type Decoder = Self;
 
-    fn encoder(&mut self) -> EnvelopeEncoder {
-        EnvelopeEncoder
+    fn encoder(&mut self) -> Self {
+        *self
     }
 
-    fn decoder(&mut self) -> EnvelopeDecoder {
-        EnvelopeDecoder(self.0)
+    fn decoder(&mut self) -> Self {
+        *self
     }
 }
 
-impl Encoder for EnvelopeEncoder {
+impl Encoder for EnvelopeCodec {
     type Item = Envelope;
     type Error = Status;
 
@@ -175,7 +169,7 @@ impl Encoder for EnvelopeEncoder {
     }
 }
 
-impl Decoder for EnvelopeDecoder {
+impl Decoder for EnvelopeCodec {
     type Item = Envelope;
     type Error = Status;
 
@@ -189,25 +183,22 @@ impl Decoder for EnvelopeDecoder {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Raw;
 
-#[derive(Debug)]
-pub(super) struct RawCoder;
-
 impl Codec for Raw {
     type Encode = Bytes;
     type Decode = Bytes;
-    type Encoder = RawCoder;
-    type Decoder = RawCoder;
+    type Encoder = Self;
+    type Decoder = Self;
 
-    fn encoder(&mut self) -> RawCoder {
-        RawCoder
+    fn encoder(&mut self) -> Self {
+        *self
     }
 
-    fn decoder(&mut self) -> RawCoder {
-        RawCoder
+    fn decoder(&mut self) -> Self {
+        *self
     }
 }
 
-impl Encoder for RawCoder {
+impl Encoder for Raw {
     type Item = Bytes;
     type Error = Status;
 
@@ -217,7 +208,7 @@ impl Encoder for RawCoder {
     }
 }
 
-impl Decoder for RawCoder {
+impl Decoder for Raw {
     type Item = Bytes;
     type Error = Status;
 
