@@ -52,7 +52,7 @@ use tonic::{Code, Request, Status};
 use self::address::AddressBook;
 use self::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use self::hello::{ConnectionKind, Hello, HelloError, HelloResponder};
-use self::stream_network::{StreamNetwork, Tcp};
+use self::stream_network::StreamNetwork;
 use self::tls::PeerTls;
 use crate::net::certificates::TlsError;
 
@@ -148,13 +148,8 @@ pub enum ConnectError {
 }
 
 impl PeerTransport {
-    /// A transport over TCP. Connections are opened on first use.
-    pub fn new(identity: PeerIdentity, cluster: u128, security: Security, connect_timeout: Duration) -> Self {
-        Self::over(Arc::new(Tcp), identity, cluster, security, connect_timeout)
-    }
-
-    /// A transport over the given network.
-    pub fn over(
+    /// Connections are opened on first use.
+    pub fn new(
         network: Arc<dyn StreamNetwork>,
         identity: PeerIdentity,
         cluster: u128,

@@ -41,7 +41,7 @@ use super::{
 use crate::net::certificates::TlsError;
 
 /// Two connections from each of a thousand nodes, doubled to allow for reconnects.
-pub const CONNECTIONS_MAX: usize = 4_000;
+const CONNECTIONS_MAX: usize = 4_000;
 /// Calls of one connection at once: every group of a node may stream, and requests come on top.
 const STREAMS_MAX: u32 = 4_096;
 /// Calls that their callers gave up before this node saw them. A node that stalled for as long as a connection may be
@@ -67,7 +67,6 @@ pub struct PeerListener {
     transport: PeerTransport,
     groups: Groups,
     handler: Arc<dyn RequestHandler>,
-    connections_max: usize,
 }
 
 impl std::fmt::Debug for PeerListener {
@@ -95,13 +94,12 @@ impl PeerListener {
             transport,
             groups,
             handler,
-            connections_max: CONNECTIONS_MAX,
         }
     }
 
     /// Accepts until `stop` is cancelled. Connections are tasks of `tasks`.
     pub async fn serve(self, mut listener: Box<dyn StreamListener>, stop: CancellationToken, tasks: TaskTracker) {
-        let slots = Arc::new(Semaphore::new(self.connections_max));
+        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let (socket, from) = tokio::select! {
                 biased;

@@ -18,6 +18,7 @@ use wal::{SimVfs, Vfs, Wal, WalOptions};
 
 use super::accept::{PeerListener, RequestHandler};
 use super::hello::HelloRefusal;
+use super::stream_network::Tcp;
 use super::*;
 
 const NAME: &str = "peers.vivace.internal";
@@ -133,7 +134,7 @@ impl TestNode {
             address: listener.local_addr().unwrap().to_string().into(),
             feature_level: 1,
         };
-        let transport = PeerTransport::new(identity, cluster, security, Duration::from_secs(5));
+        let transport = PeerTransport::new(Arc::new(Tcp), identity, cluster, security, Duration::from_secs(5));
         let vfs: Arc<dyn Vfs> = Arc::new(SimVfs::new(id));
         let options = WalOptions {
             segment_bytes: 16 << 20,

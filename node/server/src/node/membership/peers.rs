@@ -55,7 +55,7 @@ impl Peers {
         };
         let timeout = settings.cluster.connect_timeout.duration();
         Ok(Some(Self {
-            transport: PeerTransport::over(Arc::clone(&platform.network), identity, cluster, security, timeout),
+            transport: PeerTransport::new(Arc::clone(&platform.network), identity, cluster, security, timeout),
             service: Arc::default(),
             listener: Some(listener),
             stop: CancellationToken::new(),
