@@ -182,15 +182,11 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
 }
 
 fn is_full(error: &StoreError) -> bool {
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    while let Some(inner) = cause {
-        if let Some(io) = inner.downcast_ref::<std::io::Error>() {
-            use std::io::ErrorKind;
-            return matches!(io.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        }
-        cause = inner.source();
-    }
-    false
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    let error: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(error), |&cause| cause.source())
+        .find_map(|cause| cause.downcast_ref::<std::io::Error>())
+        .is_some_and(|io| matches!(io.kind(), StorageFull | QuotaExceeded))
 }
 
 #[cfg(test)]

@@ -365,10 +365,7 @@ impl PeerResponse {
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    let mut length = text.len().min(usize::from(u16::MAX));
-    while !text.is_char_boundary(length) {
-        length -= 1;
-    }
+    let length = text.floor_char_boundary(usize::from(u16::MAX));
     // At most u16::MAX.
     out.put_u16_le(length as u16);
     out.put_slice(&text.as_bytes()[..length]);
