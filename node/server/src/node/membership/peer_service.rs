@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::GroupKey;
 use consensus::ConsensusError;
 use consensus::ring::{NodeRecord, NodeState, RingCommand};
 use futures::FutureExt as _;
@@ -71,25 +70,24 @@ impl RequestHandler for PeerService {
 
 impl PeerServiceParts {
     async fn reply(&self, caller: &Hello, request: PeerRequest) -> PeerResponse {
-        match request {
-            PeerRequest::Join {
-                name,
-                zone,
-                address,
-                feature_level,
-            } => {
+        match (request, &self.shards) {
+            (
+                PeerRequest::Join {
+                    name,
+                    zone,
+                    address,
+                    feature_level,
+                },
+                _,
+            ) => {
                 let view = self.ring.ring_view();
-                let state = view
-                    .state
-                    .nodes
-                    .get(&caller.from)
-                    .map_or(NodeState::Active, |node| node.state);
+                let known = view.state.nodes.get(&caller.from);
                 let record = NodeRecord {
                     id: caller.from,
                     pod: name,
                     zone,
                     address,
-                    state,
+                    state: known.map_or(NodeState::Active, |node| node.state),
                     feature_level,
                     joined_unix_nanos: 0,
                 };
@@ -102,77 +100,50 @@ impl PeerServiceParts {
                     Err(error) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, error.to_string())),
                 }
             }
-            PeerRequest::Propose(command) => {
+            (PeerRequest::Propose(command), _) => {
                 // An undecodable command would stop the ring on every member.
                 let Ok(command) = RingCommand::decode(&command) else {
-                    return PeerResponse::Refused(ApiError::new(
-                        Kind::Rejected,
-                        "this version does not know the ring command",
-                    ));
+                    let message = "this version does not know the ring command";
+                    return PeerResponse::Refused(ApiError::new(Kind::Rejected, message));
                 };
-                let proposed = self.ring.propose_for(caller.from, command).await;
-                self.position(proposed)
+                self.position(self.ring.propose_for(caller.from, command).await)
             }
-            PeerRequest::RingIndex => {
-                let index = self.ring.group().read_index().await;
-                self.position(index)
+            (PeerRequest::RingIndex, _) => self.position(self.ring.group().read_index().await),
+            // All other requests are for shards.
+            (_, None) => self.not_leader(None),
+            (PeerRequest::Trace(request), Some(shards)) => {
+                let answer = shards.reader.trace_here(request).await;
+                answer.map_or_else(PeerResponse::Refused, PeerResponse::Trace)
             }
-            PeerRequest::Trace(request) => match &self.shards {
-                None => self.not_leader(None),
-                Some(shards) => match shards.reader.trace_here(request).await {
-                    Ok(answer) => PeerResponse::Trace(answer),
-                    Err(refusal) => PeerResponse::Refused(refusal),
-                },
-            },
-            PeerRequest::Tail { group, after, upto } => {
+            (PeerRequest::Tail { group, after, upto }, Some(shards)) => {
                 let upto = upto.map_or(LogBound::Confirmed, LogBound::Known);
-                self.log_of(group, after, upto).await
+                self.tail(shards.tails.serve_tail(group, after, upto).await)
             }
-            PeerRequest::Copy { group, after } => self.log_of(group, after, LogBound::Unconfirmed).await,
-            PeerRequest::Behind => match &self.shards {
-                None => self.not_leader(None),
-                Some(shards) => PeerResponse::Behind(
-                    replica_lag::local_lag(&shards.tails.shards, self.ring.node())
-                        .into_iter()
-                        .collect(),
-                ),
-            },
-            PeerRequest::RemoteScan(remote_scan) => match &self.shards {
-                None => self.not_leader(None),
-                Some(shards) => match shards.reader.serve_remote_scan(&remote_scan).await {
-                    Ok(response) => PeerResponse::ScanResult(response),
-                    Err(refusal) => PeerResponse::Refused(refusal),
-                },
-            },
-            PeerRequest::Store { group, frame } => match &self.shards {
-                None => self.not_leader(None),
-                Some(shards) => self.stored(
-                    shards
-                        .router
-                        .store_forwarded(group, frame, ExcessSupport::Unreported)
-                        .await,
-                ),
-            },
-            PeerRequest::StoreLimited { group, frame } => match &self.shards {
-                None => self.not_leader(None),
-                Some(shards) => self.stored(
-                    shards
-                        .router
-                        .store_forwarded(group, frame, ExcessSupport::Reported)
-                        .await,
-                ),
-            },
+            (PeerRequest::Copy { group, after }, Some(shards)) => {
+                self.tail(shards.tails.serve_tail(group, after, LogBound::Unconfirmed).await)
+            }
+            (PeerRequest::Behind, Some(shards)) => {
+                let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());
+                PeerResponse::Behind(lag.into_iter().collect())
+            }
+            (PeerRequest::RemoteScan(remote_scan), Some(shards)) => {
+                let response = shards.reader.serve_remote_scan(&remote_scan).await;
+                response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
+            }
+            (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => {
+                self.stored(router.store_forwarded(group, frame, ExcessSupport::Unreported).await)
+            }
+            (PeerRequest::StoreLimited { group, frame }, Some(ShardServices { router, .. })) => {
+                self.stored(router.store_forwarded(group, frame, ExcessSupport::Reported).await)
+            }
         }
     }
 
-    async fn log_of(&self, group: GroupKey, after: LogIndex, upto: LogBound) -> PeerResponse {
-        let Some(shards) = &self.shards else {
-            return self.not_leader(None);
-        };
-        match shards.tails.serve_tail(group, after, upto).await {
-            Ok(reply) => reply,
-            Err(Ok(leader)) => self.not_leader(leader),
-            Err(Err(message)) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, message)),
+    fn tail(&self, outcome: Result<PeerResponse, String>) -> PeerResponse {
+        match outcome {
+            Ok(PeerResponse::NotLeader { leader, .. }) => self.not_leader(leader),
+            Ok(entries) => entries,
+            Err(message) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, message)),
         }
     }
 

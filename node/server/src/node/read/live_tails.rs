@@ -288,11 +288,7 @@ impl LiveTails {
         upto: LogBound,
     ) -> Result<PeerResponse, TailError> {
         if target == self.ring.node() {
-            return match self.serve_tail(key, after, upto).await {
-                Ok(reply) => Ok(reply),
-                Err(Ok(leader)) => Ok(PeerResponse::NotLeader { leader, address: None }),
-                Err(Err(why)) => Err(TailError::Transient(why)),
-            };
+            return self.serve_tail(key, after, upto).await.map_err(TailError::Transient);
         }
         let tail = |upto| PeerRequest::Tail {
             group: key,
@@ -311,8 +307,7 @@ impl LiveTails {
             LogBound::Confirmed | LogBound::Known(_) => ASK_WITHIN,
         };
         let answer = peers.ask(target, query.encode(), within).await;
-        let other_version = |_| TailError::Permanent(format!("node {target} runs an incompatible version"));
-        PeerResponse::decode(answer.map_err(|_| away())?).map_err(other_version)
+        PeerResponse::decode(answer.map_err(|_| away())?).map_err(|_| incompatible(target))
     }
 
     /// Catches the mirror and the catalog up with `target`.
@@ -350,11 +345,7 @@ impl LiveTails {
                 }
                 // The log purged entries that are now in blocks; a newer catalog will arrive here shortly.
                 PeerResponse::Refused(refusal) => return Err(TailError::Transient(refusal.message.to_string())),
-                _ => {
-                    return Err(TailError::Permanent(format!(
-                        "node {target} runs an incompatible version"
-                    )));
-                }
+                _ => return Err(incompatible(target)),
             };
             if upto != LogBound::Unconfirmed {
                 *slot.leader.lock() = Some(target);
@@ -425,20 +416,22 @@ impl LiveTails {
         }
     }
 
-    /// Serves a peer's request for the committed entries above `after` in a local log.
+    /// Serves a peer's request for the committed entries above `after` in a local log. The response has the entries, or
+    /// names the actual leader without its address.
     ///
-    /// Errors: the actual leader, or why the entries cannot be sent.
+    /// Errors: why the entries cannot be sent.
     pub(crate) async fn serve_tail(
         &self,
         key: GroupKey,
         after: LogIndex,
         upto: LogBound,
-    ) -> Result<PeerResponse, Result<Option<NodeId>, String>> {
+    ) -> Result<PeerResponse, String> {
+        let not_leader = |leader| Ok(PeerResponse::NotLeader { leader, address: None });
         let Some(replica) = self.shards.get(key) else {
-            return Err(Ok(None));
+            return not_leader(None);
         };
         if upto != LogBound::Unconfirmed && !replica.group.is_leader() {
-            return Err(Ok(replica.group.leader().filter(|leader| *leader != self.ring.node())));
+            return not_leader(replica.group.leader().filter(|leader| *leader != self.ring.node()));
         }
         let upto = match upto {
             LogBound::Known(upto) => upto,
@@ -447,8 +440,8 @@ impl LiveTails {
                 let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
                 match confirmed {
                     Ok(Ok(index)) => index,
-                    Ok(Err(ConsensusError::NotLeader { leader, .. })) => return Err(Ok(leader)),
-                    Ok(Err(_)) | Err(_) => return Err(Err("no majority confirmed the leader".to_owned())),
+                    Ok(Err(ConsensusError::NotLeader { leader, .. })) => return not_leader(leader),
+                    Ok(Err(_)) | Err(_) => return Err("no majority confirmed the leader".to_owned()),
                 }
             }
         };
@@ -474,23 +467,23 @@ impl LiveTails {
             let is_whole = replica.shard.flushed() <= after;
             Ok::<_, ConsensusError>((entries, reached, is_whole))
         });
+        let purged = "the log was purged after a flush that this node has not seen yet";
         match reading.await {
             Ok(Ok((entries, reached, true))) => Ok(PeerResponse::Tail { entries, reached, upto }),
-            Ok(Ok(_)) => Err(Err(
-                "the log was purged after a flush that this node has not seen yet".to_owned()
-            )),
-            Ok(Err(error)) if error.kind() == Kind::Rejected => Err(Err(
-                "the log was purged after a flush that this node has not seen yet".to_owned(),
-            )),
-            Ok(Err(error)) => Err(Err(error.to_string())),
-            Err(_) => Err(Err("the task that reads the log failed".to_owned())),
+            Ok(Ok(_)) => Err(purged.to_owned()),
+            Ok(Err(error)) if error.kind() == Kind::Rejected => Err(purged.to_owned()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("the task that reads the log failed".to_owned()),
         }
     }
 }
 
+fn incompatible(node: NodeId) -> TailError {
+    TailError::Permanent(format!("node {node} runs an incompatible version"))
+}
+
 async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
-    let life = replica.shard.life();
-    let Some(life) = life else {
+    let Some(life) = replica.shard.life() else {
         return Err(TailError::Transient("they are being replayed from the log".to_owned()));
     };
     // A single-member group needs no confirmation of its leader.
