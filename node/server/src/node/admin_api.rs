@@ -40,7 +40,6 @@ use super::membership::Membership;
 use super::read::ReadPath;
 use super::storage::Storage;
 use crate::context::NodeContext;
-use crate::node::membership::members::Restarts;
 use crate::node::membership::ring::RingClient;
 use crate::node::read::live_tails::LiveTails;
 use crate::node::read::reader::Reader;
@@ -105,11 +104,6 @@ pub(super) async fn open(
 impl Admin {
     fn me(&self) -> NodeId {
         self.ring.node()
-    }
-
-    /// The nodes that hold a restart lease in the ring.
-    fn restarts(&self) -> Restarts {
-        Restarts::of(&self.ring.ring_view())
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use catalog::GroupKey;
-use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError};
+use consensus::ring::{Body, NodeRecord, NodeState, RingCommandError};
 use consensus::{ConsensusError, Kind};
 use model::{Generation, NodeId, ShardId};
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use shard::catalog_client::CatalogClient as _;
 use super::status::SILENT_MAX;
 use super::{Admin, CommandError};
 use crate::node::membership::clocks::are_close;
-use crate::node::membership::members::{RESTART_NANOS, restart_lease};
+use crate::node::membership::members::{RESTART_NANOS, restart_lease, restarting_nodes};
 use crate::node::membership::ring::RingError;
 use crate::node::read::live_tails::SALVAGE_ADVICE;
 
@@ -213,23 +213,16 @@ impl Admin {
             }
             DrainMode::Restart => {
                 let view = self.ring.ring_view();
-                let restarts = self.restarts();
-                let other = view
-                    .state
-                    .nodes
-                    .keys()
-                    .find(|other| **other != node && restarts.has(**other));
-                if let Some(other) = other {
+                let is_other_member = |other: &NodeId| *other != node && view.state.nodes.contains_key(other);
+                if let Some(other) = restarting_nodes(&view).into_iter().find(is_other_member) {
                     return Err(CommandError::refused(format!(
                         "node {other} is being restarted; restart one at a time, or shards lose their majority"
                     )));
                 }
-                let lease: LeaseName = restart_lease(node);
-                let duration_nanos = RESTART_NANOS;
                 let held = Body::AcquireLease {
-                    lease,
+                    lease: restart_lease(node),
                     holder: node,
-                    duration_nanos,
+                    duration_nanos: RESTART_NANOS,
                 };
                 self.change(held).await?;
                 if node == self.me() {

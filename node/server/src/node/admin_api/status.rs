@@ -15,6 +15,7 @@ use settings::{LimitSettings, NodeSettings};
 
 use super::Admin;
 use crate::node::FEATURE_LEVEL;
+use crate::node::membership::members::restarting_nodes;
 use crate::node::membership::replica_lag;
 use crate::peer::PeerTransport;
 
@@ -91,7 +92,8 @@ impl Admin {
         if me.is_some_and(|me| me.state == NodeState::Draining) {
             return "Remove";
         }
-        if !self.is_restarting.load(Ordering::Relaxed) && !self.restarts().has(self.me()) {
+        if !self.is_restarting.load(Ordering::Relaxed) && !restarting_nodes(&self.ring.ring_view()).contains(&self.me())
+        {
             return "None";
         }
         let leads = self.shards.all().iter().any(|replica| replica.group.is_leader());

@@ -35,17 +35,8 @@ const RENEW_WITHIN: Duration = Duration::from_secs(2);
 const STALLED_LEASE_PREFIX: &str = "ailing/";
 
 /// Nodes whose disk stalled recently; they are given no leaderships.
-#[derive(Debug, Default)]
-pub(crate) struct StalledDisks(BTreeSet<NodeId>);
-
-impl StalledDisks {
-    pub(crate) fn of(view: &RingView) -> Self {
-        Self(members::nodes_with_lease(view, STALLED_LEASE_PREFIX))
-    }
-
-    pub(crate) fn has(&self, node: NodeId) -> bool {
-        self.0.contains(&node)
-    }
+pub(crate) fn stalled_nodes(view: &RingView) -> BTreeSet<NodeId> {
+    members::nodes_with_lease(view, STALLED_LEASE_PREFIX)
 }
 
 /// Watches the log's disk for stalls.

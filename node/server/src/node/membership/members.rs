@@ -17,7 +17,7 @@ use settings::NodeSettings;
 use tokio_util::sync::CancellationToken;
 use wal::{Level, Wal};
 
-use super::disk_watchdog::StalledDisks;
+use super::disk_watchdog::stalled_nodes;
 use super::placement;
 use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
@@ -51,17 +51,8 @@ pub(crate) fn restart_lease(node: NodeId) -> LeaseName {
 }
 
 /// Nodes that are about to be restarted; they are given no leaderships.
-#[derive(Debug, Default)]
-pub(crate) struct Restarts(BTreeSet<NodeId>);
-
-impl Restarts {
-    pub(crate) fn of(view: &RingView) -> Self {
-        Self(nodes_with_lease(view, RESTART_LEASE_PREFIX))
-    }
-
-    pub(crate) fn has(&self, node: NodeId) -> bool {
-        self.0.contains(&node)
-    }
+pub(crate) fn restarting_nodes(view: &RingView) -> BTreeSet<NodeId> {
+    nodes_with_lease(view, RESTART_LEASE_PREFIX)
 }
 
 /// The nodes named by unexpired leases of the form `<prefix><node id>`.
@@ -304,8 +295,8 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
     while sleep_unless_stopped(TRANSFER_EVERY, &stop).await {
         let view = ring.ring_view();
         let me = ring.node();
-        let restarts = Restarts::of(&view);
-        if restarts.has(me) {
+        let restarts = restarting_nodes(&view);
+        if restarts.contains(&me) {
             transfer_all_leaderships(&ring, &shards, u64::MAX).await;
             continue;
         }
@@ -331,7 +322,7 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             continue;
         }
         idle_rounds = 0;
-        let stalled_disks = StalledDisks::of(&view);
+        let stalled_disks = stalled_nodes(&view);
         for replica in shards.all() {
             let Some(record) = view.state.map.shards.get(&replica.key.shard) else {
                 continue;
@@ -339,7 +330,7 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             let status = replica.group.status();
             let is_wanted = record.key() == replica.key && record.preferred != me && status.leadership.is_leader;
             let matched = status.matched.get(&record.preferred).map_or(0, |matched| matched.0);
-            let is_spared = restarts.has(record.preferred) || stalled_disks.has(record.preferred);
+            let is_spared = restarts.contains(&record.preferred) || stalled_disks.contains(&record.preferred);
             if !is_wanted || is_spared || matched == 0 || matched + KEPT_UP_ENTRIES < status.last.0 {
                 continue;
             }
@@ -354,7 +345,7 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
 
 /// Transfers every leadership to the most up-to-date follower that lags by at most `lag_max` entries.
 pub(crate) async fn transfer_all_leaderships(ring: &RingClient, shards: &Shards, lag_max: u64) {
-    let stalled_disks = StalledDisks::of(&ring.ring_view());
+    let stalled_disks = stalled_nodes(&ring.ring_view());
     let replicas = shards.all();
     let giving = replicas
         .iter()
@@ -364,14 +355,14 @@ pub(crate) async fn transfer_all_leaderships(ring: &RingClient, shards: &Shards,
     transfer_leadership(ring.group(), &stalled_disks, lag_max).await;
 }
 
-async fn transfer_leadership<M: Machine>(group: &Group<M>, stalled_disks: &StalledDisks, lag_max: u64) {
+async fn transfer_leadership<M: Machine>(group: &Group<M>, stalled_disks: &BTreeSet<NodeId>, lag_max: u64) {
     let status = group.status();
     if !status.leadership.is_leader {
         return;
     }
     let is_fit = |node: NodeId, matched: LogIndex| {
         let is_other_voter = status.voters.contains(&node) && node != group.node();
-        is_other_voter && !stalled_disks.has(node) && status.last.0.saturating_sub(matched.0) <= lag_max
+        is_other_voter && !stalled_disks.contains(&node) && status.last.0.saturating_sub(matched.0) <= lag_max
     };
     let successors = status
         .matched

@@ -18,7 +18,7 @@ use model::{BlockId, Clock, NodeId};
 use parking_lot::Mutex;
 use search::remote_scan::RemoteScanners;
 
-use crate::node::membership::members::Restarts;
+use crate::node::membership::members::restarting_nodes;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
@@ -74,8 +74,8 @@ impl ScanPeers {
         backoff: PeerBackoff,
     ) -> Option<Self> {
         let me = peers.identity().node;
-        let (restarts, backed_off) = (Restarts::of(view), backoff.now(clock.monotonic()));
-        let may = |node: &NodeId| *node == me || !restarts.has(*node) && !backed_off.contains(node);
+        let (restarts, backed_off) = (restarting_nodes(view), backoff.now(clock.monotonic()));
+        let may = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
         let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
         let nodes: Vec<NodeId> = active.map(|node| node.id).filter(may).collect();
         (nodes.iter().any(|node| *node != me)).then_some(Self {
