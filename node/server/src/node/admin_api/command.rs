@@ -126,6 +126,10 @@ impl Admin {
         }
     }
 
+    async fn set_state(&self, record: NodeRecord, state: NodeState) -> Result<(), CommandError> {
+        self.change(Body::PutNode(NodeRecord { state, ..record })).await
+    }
+
     async fn remove(&self, node: NodeId, lost: bool) -> Result<(), CommandError> {
         let view = self.ring.ring_view();
         let Some(record) = view.state.nodes.get(&node).cloned() else {
@@ -136,12 +140,13 @@ impl Admin {
                 "the node is the only member: stop it and delete its data directory instead",
             ));
         }
-        let copies = view
-            .state
-            .map
-            .live_generations()
-            .filter(|(_, members)| members.contains(&node));
-        let copies = copies.count();
+        let held = || {
+            view.state
+                .map
+                .live_generations()
+                .filter(|(_, members)| members.contains(&node))
+        };
+        let copies = held().count();
         if !lost {
             if copies > 0 || record.state == NodeState::Active {
                 return Err(CommandError::refused(format!(
@@ -164,12 +169,7 @@ impl Admin {
                 SILENT_MAX.as_secs()
             )));
         }
-        let alone = view
-            .state
-            .map
-            .live_generations()
-            .filter(|(_, members)| members.len() == 1 && members.contains(&node))
-            .count();
+        let alone = held().filter(|(_, members)| members.len() == 1).count();
         if alone > 0 {
             tracing::warn!(
                 node = node.0,
@@ -178,11 +178,7 @@ impl Admin {
             );
         }
         if record.state != NodeState::Lost {
-            let lost = NodeRecord {
-                state: NodeState::Lost,
-                ..record
-            };
-            return self.change(Body::PutNode(lost)).await;
+            return self.set_state(record, NodeState::Lost).await;
         }
         // The node's record is removed automatically once nothing refers to it.
         Ok(())
@@ -197,7 +193,7 @@ impl Admin {
                 "the node does not vote in the ring, so it cannot lead",
             ));
         }
-        group.transfer_leader(to, TRANSFER_WITHIN).await.map_err(command_error)
+        Ok(group.transfer_leader(to, TRANSFER_WITHIN).await?)
     }
 
     async fn drain(&self, node: NodeId, mode: DrainMode) -> Result<(), CommandError> {
@@ -208,8 +204,7 @@ impl Admin {
                     return Ok(());
                 }
                 self.check_copies_without(node)?;
-                let state = NodeState::Draining;
-                self.change(Body::PutNode(NodeRecord { state, ..record })).await
+                self.set_state(record, NodeState::Draining).await
             }
             DrainMode::Restart => {
                 let view = self.ring.ring_view();
@@ -274,10 +269,7 @@ impl Admin {
             NodeState::Lost => Err(CommandError::refused(
                 "the node was removed as lost and its shards were reassigned: start it with an empty data directory",
             )),
-            NodeState::Draining => {
-                let state = NodeState::Active;
-                self.change(Body::PutNode(NodeRecord { state, ..record })).await
-            }
+            NodeState::Draining => self.set_state(record, NodeState::Active).await,
         }
     }
 
@@ -329,27 +321,22 @@ impl Admin {
     async fn snapshot(&self) -> Result<(), CommandError> {
         let group = self.ring.group();
         let applied = group.status().applied;
-        group
-            .snapshot_and_purge(applied, SNAPSHOT_WITHIN)
-            .await
-            .map_err(command_error)?;
+        group.snapshot_and_purge(applied, SNAPSHOT_WITHIN).await?;
         for replica in self.shards.all() {
             // Only entries covered by blocks may be purged from a shard's log.
             let flushed = replica.shard.flushed();
-            replica
-                .group
-                .snapshot_and_purge(flushed, SNAPSHOT_WITHIN)
-                .await
-                .map_err(command_error)?;
+            replica.group.snapshot_and_purge(flushed, SNAPSHOT_WITHIN).await?;
         }
         Ok(())
     }
 }
 
-fn command_error(error: ConsensusError) -> CommandError {
-    match error {
-        ConsensusError::NotLeader { leader, .. } => CommandError::NotLeader(leader),
-        error if error.kind() == Kind::Rejected => CommandError::refused(error.to_string()),
-        error => CommandError::Unknown(error.to_string()),
+impl From<ConsensusError> for CommandError {
+    fn from(error: ConsensusError) -> Self {
+        match error {
+            ConsensusError::NotLeader { leader, .. } => Self::NotLeader(leader),
+            error if error.kind() == Kind::Rejected => Self::Refused(error.to_string()),
+            error => Self::Unknown(error.to_string()),
+        }
     }
 }

@@ -30,18 +30,6 @@ pub(super) fn incarnation(node: NodeId) -> String {
     format!("{:016x}", node.0)
 }
 
-/// Copies of shards that a member has, and how many of them are not complete.
-#[derive(Debug, Clone, Copy)]
-struct ReplicaCounts {
-    copies: u32,
-    behind: u32,
-}
-
-/// The operator computes the same hash.
-fn text_hash(bytes: &[u8]) -> String {
-    format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes))
-}
-
 impl Admin {
     /// The body of `GET /admin/v1/status`.
     pub(super) async fn status(&self) -> Value {
@@ -84,7 +72,7 @@ impl Admin {
             limits: LimitSettings::clone(&self.common.limits.load()),
             ..NodeSettings::default()
         };
-        text_hash(settings.to_yaml().as_bytes())
+        format!("{:016x}", twox_hash::XxHash3_64::oneshot(settings.to_yaml().as_bytes()))
     }
 
     fn drain_state(&self, view: &RingView) -> &'static str {
@@ -108,32 +96,19 @@ impl Admin {
         let is_leader = group.leadership.is_leader;
         let confirmed = async { is_leader && self.ring.group().read_index().await.is_ok() };
         let has_quorum = tokio::time::timeout(CONFIRM_WITHIN, confirmed).await.unwrap_or(false);
-        let reachable: BTreeSet<NodeId> = view
-            .state
-            .nodes
-            .keys()
-            .copied()
-            .filter(|node| self.is_reachable_member(*node))
-            .collect();
-        let map = &view.state.map;
+        let (nodes, map) = (&view.state.nodes, &view.state.map);
+        let is_reachable = |node: &NodeId| self.is_reachable_member(*node);
+        let reachable: BTreeSet<NodeId> = nodes.keys().copied().filter(is_reachable).collect();
         let mut copies: BTreeMap<NodeId, u32> = BTreeMap::new();
         for member in map.live_generations().flat_map(|(_, members)| members) {
             *copies.entry(*member).or_default() += 1;
         }
         let others = reachable.iter().copied().filter(|node| is_leader && *node != self.me());
         let behind = replica_lag::cluster_lag(&self.shards, self.me(), self.peers.as_ref(), others).await;
-        let members: Vec<Value> = view
-            .state
-            .nodes
-            .values()
-            .map(|node| {
-                let held = ReplicaCounts {
-                    copies: copies.get(&node.id).copied().unwrap_or_default(),
-                    behind: behind.get(&node.id).copied().unwrap_or_default(),
-                };
-                self.member(node, group, reachable.contains(&node.id), held)
-            })
-            .collect();
+        let member = |node: &NodeRecord| {
+            let [copies, behind] = [&copies, &behind].map(|counts| counts.get(&node.id).copied().unwrap_or_default());
+            self.member(node, group, reachable.contains(&node.id), copies, behind)
+        };
         json!({
             "term": group.leadership.term,
             "commitIndex": group.committed.0,
@@ -141,7 +116,7 @@ impl Admin {
             "leader": group.leadership.leader.map(|leader| leader.0),
             "hasQuorum": has_quorum,
             "format": view.state.feature_level,
-            "members": members,
+            "members": nodes.values().map(member).collect::<Vec<_>>(),
             "tenants": self.stored_tenants(is_leader),
             "shards": shards(view, self.copies_wanted(), |node| reachable.contains(&node)),
         })
@@ -168,33 +143,23 @@ impl Admin {
         }
     }
 
-    fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, held: ReplicaCounts) -> Value {
+    /// `copies` is the number of the member's replicas; `behind` of them lag.
+    fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, copies: u32, behind: u32) -> Value {
+        let is_me = node.id == self.me();
         let matched = group.matched.get(&node.id).copied().unwrap_or_default();
         let is_voter = group.voters.contains(&node.id);
         let is_known = is_voter || group.learners.contains(&node.id);
-        let lag = match node.id == self.me() {
-            true => group.last.0 - group.applied.0.min(group.last.0),
-            false => group.last.0 - matched.0.min(group.last.0),
-        };
+        let reached = if is_me { group.applied } else { matched };
         let state = match node.state {
             NodeState::Active if is_known => "Active",
             NodeState::Active => "Joining",
             NodeState::Draining => "Leaving",
             NodeState::Lost => "Lost",
         };
-        let ReplicaCounts { copies, behind } = held;
-        let is_me = node.id == self.me();
         // Log bytes that no generation needs do not count as data at risk.
         let wal_bytes = if is_me && copies > 0 { self.wal.usage().used } else { 0 };
-        let uploads: usize = match is_me {
-            true => self
-                .shards
-                .live()
-                .iter()
-                .map(|shard| shard.head().spooled_blocks())
-                .sum(),
-            false => 0,
-        };
+        let live = if is_me { self.shards.live() } else { Vec::new() };
+        let uploads: usize = live.iter().map(|shard| shard.head().spooled_blocks()).sum();
         json!({
             "raftId": node.id.0,
             "incarnation": incarnation(node.id),
@@ -203,7 +168,7 @@ impl Admin {
             "role": if is_voter { "Voter" } else { "Learner" },
             "state": state,
             "reachable": is_reachable,
-            "lag": lag,
+            "lag": group.last.0.saturating_sub(reached.0),
             "shards": copies,
             "shardsBehind": behind,
             "walBytes": wal_bytes,
