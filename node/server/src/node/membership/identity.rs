@@ -29,8 +29,7 @@ pub(crate) fn founding(data_dir: &Path) -> anyhow::Result<u128> {
     match cluster_in(&path)? {
         0 => {
             let id = new_cluster();
-            write_durably(data_dir, &path, &format!("{id:032x}\n"))
-                .with_context(|| format!("cannot write {}", path.display()))?;
+            write_durably(data_dir, &path, &format!("{id:032x}\n"))?;
             Ok(id)
         }
         known => Ok(known),
@@ -54,11 +53,7 @@ fn cluster_in(path: &Path) -> anyhow::Result<u128> {
 /// Stores the cluster's id durably. A disk belongs to one cluster for life.
 pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> {
     match cluster(data_dir)? {
-        0 => {
-            let path = data_dir.join(CLUSTER_FILE);
-            write_durably(data_dir, &path, &format!("{id:032x}\n"))
-                .with_context(|| format!("cannot write {}", path.display()))
-        }
+        0 => write_durably(data_dir, &data_dir.join(CLUSTER_FILE), &format!("{id:032x}\n")),
         known if known == id => Ok(()),
         known => bail!("this disk belongs to cluster {known:032x}, not to {id:032x}"),
     }
@@ -86,19 +81,21 @@ pub(crate) fn load_or_make(data_dir: &Path) -> anyhow::Result<NodeId> {
                 true => twox_hash::XxHash3_64::oneshot(data_dir.as_os_str().as_encoded_bytes()) | 1,
                 false => rand::random::<u64>() | 1,
             };
-            write_durably(data_dir, &path, &format!("{id:016x}\n"))
-                .with_context(|| format!("cannot write {}", path.display()))?;
+            write_durably(data_dir, &path, &format!("{id:016x}\n"))?;
             Ok(NodeId(id))
         }
         Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
 }
 
-fn write_durably(dir: &Path, path: &Path, text: &str) -> std::io::Result<()> {
-    let staged = path.with_extension("new");
-    shard::permissions::write(&staged, text.as_bytes())?.sync_all()?;
-    fs::rename(&staged, path)?;
-    File::open(dir)?.sync_all()
+fn write_durably(dir: &Path, path: &Path, text: &str) -> anyhow::Result<()> {
+    let write = || {
+        let staged = path.with_extension("new");
+        shard::permissions::write(&staged, text.as_bytes())?.sync_all()?;
+        fs::rename(&staged, path)?;
+        File::open(dir)?.sync_all()
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]

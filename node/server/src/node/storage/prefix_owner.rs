@@ -50,13 +50,15 @@ impl Owner {
         u128::from_str_radix(&self.cluster, 16).with_context(|| format!("{key} does not name a cluster"))
     }
 
-    /// The error message if `name` is not the owner's name.
-    fn other_name(&self, name: &str) -> Option<String> {
-        let known = self.name.as_deref().filter(|known| *known != name)?;
-        Some(format!(
-            "this prefix of the object store belongs to the cluster named {known}, and node.cluster is {name}: set it to \
-             {known}, or use another storage.prefix and data directory"
-        ))
+    /// Refuses a `name` that is not the owner's.
+    fn check_name(&self, name: &str) -> anyhow::Result<()> {
+        match &self.name {
+            Some(known) if known != name => bail!(
+                "this prefix of the object store belongs to the cluster named {known}, and node.cluster is {name}: set it to \
+                 {known}, or use another storage.prefix and data directory"
+            ),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -89,11 +91,8 @@ pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> a
 /// Errors: the prefix has no owner, the owner has another name, or the store is unreachable.
 pub(crate) async fn of(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<u128> {
     let key = key(prefix);
-    let owner = read(objects, &key).await.context("object store")?;
-    let owner = owner.with_context(|| format!("there is no {key}: no cluster has written to this prefix"))?;
-    if let Some(why) = owner.other_name(name) {
-        bail!("{why}");
-    }
+    let owner = read_existing(objects, &key).await?;
+    owner.check_name(name)?;
     owner.id(&key)
 }
 
@@ -102,9 +101,7 @@ pub(crate) async fn of(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> 
 /// Errors: the prefix has no owner, or the store is unreachable.
 pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<u128> {
     let key = key(prefix);
-    let owner = read(objects, &key).await.context("object store")?;
-    let owner = owner.with_context(|| format!("there is no {key}: no cluster has written to this prefix"))?;
-    owner.id(&key)
+    read_existing(objects, &key).await?.id(&key)
 }
 
 /// Makes the cluster of this id the owner of a vacant prefix, before it is founded; says whether it is the owner. The cluster
@@ -132,18 +129,14 @@ pub(crate) async fn take(
             owned.claim().await.context("object store")?
         }
     };
-    if let Some(why) = owner.other_name(name) {
-        bail!(why);
-    }
+    owner.check_name(name)?;
     Ok(owner.cluster == format!("{cluster:032x}"))
 }
 
 /// Refuses to join a cluster by another name than its own. A store that does not answer is asked again after the start.
 pub(crate) async fn check_name(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<()> {
     match tokio::time::timeout(OWNER_WITHIN, read(objects, &key(prefix))).await {
-        Ok(Ok(Some(owner))) => owner
-            .other_name(name)
-            .map_or(Ok(()), |why| Err(anyhow::Error::msg(why))),
+        Ok(Ok(Some(owner))) => owner.check_name(name),
         _ => Ok(()),
     }
 }
@@ -169,20 +162,28 @@ fn key(prefix: &Path) -> Path {
     prefix.clone().join("owner.json")
 }
 
+async fn read_existing(objects: &dyn ObjectStore, key: &Path) -> anyhow::Result<Owner> {
+    let owner = read(objects, key).await.context("object store")?;
+    owner.with_context(|| format!("there is no {key}: no cluster has written to this prefix"))
+}
+
 async fn read(objects: &dyn ObjectStore, key: &Path) -> Result<Option<Owner>> {
     let found = match objects.get(key).await {
         Err(Error::NotFound { .. }) => return Ok(None),
         found => found?,
     };
-    let damaged = |source: Box<dyn std::error::Error + Send + Sync>| Error::Generic {
-        store: "owner.json",
-        source,
-    };
     if found.meta.size > OWNER_BYTES_MAX {
-        return Err(damaged("the file is too large to be an owner record".into()));
+        return Err(unusable("the file is too large to be an owner record"));
     }
-    let owner = serde_json::from_slice(&found.bytes().await?).map_err(|error| damaged(error.into()))?;
+    let owner = serde_json::from_slice(&found.bytes().await?).map_err(unusable)?;
     Ok(Some(owner))
+}
+
+fn unusable(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Generic {
+        store: "owner.json",
+        source: why.into(),
+    }
 }
 
 /// The cluster that claims a prefix.
@@ -235,7 +236,7 @@ impl OwnedStore {
             None => self.claim().await?,
         };
         let refusal = if owner.cluster == self.cluster {
-            owner.other_name(&self.claim.name)
+            owner.check_name(&self.claim.name).err().map(|error| error.to_string())
         } else {
             Some(format!(
                 "this prefix of the object store belongs to cluster {}, this node to {}: two clusters need two prefixes",
@@ -292,20 +293,14 @@ impl OwnedStore {
     /// Tries to claim the prefix and returns its owner afterwards.
     async fn claim(&self) -> Result<Owner> {
         let owner = self.as_owner();
-        let text = serde_json::to_vec(&owner).map_err(|error| Error::Generic {
-            store: "owner.json",
-            source: error.into(),
-        })?;
+        let text = serde_json::to_vec(&owner).map_err(unusable)?;
         let options = PutOptions::from(PutMode::Create);
         match self.objects.put_opts(&self.key, PutPayload::from(text), options).await {
             Ok(_) => Ok(owner),
             // Another node claimed it first, or our own claim succeeded and the response was lost.
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
                 let owner = read(&*self.objects, &self.key).await?;
-                owner.ok_or_else(|| Error::Generic {
-                    store: "owner.json",
-                    source: "the file was deleted while it was being claimed".into(),
-                })
+                owner.ok_or_else(|| unusable("the file was deleted while it was being claimed"))
             }
             Err(error) => Err(error),
         }
