@@ -327,6 +327,12 @@ pub(crate) async fn forward_views(ring: Arc<RingClient>, stop: CancellationToken
 impl From<ConsensusError> for ApiError {
     fn from(error: ConsensusError) -> Self {
         use crate::api_error::Kind;
+        let kind = match error.kind() {
+            consensus::Kind::Rejected => Kind::TooLarge,
+            consensus::Kind::Throttled => Kind::Throttled,
+            consensus::Kind::NotLeader | consensus::Kind::Unavailable | consensus::Kind::Fenced => Kind::Unavailable,
+            consensus::Kind::Corrupt | consensus::Kind::Internal => Kind::Internal,
+        };
         // Worded for the client that sends spans, with the names of the settings.
         match &error {
             ConsensusError::EntryTooLarge { bytes, bytes_max } => {
@@ -334,53 +340,38 @@ impl From<ConsensusError> for ApiError {
                 let message = format!(
                     "a part of the request has {bytes} bytes in the log, where an entry has at most {most}: send smaller batches"
                 );
-                return Self::new(Kind::TooLarge, message);
+                Self::new(Kind::TooLarge, message)
             }
             ConsensusError::GroupThrottled {
                 in_flight_bytes,
                 bytes_max,
                 ..
-            } => {
-                return Self::over_limit(
-                    Kind::Throttled,
-                    format_args!("a shard has {in_flight_bytes} bytes under way"),
-                    ("memory.in_flight_per_shard", ByteSize(*bytes_max as u64)),
-                    "send it again",
-                );
-            }
+            } => Self::over_limit(
+                Kind::Throttled,
+                format_args!("a shard has {in_flight_bytes} bytes under way"),
+                ("memory.in_flight_per_shard", ByteSize(*bytes_max as u64)),
+                "send it again",
+            ),
             ConsensusError::NodeThrottled {
                 in_flight_bytes,
                 bytes_max,
-            } => {
-                return Self::over_limit(
-                    Kind::Throttled,
-                    format_args!("shards have {in_flight_bytes} bytes under way"),
-                    ("memory.in_flight", ByteSize(*bytes_max as u64)),
-                    "send it again",
-                );
-            }
+            } => Self::over_limit(
+                Kind::Throttled,
+                format_args!("shards have {in_flight_bytes} bytes under way"),
+                ("memory.in_flight", ByteSize(*bytes_max as u64)),
+                "send it again",
+            ),
             // The cause is a full log, not a fast client: a retry helps only after blocks are written.
             ConsensusError::LogThrottled {
                 source: WalError::Full { used, quota, disk_full },
-            } if !disk_full => {
-                return Self::over_limit(
-                    Kind::Unavailable,
-                    format_args!("the log has {used} bytes"),
-                    ("wal.quota_bytes", ByteSize(*quota)),
-                    "send it again when blocks are written",
-                );
-            }
-            ConsensusError::LogThrottled { source } => {
-                return Self::new(Kind::Unavailable, format!("{error}: {source}"));
-            }
-            _ => {}
+            } if !disk_full => Self::over_limit(
+                Kind::Unavailable,
+                format_args!("the log has {used} bytes"),
+                ("wal.quota_bytes", ByteSize(*quota)),
+                "send it again when blocks are written",
+            ),
+            ConsensusError::LogThrottled { source } => Self::new(Kind::Unavailable, format!("{error}: {source}")),
+            _ => Self::new(kind, error.to_string()),
         }
-        let kind = match error.kind() {
-            consensus::Kind::Rejected => Kind::TooLarge,
-            consensus::Kind::Throttled => Kind::Throttled,
-            consensus::Kind::NotLeader | consensus::Kind::Unavailable | consensus::Kind::Fenced => Kind::Unavailable,
-            consensus::Kind::Corrupt | consensus::Kind::Internal => Kind::Internal,
-        };
-        Self::new(kind, error.to_string())
     }
 }
