@@ -30,7 +30,6 @@ use std::sync::atomic::AtomicBool;
 use anyhow::Context as _;
 use model::NodeId;
 use parking_lot::Mutex;
-use search::fair_scheduler::FairScheduler;
 use shard::circuit_breaker::WatchedReader;
 use wal::Wal;
 
@@ -59,7 +58,6 @@ pub(super) struct Admin {
     /// Whether this node is transferring its leaderships before a restart.
     pub(super) is_restarting: AtomicBool,
     pub(super) peers: Option<PeerTransport>,
-    pub(super) scheduler: Arc<FairScheduler>,
     /// Earlier counter samples, from which rates are computed.
     pub(super) load_samples: Mutex<load_signals::LoadSamples>,
     pub(super) remote_write: Arc<RemoteWrite>,
@@ -93,7 +91,6 @@ pub(super) async fn open(
         wal: storage.wal.clone(),
         is_restarting: AtomicBool::new(false),
         peers,
-        scheduler: Arc::clone(&read.scheduler),
         load_samples: Mutex::default(),
         remote_write: Arc::clone(remote_write),
     });

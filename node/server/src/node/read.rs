@@ -14,7 +14,6 @@ mod warm_up;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use search::fair_scheduler::FairScheduler;
 
 use self::live_tails::LiveTails;
 use self::reader::Reader;
@@ -26,7 +25,6 @@ use crate::context::NodeContext;
 
 /// The components that answer queries from clients and peers.
 pub(crate) struct ReadPath {
-    pub(crate) scheduler: Arc<FairScheduler>,
     pub(crate) tails: Arc<LiveTails>,
     pub(crate) reader: Arc<Reader>,
 }
@@ -39,12 +37,10 @@ impl ReadPath {
         router: &Arc<Router>,
         background: &Background,
     ) -> Self {
-        let (ring, transport) = (&membership.ring, membership.transport());
-        let scheduler = reader::scheduler(common);
         let tails = Arc::new(LiveTails {
-            ring: Arc::clone(ring),
+            ring: Arc::clone(&membership.ring),
             shards: Arc::clone(&storage.shards),
-            peers: transport.clone(),
+            peers: membership.transport(),
             clock: Arc::clone(&common.clock),
             spool_dir: storage.spool_dir.clone(),
             new_block_id: Arc::clone(&storage.new_block_id),
@@ -54,23 +50,14 @@ impl ReadPath {
             losses: Default::default(),
             notices: Arc::clone(&common.notices),
         });
-        if transport.is_some() {
+        if !tails.is_alone() {
             background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
             background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }
-        let reader = Arc::new(Reader::new(
-            common.clone(),
-            Arc::clone(&scheduler),
-            Arc::clone(ring),
-            Arc::clone(&tails),
-            Arc::clone(router),
-            &storage.stored,
-            transport,
-        ));
+        let reader = Reader::new(common.clone(), Arc::clone(&tails), Arc::clone(router), &storage.stored);
         Self {
-            scheduler,
             tails,
-            reader,
+            reader: Arc::new(reader),
         }
     }
 }

@@ -89,7 +89,7 @@ impl Admin {
             "cpuMillis": rates.cpu_millis,
             "memoryBytes": resident_bytes().unwrap_or(0),
             "walPercent": usage.used.saturating_mul(100) / quota,
-            "queryQueue": self.scheduler.waiting(),
+            "queryQueue": self.reader.scheduler.waiting(),
         })
     }
 }

@@ -24,7 +24,6 @@ use search::remote_scan::{RemoteScanRequest, RemoteScanners};
 use search::snapshot::Snapshot;
 use search::summary::DaySums;
 use seeded_bugs::SeededBug;
-use settings::NodeSettings;
 use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 
@@ -43,6 +42,7 @@ use crate::node::membership::ring::RingClient;
 use crate::node::storage::stored_blocks::StoredBlocks;
 use crate::node::write::router::Router;
 use crate::peer::PeerTransport;
+use crate::process::cores;
 
 /// Threads of one query per CPU: most of them wait for the object store, whose answers take tens of milliseconds.
 const THREADS_PER_CPU: usize = 4;
@@ -65,7 +65,7 @@ pub(crate) struct Reader {
     pub(super) router: Arc<Router>,
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) caches: Arc<QueryCaches>,
-    pub(super) scheduler: Arc<FairScheduler>,
+    pub(crate) scheduler: Arc<FairScheduler>,
     threads: usize,
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
@@ -88,43 +88,25 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Threads of all queries that compute at once.
-fn cpu_slots(settings: &NodeSettings) -> usize {
-    let cpus = crate::process::cores();
-    settings.query.threads.map_or(cpus, |threads| threads as usize)
-}
-
-/// Builds the CPU scheduler for queries.
-pub(crate) fn scheduler(common: &NodeContext) -> Arc<FairScheduler> {
-    FairScheduler::on(
-        common.computing.clone(),
-        cpu_slots(&common.settings),
-        Arc::clone(&common.clock),
-    )
-}
-
 impl Reader {
-    pub(crate) fn new(
-        common: NodeContext,
-        scheduler: Arc<FairScheduler>,
-        ring: Arc<RingClient>,
-        tails: Arc<LiveTails>,
-        router: Arc<Router>,
-        stored: &StoredBlocks,
-        peers: Option<PeerTransport>,
-    ) -> Self {
-        let settings = &common.settings;
+    pub(crate) fn new(common: NodeContext, tails: Arc<LiveTails>, router: Arc<Router>, stored: &StoredBlocks) -> Self {
+        // Threads of all queries that compute at once.
+        let cpu_slots = common
+            .settings
+            .query
+            .threads
+            .map_or(cores(), |threads| threads as usize);
         Self {
-            ring,
+            ring: Arc::clone(&tails.ring),
+            peers: tails.peers.clone(),
             tails,
             router,
             blocks: Arc::clone(&stored.blocks),
             caches: Arc::clone(&stored.query_caches),
-            scheduler,
-            threads: (cpu_slots(settings) * THREADS_PER_CPU).min(THREADS_MAX),
+            scheduler: FairScheduler::on(common.computing.clone(), cpu_slots, Arc::clone(&common.clock)),
+            threads: (cpu_slots * THREADS_PER_CPU).min(THREADS_MAX),
             memory: Arc::new(SharedMemory::new(common.budgets.queries.bytes(), "memory.queries")),
             tenant_pools: Mutex::default(),
-            peers,
             backoff: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
             erasures: Arc::default(),
