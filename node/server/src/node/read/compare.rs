@@ -67,10 +67,7 @@ impl Reader {
             limits.bytes_max = u64::MAX;
         }
         let (context, _cancel) = self.context(&query.tenants, limits);
-        let mut snapshots = Vec::new();
-        for tenant in query.tenants.iter() {
-            snapshots.push(self.snapshot(tenant, query.consistency).await?);
-        }
+        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
         let comparison = Comparison {
             query: &query,
             context,

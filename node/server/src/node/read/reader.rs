@@ -123,6 +123,19 @@ impl Reader {
         self.snapshot_for(tenant, consistency, None).await
     }
 
+    /// One snapshot for each tenant.
+    pub(super) async fn snapshots(
+        &self,
+        tenants: &[TenantId],
+        consistency: Consistency,
+    ) -> Result<Vec<Arc<Snapshot>>, ApiError> {
+        let mut snapshots = Vec::new();
+        for tenant in tenants {
+            snapshots.push(self.snapshot(tenant, consistency).await?);
+        }
+        Ok(snapshots)
+    }
+
     /// A snapshot for one trace asks its shard alone.
     pub(super) async fn snapshot_for(
         &self,
@@ -184,17 +197,20 @@ impl Reader {
     pub(crate) fn context(&self, tenants: &[TenantId], limits: Limits) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
         shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
-        let budget = Budget::sharing(limits, shared);
-        let cancel = CancelOnDrop(budget.clone());
-        let context = QueryContext {
+        let context = self.context_within(Budget::sharing(limits, shared), self.threads);
+        let cancel = CancelOnDrop(context.budget.clone());
+        (context, cancel)
+    }
+
+    pub(super) fn context_within(&self, budget: Budget, threads: usize) -> QueryContext {
+        QueryContext {
             blocks: Arc::clone(&self.blocks),
             caches: Arc::clone(&self.caches),
             scheduler: Arc::clone(&self.scheduler),
-            threads: self.threads,
+            threads,
             budget,
             scanners: None,
-        };
-        (context, cancel)
+        }
     }
 
     /// The peers available for remote scans.
@@ -259,10 +275,7 @@ impl Reader {
     ) -> Result<SearchAnswer, ApiError> {
         let (mut context, _cancel) = self.context(&query.tenants, query.limits);
         context.scanners = self.scanners();
-        let mut snapshots = Vec::new();
-        for tenant in query.tenants.iter() {
-            snapshots.push(self.snapshot(tenant, query.consistency).await?);
-        }
+        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
         let observer = watching.map(|preview| preview as _);
         let page = search::search::search_tenants(&snapshots, &query.plan, &context, observer).await?;
         let mut stats = ScanStats::default();
@@ -299,10 +312,7 @@ impl Reader {
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
-        let mut snapshots = Vec::new();
-        for tenant in query.tenants.iter() {
-            snapshots.push(self.snapshot(tenant, query.consistency).await?);
-        }
+        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
         let mut plan = query.plan;
         match search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await? {
             Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),

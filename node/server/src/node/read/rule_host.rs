@@ -78,13 +78,7 @@ impl Host for Reader {
             memory_max: self.common.budgets.queries.bytes(),
             ..Limits::default()
         };
-        QueryContext {
-            blocks: Arc::clone(&self.blocks),
-            caches: Arc::clone(&self.caches),
-            scheduler: Arc::clone(&self.scheduler),
-            threads: BACKGROUND_THREADS,
-            budget: Budget::sharing(limits, vec![Arc::clone(&self.memory)]),
-            scanners: None,
-        }
+        let budget = Budget::sharing(limits, vec![Arc::clone(&self.memory)]);
+        self.context_within(budget, BACKGROUND_THREADS)
     }
 }
