@@ -35,14 +35,14 @@ impl Reader {
         let names = Arc::new(Mutex::new(TagNames::new(query.names_max)));
         let observer = watching.map(|preview| {
             let (names, scopes) = (Arc::clone(&names), scopes.clone());
-            let show = move |parts: Vec<TagNames>| {
+            let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagNames>| {
                 let mut names = names.lock();
                 parts.into_iter().for_each(|part| names.merge(part));
-                names_answer(&names, &scopes)
+                names_answer(&names, &scopes, stats)
             };
-            Watcher::over(preview, show)
+            Arc::new(Watcher { preview, to_answer }) as ScanObserver<_>
         });
-        let mut answer = TagsAnswer::default();
+        let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency).await?;
             let (wanted, scopes) = (Arc::clone(&wanted), scopes.clone());
@@ -51,24 +51,15 @@ impl Reader {
             };
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
-            answer.stats.add(scanned.stats);
-            answer
-                .stats
-                .missing
-                .extend(why_cut(scanned.cut.as_ref(), query.time_max));
+            stats.add(scanned.stats);
+            stats.missing.extend(why_cut(scanned.cut.as_ref(), query.time_max));
             let mut names = names.lock();
             scanned.parts.into_iter().for_each(|part| names.merge(part));
             if scanned.cut.is_some() {
                 break;
             }
         }
-        let names = names.lock();
-        let TagsAnswer { scopes, is_cut, .. } = names_answer(&names, &scopes);
-        Ok(TagsAnswer {
-            scopes,
-            is_cut,
-            ..answer
-        })
+        Ok(names_answer(&names.lock(), &scopes, stats))
     }
 
     pub(crate) async fn read_values(
@@ -83,16 +74,16 @@ impl Reader {
         let bytes_max = query.bytes_max;
         let observer = watching.map(|preview| {
             let values = Arc::clone(&values);
-            let show = move |parts: Vec<TagValues>| {
+            let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagValues>| {
                 let mut values = values.lock();
                 parts.into_iter().for_each(|part| values.merge(part));
                 // `is_cut` sorts the values: once here, instead of in each copy.
                 values.is_cut();
-                values_answer(values.clone(), bytes_max)
+                values_answer(values.clone(), bytes_max, stats)
             };
-            Watcher::over(preview, show)
+            Arc::new(Watcher { preview, to_answer }) as ScanObserver<_>
         });
-        let mut answer = ValuesAnswer::default();
+        let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency).await?;
             let (wanted, field) = (Arc::clone(&wanted), query.field.clone());
@@ -101,23 +92,15 @@ impl Reader {
             };
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
-            answer.stats.add(scanned.stats);
-            answer
-                .stats
-                .missing
-                .extend(why_cut(scanned.cut.as_ref(), query.time_max));
+            stats.add(scanned.stats);
+            stats.missing.extend(why_cut(scanned.cut.as_ref(), query.time_max));
             merge_values(&context.scheduler, tenant, &values, scanned.parts).await?;
             if scanned.cut.is_some() {
                 break;
             }
         }
         let values = std::mem::take(&mut *values.lock());
-        let ValuesAnswer { values, is_cut, .. } = values_answer(values, bytes_max);
-        Ok(ValuesAnswer {
-            values,
-            is_cut,
-            ..answer
-        })
+        Ok(values_answer(values, bytes_max, stats))
     }
 }
 
@@ -163,22 +146,22 @@ fn why_cut(cut: Option<&query::Error>, time_max: Duration) -> Option<String> {
     })
 }
 
-fn names_answer(names: &TagNames, scopes: &[Scope]) -> TagsAnswer {
+fn names_answer(names: &TagNames, scopes: &[Scope], stats: ScanStats) -> TagsAnswer {
     let of = |scope: &Scope| (*scope, names.names(*scope).map(str::to_owned).collect());
     TagsAnswer {
         scopes: scopes.iter().map(of).collect(),
         is_cut: names.is_cut(),
-        ..TagsAnswer::default()
+        stats,
     }
 }
 
-fn values_answer(mut values: TagValues, bytes_max: usize) -> ValuesAnswer {
+fn values_answer(mut values: TagValues, bytes_max: usize, stats: ScanStats) -> ValuesAnswer {
     let is_cut = values.is_cut();
     let mut values = values.into_list();
     ValuesAnswer {
         is_cut: values.cut_to(bytes_max) || is_cut,
         values,
-        ..ValuesAnswer::default()
+        stats,
     }
 }
 
@@ -188,46 +171,17 @@ struct Watcher<A, F> {
     to_answer: F,
 }
 
-impl<A: Send + 'static, F> Watcher<A, F> {
-    fn over<T>(preview: Arc<Progress<A>>, to_answer: F) -> ScanObserver<T>
-    where
-        Self: ProgressObserver<Scanned<T>>,
-        F: Send + Sync + 'static,
-    {
-        Arc::new(Self { preview, to_answer })
-    }
-}
-
-/// Answers whose stats can be filled in.
-trait WithStats {
-    fn count(&mut self, stats: ScanStats);
-}
-
-impl WithStats for TagsAnswer {
-    fn count(&mut self, stats: ScanStats) {
-        self.stats = stats;
-    }
-}
-
-impl WithStats for ValuesAnswer {
-    fn count(&mut self, stats: ScanStats) {
-        self.stats = stats;
-    }
-}
-
 impl<T, A, F> ProgressObserver<Scanned<T>> for Watcher<A, F>
 where
-    A: WithStats + Send,
-    F: Fn(Vec<T>) -> A + Send + Sync,
+    A: Send,
+    F: Fn(Scanned<T>) -> A + Send + Sync,
 {
     fn wants_progress(&self) -> bool {
         self.preview.is_wanted()
     }
 
     fn show(&self, so_far: Scanned<T>) {
-        let mut answer = (self.to_answer)(so_far.parts);
-        answer.count(so_far.stats);
-        self.preview.show(answer);
+        self.preview.show((self.to_answer)(so_far));
     }
 }
 
