@@ -20,7 +20,7 @@ use shard::retention::Safeguards;
 use tokio::sync::Semaphore;
 use wal::Wal;
 
-use self::housekeeping::{Caches, Housekeeping, Rewrites};
+use self::housekeeping::Rewrites;
 use self::scrub::DamagedLog;
 use self::shards::{ReplicaContext, Shards};
 use self::stored_blocks::StoredBlocks;
@@ -65,9 +65,7 @@ impl Storage {
             wal: wal.clone(),
             damaged_log: Arc::clone(&damaged_log),
             ring: Arc::clone(ring),
-            store: stored.store.clone(),
-            blocks: Arc::clone(&stored.blocks),
-            reads: Arc::clone(&stored.reads),
+            stored: stored.clone(),
             new_block_id: Arc::clone(&new_block_id),
             spool_dir: spool_dir.clone(),
             heads_max,
@@ -106,39 +104,18 @@ impl Storage {
             let damaged_log = Arc::clone(&self.damaged_log);
             background.spawn(|stop| scrub::run(common.clone(), self.wal.clone(), damaged_log, stop));
         }
-        let (ring, stored) = (&membership.ring, &self.stored);
+        let ring = &membership.ring;
         let metrics = Arc::new(HousekeepingMetrics::default());
         common.metrics.register(|registry| {
             registry.register_collector(Box::new(Gauges {
                 shards: Arc::clone(&self.shards),
                 catalog: Arc::clone(ring) as Arc<dyn CatalogClient>,
-                blocks: Arc::clone(&stored.blocks),
-                reads: Arc::clone(&stored.reads),
-                columns: Arc::clone(&stored.columns),
-                query_caches: Arc::clone(&stored.query_caches),
-                on_disk: stored.on_disk.clone(),
+                stored: self.stored.clone(),
                 wal: self.wal.clone(),
                 damaged_log: Arc::clone(&self.damaged_log),
                 housekeeping: Arc::clone(&metrics),
             }));
         });
-        let leads = ring.group().clone();
-        let housekeeping = Housekeeping {
-            common: common.clone(),
-            store: stored.store.clone(),
-            catalog: Arc::clone(ring) as Arc<dyn CatalogClient>,
-            cluster: ring.ring_view().state.cluster,
-            blocks: Arc::clone(&stored.blocks),
-            new_block_id: Arc::clone(&self.new_block_id),
-            metrics,
-            rewrites,
-            safeguards: Arc::clone(&self.safeguards),
-            is_leader: Arc::new(move || leads.is_leader()),
-            caches: Caches {
-                columns: Arc::clone(&stored.columns),
-                on_disk: stored.on_disk.clone(),
-            },
-        };
-        housekeeping.start(&common.settings.node.data_dir, background)
+        housekeeping::start(common, self, ring, metrics, rewrites, background)
     }
 }

@@ -7,27 +7,18 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use search::caches::QueryCaches;
-use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient;
-use shard::circuit_breaker::WatchedReader;
-use shard::column_cache::ColumnCache;
-use shard::disk_cache::DiskCache;
 use shard::housekeeping::HousekeepingMetrics;
 use wal::Wal;
 
 use crate::node::storage::scrub::DamagedLog;
 use crate::node::storage::shards::Shards;
+use crate::node::storage::stored_blocks::StoredBlocks;
 
 pub(crate) struct Gauges {
     pub(crate) shards: Arc<Shards>,
     pub(crate) catalog: Arc<dyn CatalogClient>,
-    pub(crate) blocks: Arc<Blocks>,
-    pub(crate) reads: Arc<WatchedReader>,
-    pub(crate) columns: Arc<ColumnCache>,
-    pub(crate) query_caches: Arc<QueryCaches>,
-    /// None where the store is on this node's disk.
-    pub(crate) on_disk: Option<Arc<DiskCache>>,
+    pub(crate) stored: StoredBlocks,
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
     pub(crate) housekeeping: Arc<HousekeepingMetrics>,
@@ -45,7 +36,7 @@ impl Collector for Gauges {
         let heads = || live.iter().map(|shard| shard.head());
         let sum = |values: &mut dyn Iterator<Item = usize>| values.sum::<usize>() as u64;
         let view = self.catalog.view();
-        let usage = self.wal.usage();
+        let (stored, usage) = (&self.stored, self.wal.usage());
         let gauges = [
             (
                 "live_spans",
@@ -71,7 +62,7 @@ impl Collector for Gauges {
             (
                 "object_store_away",
                 "1 while the object store does not answer and reads fail at once",
-                self.reads.is_away().into(),
+                stored.reads.is_away().into(),
             ),
             (
                 "tenants_with_blocks",
@@ -87,22 +78,22 @@ impl Collector for Gauges {
             (
                 "block_cache_bytes",
                 "Indexes and filters of blocks in memory",
-                self.blocks.cached_bytes() + self.query_caches.name_bytes(),
+                stored.blocks.cached_bytes() + stored.query_caches.name_bytes(),
             ),
             (
                 "column_cache_bytes",
                 "Columns of blocks in memory",
-                self.columns.kept_bytes(),
+                stored.columns.kept_bytes(),
             ),
             (
                 "decoded_cache_bytes",
                 "Decoded columns of blocks in memory",
-                self.query_caches.decoded.kept_bytes(),
+                stored.query_caches.decoded.kept_bytes(),
             ),
             (
                 "read_cache_bytes",
                 "Parts of blocks on this node's disk",
-                self.on_disk.as_ref().map_or(0, |cache| cache.kept_bytes()),
+                stored.on_disk.as_ref().map_or(0, |cache| cache.kept_bytes()),
             ),
             ("wal_used_bytes", "Bytes of the log that are in use", usage.used),
             ("wal_quota_bytes", "Bytes the log may use", usage.quota),
@@ -248,62 +239,62 @@ impl Collector for Gauges {
             (
                 "blocks_unlistable",
                 "Times a flush took a damaged block for one that may hold any trace",
-                self.blocks.unlistable(),
+                stored.blocks.unlistable(),
             ),
             (
                 "column_cache_hits",
                 "Ranges of blocks that were in memory",
-                self.columns.stats().hits(),
+                stored.columns.stats().hits(),
             ),
             (
                 "column_cache_misses",
                 "Ranges of blocks that were not in memory",
-                self.columns.stats().misses(),
+                stored.columns.stats().misses(),
             ),
             (
                 "decoded_cache_hits",
                 "Columns of row groups that were decoded before",
-                self.query_caches.decoded.hits(),
+                stored.query_caches.decoded.hits(),
             ),
             (
                 "decoded_cache_misses",
                 "Columns of row groups that had to be decoded",
-                self.query_caches.decoded.misses(),
+                stored.query_caches.decoded.misses(),
             ),
             (
                 "read_cache_hits",
                 "Ranges of blocks that were on this node's disk",
-                self.on_disk.as_ref().map_or(0, |cache| cache.stats().hits()),
+                stored.on_disk.as_ref().map_or(0, |cache| cache.stats().hits()),
             ),
             (
                 "read_cache_misses",
                 "Ranges of blocks that had to be fetched from the store",
-                self.on_disk.as_ref().map_or(0, |cache| cache.stats().misses()),
+                stored.on_disk.as_ref().map_or(0, |cache| cache.stats().misses()),
             ),
             (
                 "store_reads",
                 "Ranges of blocks and indexes read from the object store, a request each",
-                self.reads.ranges(),
+                stored.reads.ranges(),
             ),
             (
                 "store_read_bytes",
                 "Bytes of blocks and indexes read from the object store",
-                self.reads.bytes(),
+                stored.reads.bytes(),
             ),
             (
                 "block_reads_again",
                 "Reads of blocks made again because bytes did not match their checksums",
-                self.reads.rereads(),
+                stored.reads.rereads(),
             ),
             (
                 "block_reads_damaged",
                 "Reads of blocks whose bytes did not match their checksums twice",
-                self.reads.damaged_count(),
+                stored.reads.damaged_count(),
             ),
             (
                 "block_reads_refused",
                 "Reads of blocks that failed at once because the object store does not answer",
-                self.reads.refused(),
+                stored.reads.refused(),
             ),
         ];
         for (name, help, value) in counters {

@@ -18,34 +18,29 @@
 //!
 //! Every task may be stopped between any two steps: the next run collects the leftovers.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use catalog::CatalogView;
 use futures::future::BoxFuture;
-use model::BlockId;
 use settings::Period;
-use shard::blocks::Blocks;
 use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
 use shard::catalog_client::CatalogClient;
-use shard::column_cache::ColumnCache;
 use shard::compaction::{Compactor, CompactorOptions, Outcome};
-use shard::disk_cache::DiskCache;
 use shard::garbage_collector::{Collector, CollectorRun};
 use shard::housekeeping::HousekeepingMetrics;
-use shard::range_cache::Objects;
+use shard::retention::Retention;
 use shard::retention::large_deletions::LargeDrop;
-use shard::retention::{Retention, Safeguards};
-use shard::store::Store;
 use shard::trace_index::{self, Indexer};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::Storage;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
+use super::stored_blocks::StoredBlocks;
 use crate::context::NodeContext;
 use crate::node::Background;
+use crate::node::membership::ring::RingClient;
 use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
@@ -64,153 +59,112 @@ const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 const RETENTION_NOTICE: &str = "retention";
 
-/// State shared by the maintenance tasks.
-pub(crate) struct Housekeeping {
-    pub(crate) common: NodeContext,
-    pub(crate) store: Store,
-    pub(crate) catalog: Arc<dyn CatalogClient>,
-    /// The id of the cluster that owns the catalog.
-    pub(crate) cluster: u128,
-    pub(crate) blocks: Arc<Blocks>,
-    pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    pub(crate) metrics: Arc<HousekeepingMetrics>,
-    /// Whether this node is currently responsible for maintenance.
-    pub(crate) is_leader: IsLeader,
-    pub(crate) caches: Caches,
-    pub(crate) safeguards: Arc<Safeguards>,
-    pub(crate) rewrites: Arc<dyn Rewrites>,
-}
-
 /// Thinning and erasure, which need queries and so live above storage. They take turns with merges.
 pub(crate) trait Rewrites: Send + Sync {
     /// Writes the next blocks again; false if none waits.
     fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool>;
 }
 
-/// This node's caches of stored blocks.
-pub(crate) struct Caches {
-    pub(crate) columns: Arc<ColumnCache>,
-    pub(crate) on_disk: Option<Arc<DiskCache>>,
-}
-
-impl Caches {
-    async fn run(self, catalog: Arc<dyn CatalogClient>, store: Store, interval: Duration, stop: CancellationToken) {
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(interval) => self.evict(&catalog.view(), &store).await,
-            }
-        }
-    }
-
-    /// Evicts objects that have left the catalog, whichever node deleted them.
-    async fn evict(&self, view: &CatalogView, store: &Store) {
-        let named = Objects::named(view, store);
-        self.columns.keep_only(&named);
-        if let Some(on_disk) = &self.on_disk {
-            let files = on_disk.keep_only(named).await;
-            if files > 0 {
-                tracing::info!(files, "evicted deleted objects from the disk cache");
-            }
-        }
-    }
-}
-
 /// Whether this node leads the ring; checked before each job.
-pub(crate) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
+type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
-impl Housekeeping {
-    /// Starts all maintenance tasks.
-    pub(crate) fn start(self, data_dir: &Path, background: &Background) -> anyhow::Result<()> {
-        let settings = &self.common.settings;
-        let safeguards = self.safeguards;
-        let clock_watch = ClockWatch {
-            common: self.common.clone(),
-            catalog: Arc::clone(&self.catalog),
-            safeguards: Arc::clone(&safeguards),
-            metrics: Arc::clone(&self.metrics),
-            seen: ObservedRingTime::default(),
-        };
-        background.spawn(|stop| clock_watch.run(stop));
-        let limits = Arc::clone(&self.common.limits);
-        let compactor = Arc::new(Compactor::new(CompactorOptions {
-            // A block is thinned by its latest span, as it expires by it.
-            retention_of: Arc::new(move |tenant| {
-                let limits = limits.load().of(tenant.as_str());
-                limits.thins_after().unwrap_or(limits.retention).duration()
-            }),
-            settings: self.common.budgets.compaction(settings),
-            scratch_dir: data_dir.join("merge"),
-            store: self.store.clone(),
-            catalog: Arc::clone(&self.catalog),
-            blocks: Arc::clone(&self.blocks),
-            new_block_id: Arc::clone(&self.new_block_id),
-            clock: Arc::clone(&self.common.clock),
-            metrics: Arc::clone(&self.metrics),
-        })?);
-        let interval = settings.compaction.interval.duration();
-        let has_checkpoint = Arc::new(AtomicBool::new(false));
-        let may_merge: IsLeader = {
-            let (is_leader, has_checkpoint) = (Arc::clone(&self.is_leader), Arc::clone(&has_checkpoint));
-            Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
-        };
-        for _ in 0..self.common.budgets.jobs_max {
-            background.spawn(|stop| {
-                merge(
-                    Arc::clone(&compactor),
-                    Arc::clone(&self.rewrites),
-                    interval,
-                    Arc::clone(&may_merge),
-                    stop,
-                )
-            });
-        }
-        let indexer = Indexer {
-            store: self.store.clone(),
-            catalog: Arc::clone(&self.catalog),
-            blocks: Arc::clone(&self.blocks),
-            new_block_id: Arc::clone(&self.new_block_id),
-            scratch_dir: compactor.scratch_dir().to_owned(),
-            memory: self.common.budgets.job_memory.bytes() / 4,
-            metrics: Arc::clone(&self.metrics),
-            damaged: Arc::default(),
-        };
-        background.spawn(|stop| index(indexer, interval, Arc::clone(&self.is_leader), stop));
-        let (catalog, store) = (Arc::clone(&self.catalog), self.store.clone());
-        let forget_every = settings.retention.interval.duration();
-        background.spawn(|stop| self.caches.run(catalog, store, forget_every, stop));
-        let checkpointer = CatalogCheckpointer {
-            store: self.store.clone(),
-            catalog: Arc::clone(&self.catalog),
-            cluster: self.cluster,
-            metrics: Arc::clone(&self.metrics),
-            copy: Arc::default(),
-        };
-        let copy = Arc::clone(&checkpointer.copy);
-        let retention = Retention {
-            settings: settings.retention.clone(),
-            store: self.store.clone(),
-            catalog: Arc::clone(&self.catalog),
-            safeguards: Arc::clone(&safeguards),
-            is_dropped: Arc::new(move |object| copy.has_dropped(object)),
-            metrics: Arc::clone(&self.metrics),
-        };
-        let collector = Collector {
-            settings: settings.retention.clone(),
-            store: self.store,
-            catalog: self.catalog,
-            safeguards,
-            metrics: self.metrics,
-        };
-        let deleters = Deleters {
-            common: self.common,
-            retention,
-            collector,
-            checkpointer,
-            has_checkpoint,
-        };
-        background.spawn(|stop| deleters.run(self.is_leader, stop));
-        Ok(())
+/// Starts all maintenance tasks.
+pub(super) fn start(
+    common: &NodeContext,
+    storage: &Storage,
+    ring: &Arc<RingClient>,
+    metrics: Arc<HousekeepingMetrics>,
+    rewrites: Arc<dyn Rewrites>,
+    background: &Background,
+) -> anyhow::Result<()> {
+    let (settings, stored) = (&common.settings, &storage.stored);
+    let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
+    let group = ring.group().clone();
+    let is_leader: IsLeader = Arc::new(move || group.is_leader());
+    let clock_watch = ClockWatch {
+        common: common.clone(),
+        catalog: Arc::clone(&catalog),
+        safeguards: Arc::clone(&storage.safeguards),
+        metrics: Arc::clone(&metrics),
+        seen: ObservedRingTime::default(),
+    };
+    background.spawn(|stop| clock_watch.run(stop));
+    let limits = Arc::clone(&common.limits);
+    let compactor = Arc::new(Compactor::new(CompactorOptions {
+        // A block is thinned by its latest span, as it expires by it.
+        retention_of: Arc::new(move |tenant| {
+            let limits = limits.load().of(tenant.as_str());
+            limits.thins_after().unwrap_or(limits.retention).duration()
+        }),
+        settings: common.budgets.compaction(settings),
+        scratch_dir: settings.node.data_dir.join("merge"),
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        blocks: Arc::clone(&stored.blocks),
+        new_block_id: Arc::clone(&storage.new_block_id),
+        clock: Arc::clone(&common.clock),
+        metrics: Arc::clone(&metrics),
+    })?);
+    let interval = settings.compaction.interval.duration();
+    let has_checkpoint = Arc::new(AtomicBool::new(false));
+    let may_merge: IsLeader = {
+        let (is_leader, has_checkpoint) = (Arc::clone(&is_leader), Arc::clone(&has_checkpoint));
+        Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
+    };
+    for _ in 0..common.budgets.jobs_max {
+        let (compactor, rewrites) = (Arc::clone(&compactor), Arc::clone(&rewrites));
+        background.spawn(|stop| merge(compactor, rewrites, interval, Arc::clone(&may_merge), stop));
+    }
+    let indexer = Indexer {
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        blocks: Arc::clone(&stored.blocks),
+        new_block_id: Arc::clone(&storage.new_block_id),
+        scratch_dir: compactor.scratch_dir().to_owned(),
+        memory: common.budgets.job_memory.bytes() / 4,
+        metrics: Arc::clone(&metrics),
+        damaged: Arc::default(),
+    };
+    background.spawn(|stop| index(indexer, interval, Arc::clone(&is_leader), stop));
+    let evict_every = settings.retention.interval.duration();
+    background.spawn(|stop| evict(stored.clone(), Arc::clone(&catalog), evict_every, stop));
+    let checkpointer = CatalogCheckpointer {
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        cluster: ring.ring_view().state.cluster,
+        metrics: Arc::clone(&metrics),
+        copy: Arc::default(),
+    };
+    let copy = Arc::clone(&checkpointer.copy);
+    let retention = Retention {
+        settings: settings.retention.clone(),
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        safeguards: Arc::clone(&storage.safeguards),
+        is_dropped: Arc::new(move |object| copy.has_dropped(object)),
+        metrics: Arc::clone(&metrics),
+    };
+    let collector = Collector {
+        settings: settings.retention.clone(),
+        store: stored.store.clone(),
+        catalog,
+        safeguards: Arc::clone(&storage.safeguards),
+        metrics,
+    };
+    let deleters = Deleters {
+        common: common.clone(),
+        retention,
+        collector,
+        checkpointer,
+        has_checkpoint,
+    };
+    background.spawn(|stop| deleters.run(is_leader, stop));
+    Ok(())
+}
+
+async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: Duration, stop: CancellationToken) {
+    while sleep_unless_stopped(interval, &stop).await {
+        stored.evict(&catalog.view()).await;
     }
 }
 
@@ -329,15 +283,7 @@ impl Deleters {
                 until_survey = if self.survey().await { COLLECT_EVERY } else { 1 };
             }
             until_survey -= 1;
-            // A catalog that is older than the store's contents must not be checkpointed.
-            if self
-                .retention
-                .safeguards
-                .check_store(self.checkpointer.catalog.now())
-                .is_ok()
-            {
-                self.checkpoint().await;
-            }
+            self.checkpoint().await;
             self.expire().await;
         }
     }
@@ -356,13 +302,7 @@ impl Deleters {
                 Ok(true) => self.has_checkpoint.store(true, Ordering::Relaxed),
                 // Survey the store first: a catalog older than the store must not be checkpointed.
                 Ok(false) => {
-                    if self.survey().await
-                        && self
-                            .retention
-                            .safeguards
-                            .check_store(self.checkpointer.catalog.now())
-                            .is_ok()
-                    {
+                    if self.survey().await {
                         self.checkpoint().await;
                     }
                 }
@@ -397,6 +337,11 @@ impl Deleters {
     }
 
     async fn checkpoint(&self) {
+        // A catalog that is older than the store's contents must not be checkpointed.
+        let now = self.checkpointer.catalog.now();
+        if self.retention.safeguards.check_store(now).is_err() {
+            return;
+        }
         let outcome = self.checkpointer.run().await;
         if outcome.is_ok() {
             // A root exists now, regardless of the outcome.

@@ -27,12 +27,9 @@ use consensus::{Group, GroupId, Groups};
 use model::{BlockId, NodeId, TenantId};
 use parking_lot::{Mutex, RwLock};
 use seeded_bugs::SeededBug;
-use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient;
-use shard::circuit_breaker::WatchedReader;
 use shard::flush::Flusher;
 use shard::shard_state::{Shard, ShardOptions};
-use shard::store::Store;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,6 +37,7 @@ use wal::Wal;
 
 use super::flusher::{self, FlushContext};
 use super::scrub::DamagedLog;
+use super::stored_blocks::StoredBlocks;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::proposal_batcher::ProposalBatcher;
@@ -74,9 +72,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
     pub(crate) ring: Arc<RingClient>,
-    pub(crate) store: Store,
-    pub(crate) blocks: Arc<Blocks>,
-    pub(crate) reads: Arc<WatchedReader>,
+    pub(crate) stored: StoredBlocks,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     pub(crate) spool_dir: PathBuf,
     pub(crate) heads_max: usize,
@@ -300,10 +296,10 @@ impl Shards {
     fn flusher(&self, shard: &Arc<Shard>) -> Flusher {
         Flusher {
             shard: Arc::clone(shard),
-            store: self.context.store.clone(),
+            store: self.context.stored.store.clone(),
             catalog: Arc::clone(&self.context.ring) as Arc<dyn CatalogClient>,
-            blocks: Arc::clone(&self.context.blocks),
-            reads: Arc::clone(&self.context.reads),
+            blocks: Arc::clone(&self.context.stored.blocks),
+            reads: Arc::clone(&self.context.stored.reads),
             new_block_id: Arc::clone(&self.context.new_block_id),
         }
     }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use block::{JoiningReader, RangeReader};
+use catalog::CatalogView;
 use object_store::ObjectStore;
 use search::caches::QueryCaches;
 use settings::storage::StorageType;
@@ -16,6 +17,7 @@ use shard::catalog_client::CatalogClient as _;
 use shard::circuit_breaker::WatchedReader;
 use shard::column_cache::ColumnCache;
 use shard::disk_cache::DiskCache;
+use shard::range_cache::Objects;
 use shard::store::Store;
 
 use super::disk;
@@ -23,6 +25,7 @@ use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 
+#[derive(Clone)]
 pub(crate) struct StoredBlocks {
     pub(crate) store: Store,
     pub(crate) reads: Arc<WatchedReader>,
@@ -71,6 +74,18 @@ impl StoredBlocks {
             query_caches: Arc::new(QueryCaches::new(decoded_max, common.budgets.block_cache.bytes())),
             blocks,
         })
+    }
+
+    /// Evicts from the caches the objects that have left the catalog, whichever node deleted them.
+    pub(super) async fn evict(&self, view: &CatalogView) {
+        let named = Objects::named(view, &self.store);
+        self.columns.keep_only(&named);
+        if let Some(on_disk) = &self.on_disk {
+            let files = on_disk.keep_only(named).await;
+            if files > 0 {
+                tracing::info!(files, "evicted deleted objects from the disk cache");
+            }
+        }
     }
 }
 
