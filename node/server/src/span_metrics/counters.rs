@@ -14,14 +14,14 @@ use catalog::GroupKey;
 use model::{Clock, TenantId};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use settings::SpanMetricsSettings;
 use shard::head::HeadChunk;
 use shard::shard_state::Shard;
 use shard::span_counter::{SpanCounter, Uncounted};
 use span_metrics::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCounters};
+
+use crate::telemetry::metrics::encode_values;
 
 /// Rows that are counted at once. Appends to the table and readers of the counters wait for so many: below a millisecond.
 const SLICE: u32 = 8192;
@@ -349,10 +349,6 @@ impl Collector for OwnMetrics {
                 self.0.memory.bytes() as u64,
             ),
         ];
-        for (name, help, value) in gauges {
-            let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
-            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
-        }
         let counters = [
             (
                 "span_metrics_late_spans",
@@ -370,10 +366,6 @@ impl Collector for OwnMetrics {
                 dropped_spans,
             ),
         ];
-        for (name, help, value) in counters {
-            let counter = ConstCounter::new(value);
-            counter.encode(encoder.encode_descriptor(name, help, None, counter.metric_type())?)?;
-        }
-        Ok(())
+        encode_values(&mut encoder, &gauges, &counters)
     }
 }

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::TenantId;
 use parking_lot::Mutex;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 
 use crate::api_error::Kind;
 use crate::backend::ingest::IngestOutcome;
@@ -125,122 +125,66 @@ fn duration_buckets() -> Histogram {
     Histogram::new((0..16).map(|power| 0.001 * f64::from(1_u32 << power)))
 }
 
+/// Creates metrics and registers them in the same step.
+struct Registrar(Registry);
+
+impl Registrar {
+    fn add<M: Metric + Default + Clone>(&mut self, name: &str, help: &str) -> M {
+        let metric = M::default();
+        self.0.register(name, help, metric.clone());
+        metric
+    }
+}
+
+/// Encodes metrics that a collector reads at scrape time, each given as name, help and value.
+pub(crate) fn encode_values(
+    encoder: &mut DescriptorEncoder<'_>,
+    gauges: &[(&str, &str, u64)],
+    counters: &[(&str, &str, u64)],
+) -> std::fmt::Result {
+    for &(name, help, value) in gauges {
+        let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+        gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
+    }
+    for &(name, help, value) in counters {
+        let counter = ConstCounter::new(value);
+        counter.encode(encoder.encode_descriptor(name, help, None, counter.metric_type())?)?;
+    }
+    Ok(())
+}
+
 impl Metrics {
     pub fn new() -> Arc<Self> {
+        let mut registry = Registry::with_prefix("vivace");
+        let request_duration = Family::<RequestLabels, Histogram>::new_with_constructor(duration_buckets);
+        let help = "Time from the request's head to the answer's head";
+        registry.register_with_unit("request_duration", help, Unit::Seconds, request_duration.clone());
+        let mut registry = Registrar(registry);
         let metrics = Self {
-            registry: Mutex::new(Registry::with_prefix("vivace")),
-            request_duration: Family::new_with_constructor(duration_buckets),
-            received_bytes: Family::default(),
-            received_spans: Family::default(),
-            discarded_spans: Family::default(),
-            cut: Family::default(),
+            request_duration,
+            received_bytes: registry.add("receiver_bytes", "Decompressed OTLP bytes of acknowledged requests"),
+            received_spans: registry.add("receiver_accepted_spans", "Spans acknowledged"),
+            discarded_spans: registry.add("discarded_spans", "Spans named in partial_success as refused, by reason"),
+            cut: registry.add("receiver_cut", "Parts of accepted spans that were cut, left out or repaired, by what they are"),
+            refused_requests: registry.add("receiver_refused_requests", "Ingest requests not acknowledged, by reason"),
+            dropped_datagrams: registry.add("receiver_dropped_datagrams", "UDP datagrams whose spans were not stored, by transport and reason"),
+            access_requests: registry.add("access_requests", "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse"),
+            access_open: registry.add("access_open", "1 while other machines reach ports that ask for no credential"),
+            access_stale: registry.add("access_stale", "1 while the settings cannot be applied and a former access policy is in force"),
+            certificates_stale: registry.add("certificates_stale", "1 while new certificates cannot be used and the former ones are in effect, by the setting that names them"),
+            refused_connections: registry.add("connections_refused", "Connections closed because connections_max were open"),
+            open_connections: registry.add("connections_open", "Connections open on all ports"),
+            in_flight_bytes: registry.add("receiver_in_flight_bytes", "Bytes of requests received and not answered"),
+            dropped_log_lines: registry.add("log_lines_dropped", "Own log lines dropped because they repeated too often"),
+            failed_flushes: registry.add("failed_flushes", "Rounds of a shard's flush that ended in an error; each is tried again, and the log keeps the spans"),
+            row_groups_for_others: registry.add("row_groups_for_others", "Row groups scanned for queries that other nodes coordinate"),
             acknowledged: Acknowledged::default(),
             ingest_stats: IngestStats::default(),
             shed_requests: AtomicU64::new(0),
-            refused_requests: Family::default(),
-            access_requests: Family::default(),
-            access_open: Gauge::default(),
-            access_stale: Gauge::default(),
-            certificates_stale: Family::default(),
-            dropped_datagrams: Family::default(),
-            refused_connections: Count::default(),
-            open_connections: Gauge::default(),
-            in_flight_bytes: Gauge::default(),
-            dropped_log_lines: Count::default(),
-            failed_flushes: Count::default(),
-            row_groups_for_others: Count::default(),
+            registry: Mutex::new(registry.0),
         };
-        {
-            let mut registry = metrics.registry.lock();
-            registry.register_with_unit(
-                "request_duration",
-                "Time from the request's head to the answer's head",
-                Unit::Seconds,
-                metrics.request_duration.clone(),
-            );
-            registry.register(
-                "receiver_bytes",
-                "Decompressed OTLP bytes of acknowledged requests",
-                metrics.received_bytes.clone(),
-            );
-            registry.register(
-                "receiver_accepted_spans",
-                "Spans acknowledged",
-                metrics.received_spans.clone(),
-            );
-            registry.register(
-                "discarded_spans",
-                "Spans named in partial_success as refused, by reason",
-                metrics.discarded_spans.clone(),
-            );
-            registry.register(
-                "receiver_cut",
-                "Parts of accepted spans that were cut, left out or repaired, by what they are",
-                metrics.cut.clone(),
-            );
-            registry.register(
-                "receiver_refused_requests",
-                "Ingest requests not acknowledged, by reason",
-                metrics.refused_requests.clone(),
-            );
-            registry.register(
-                "receiver_dropped_datagrams",
-                "UDP datagrams whose spans were not stored, by transport and reason",
-                metrics.dropped_datagrams.clone(),
-            );
-            registry.register(
-                "access_requests",
-                "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse",
-                metrics.access_requests.clone(),
-            );
-            registry.register(
-                "access_open",
-                "1 while other machines reach ports that ask for no credential",
-                metrics.access_open.clone(),
-            );
-            registry.register(
-                "access_stale",
-                "1 while the settings cannot be applied and a former access policy is in force",
-                metrics.access_stale.clone(),
-            );
-            registry.register(
-                "certificates_stale",
-                "1 while new certificates cannot be used and the former ones are in effect, by the setting that names them",
-                metrics.certificates_stale.clone(),
-            );
-            registry.register(
-                "connections_refused",
-                "Connections closed because connections_max were open",
-                metrics.refused_connections.clone(),
-            );
-            registry.register(
-                "connections_open",
-                "Connections open on all ports",
-                metrics.open_connections.clone(),
-            );
-            registry.register(
-                "receiver_in_flight_bytes",
-                "Bytes of requests received and not answered",
-                metrics.in_flight_bytes.clone(),
-            );
-            registry.register(
-                "log_lines_dropped",
-                "Own log lines dropped because they repeated too often",
-                metrics.dropped_log_lines.clone(),
-            );
-            registry.register(
-                "failed_flushes",
-                "Rounds of a shard's flush that ended in an error; each is tried again, and the log keeps the spans",
-                metrics.failed_flushes.clone(),
-            );
-            registry.register(
-                "row_groups_for_others",
-                "Row groups scanned for queries that other nodes coordinate",
-                metrics.row_groups_for_others.clone(),
-            );
-            let build = Info::new(vec![("version", crate::VERSION), ("revision", crate::REVISION)]);
-            registry.register("build", "Version and revision of the program", build);
-        }
+        let build = Info::new(vec![("version", crate::VERSION), ("revision", crate::REVISION)]);
+        metrics.register(|registry| registry.register("build", "Version and revision of the program", build));
         Arc::new(metrics)
     }
 

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use shard::catalog_client::CatalogClient;
 use shard::housekeeping::HousekeepingMetrics;
 use wal::Wal;
@@ -14,6 +12,7 @@ use wal::Wal;
 use crate::node::storage::scrub::DamagedLog;
 use crate::node::storage::shards::Shards;
 use crate::node::storage::stored_blocks::StoredBlocks;
+use crate::telemetry::metrics::encode_values;
 
 pub(crate) struct Gauges {
     pub(crate) shards: Arc<Shards>,
@@ -37,6 +36,8 @@ impl Collector for Gauges {
         let sum = |values: &mut dyn Iterator<Item = usize>| values.sum::<usize>() as u64;
         let view = self.catalog.view();
         let (stored, usage) = (&self.stored, self.wal.usage());
+        let housekeeping = &self.housekeeping;
+        let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
         let gauges = [
             (
                 "live_spans",
@@ -107,13 +108,6 @@ impl Collector for Gauges {
                 "Damaged places in the log, as of the last scrub",
                 self.damaged_log.places() as u64,
             ),
-        ];
-        for (name, help, value) in gauges {
-            gauge(&mut encoder, name, help, value)?;
-        }
-        let housekeeping = &self.housekeeping;
-        let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
-        let states = [
             (
                 "compaction_outstanding_blocks",
                 "Blocks that are due for compaction",
@@ -157,9 +151,6 @@ impl Collector for Gauges {
                 load(&housekeeping.lost_objects),
             ),
         ];
-        for (name, help, value) in states {
-            gauge(&mut encoder, name, help, value)?;
-        }
         let counters = [
             (
                 "compaction_merges",
@@ -297,15 +288,6 @@ impl Collector for Gauges {
                 stored.reads.refused(),
             ),
         ];
-        for (name, help, value) in counters {
-            let counter = ConstCounter::new(value);
-            counter.encode(encoder.encode_descriptor(name, help, None, counter.metric_type())?)?;
-        }
-        Ok(())
+        encode_values(&mut encoder, &gauges, &counters)
     }
-}
-
-fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> Result<(), std::fmt::Error> {
-    let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
-    gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)
 }
