@@ -38,26 +38,12 @@ pub(super) struct Client {
 /// Amazon Managed Service for Prometheus, as signatures name it.
 const AWS_SERVICE: &str = "aps";
 
-impl std::fmt::Debug for Client {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Client")
-            .field("url", &self.settings.url)
-            .finish_non_exhaustive()
-    }
-}
-
 /// The contents of the files from which the client was built.
 #[derive(Default, PartialEq, Eq)]
 struct TlsFiles {
     authorities: Option<Vec<u8>>,
     /// Certificate and key.
     identity: Option<Vec<u8>>,
-}
-
-impl std::fmt::Debug for TlsFiles {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TlsFiles").finish_non_exhaustive()
-    }
 }
 
 impl Client {
@@ -105,17 +91,14 @@ impl Client {
             Ok(request) => request,
             Err(why) => return Answer::Rest(why),
         };
+        let retry = |why| Answer::Again { after: None, why };
         let request = match self.signature(batch).await {
             Ok(headers) => request.headers(headers),
-            Err(why) => return Answer::Again { after: None, why },
-        };
-        let failed = |error: reqwest::Error| Answer::Again {
-            after: None,
-            why: request_error(error),
+            Err(why) => return retry(why),
         };
         let mut response = match request.send().await {
             Ok(response) => response,
-            Err(error) => return failed(error),
+            Err(error) => return retry(request_error(error)),
         };
         let (status, headers) = (response.status(), response.headers().clone());
         let mut body = Vec::new();
@@ -160,9 +143,7 @@ impl Client {
         }
         Ok(request)
     }
-}
 
-impl Client {
     /// The headers of AWS Signature Version 4, where it is asked for.
     ///
     /// Errors: no credentials could be had.

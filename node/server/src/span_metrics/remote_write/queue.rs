@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use model::TenantId;
+use span_metrics::Now;
 use wire::remote_write::Version;
 
 use super::answer::Answer;
@@ -37,13 +38,6 @@ const GROUPS_MAX: usize = 64;
 const GROUP_AGE_MAX: Duration = Duration::from_secs(1_800);
 /// A receiver that has not taken anything for this long is worth a notice.
 const SILENCE: Duration = Duration::from_secs(60);
-
-/// Both clocks at one moment.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Now {
-    pub(super) monotonic: Duration,
-    pub(super) unix_ms: u64,
-}
 
 /// Since the queue was made.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

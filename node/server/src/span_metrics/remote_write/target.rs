@@ -12,31 +12,23 @@ use futures::stream::FuturesUnordered;
 use model::Clock;
 use parking_lot::Mutex;
 use settings::span_metrics::remote_write::{RemoteWriteSettings, WriteMessage};
+use span_metrics::Now;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use wire::remote_write::Version;
 
 use super::client::Client;
-use super::queue::{Now, Queue};
+use super::queue::Queue;
 use super::round::{SeriesTracker, TenantSeries, WriteBatch};
 
-#[derive(Debug)]
 pub(super) struct Target {
     client: ArcSwap<Client>,
     tracker: Mutex<SeriesTracker>,
     pub(super) queue: Mutex<Queue>,
-    clock: ClockHandle,
+    clock: Arc<dyn Clock>,
     added: Notify,
     /// Serializes senders.
     sending: tokio::sync::Mutex<()>,
-}
-
-struct ClockHandle(Arc<dyn Clock>);
-
-impl std::fmt::Debug for ClockHandle {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Clock")
-    }
 }
 
 fn version(settings: &RemoteWriteSettings) -> Version {
@@ -52,7 +44,7 @@ impl Target {
             tracker: Mutex::default(),
             queue: Mutex::new(Queue::new(version(&settings))),
             client: ArcSwap::from_pointee(Client::new(settings, answer_within)),
-            clock: ClockHandle(clock),
+            clock,
             added: Notify::new(),
             sending: tokio::sync::Mutex::default(),
         }
@@ -71,8 +63,8 @@ impl Target {
 
     pub(super) fn now(&self) -> Now {
         Now {
-            monotonic: self.clock.0.monotonic(),
-            unix_ms: self.clock.0.unix_nanos() / 1_000_000,
+            monotonic: self.clock.monotonic(),
+            unix_ms: self.clock.unix_nanos() / 1_000_000,
         }
     }
 
