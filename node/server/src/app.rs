@@ -51,7 +51,7 @@ const HOUSEKEEPING: Duration = Duration::from_secs(10);
 /// A node with its sockets bound.
 #[derive(Debug)]
 pub struct App {
-    common: NodeContext,
+    context: NodeContext,
     listeners: Listeners,
     optional_ports: OptionalPorts,
     tls: Option<Arc<ClientTls>>,
@@ -71,9 +71,9 @@ impl App {
     /// Takes the ports. Connections wait in the kernel's queue until [`App::run`].
     ///
     /// Errors: which address could not be taken, and why.
-    pub async fn bind(mut common: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
-        let listen = &common.settings.listen;
-        if let Some(exposure) = Exposure::of(&common.settings, common.settings.access.as_ref()) {
+    pub async fn bind(mut context: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
+        let listen = &context.settings.listen;
+        if let Some(exposure) = Exposure::of(&context.settings, context.settings.access.as_ref()) {
             exposure.log();
         }
         let tls = match &listen.tls {
@@ -94,15 +94,15 @@ impl App {
             otlp_http: bind("listen.otlp_http", listen.otlp_http).await?.with_tls(tls.clone()),
             http: bind("listen.http", listen.http).await?.with_tls(tls.clone()),
         };
-        let limits = ConnectionLimits::new(listen, common.metrics.refused_connections.clone());
+        let limits = ConnectionLimits::new(listen, context.metrics.refused_connections.clone());
         // Port 0 has become a real one, which clients are told and `/status/config` shows.
-        let listen = &mut Arc::make_mut(&mut common.settings).listen;
+        let listen = &mut Arc::make_mut(&mut context.settings).listen;
         listen.otlp_grpc = listeners.otlp_grpc.address();
         listen.otlp_http = listeners.otlp_http.address();
         listen.http = listeners.http.address();
-        let optional_ports = OptionalPorts::bind(Arc::make_mut(&mut common.settings), tls.as_ref()).await?;
+        let optional_ports = OptionalPorts::bind(Arc::make_mut(&mut context.settings), tls.as_ref()).await?;
         Ok(Self {
-            common,
+            context,
             listeners,
             optional_ports,
             tls,
@@ -114,7 +114,7 @@ impl App {
 
     /// Name and address of each port.
     pub fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
-        let settings = &self.common.settings;
+        let settings = &self.context.settings;
         let fixed = settings.listen.addresses().map(|(_, name, address)| (name, address));
         let optional = settings
             .optional_ports()
@@ -143,7 +143,7 @@ impl App {
     ) -> anyhow::Result<()> {
         let addresses = self.addresses();
         let Self {
-            common,
+            context,
             listeners,
             optional_ports,
             tls,
@@ -157,30 +157,30 @@ impl App {
             warm_up,
             close,
         } = backend;
-        let grace = common.settings.listen.shutdown_grace.duration();
+        let grace = context.settings.listen.shutdown_grace.duration();
         let receiver = Arc::new(Receiver::new(
-            &common.settings,
-            Arc::clone(&common.limits),
-            Arc::clone(&common.tenancy),
-            Arc::clone(&common.access),
+            &context.settings,
+            Arc::clone(&context.limits),
+            Arc::clone(&context.tenancy),
+            Arc::clone(&context.access),
             ingest,
-            Arc::clone(&common.clock),
-            Arc::clone(&common.metrics),
-            common.cpu.clone(),
+            Arc::clone(&context.clock),
+            Arc::clone(&context.metrics),
+            context.cpu.clone(),
         ));
         let api = Api::new(
-            Arc::clone(&common.settings),
-            Arc::clone(&common.limits),
-            Arc::clone(&common.tenancy),
-            Arc::clone(&common.access),
+            Arc::clone(&context.settings),
+            Arc::clone(&context.limits),
+            Arc::clone(&context.tenancy),
+            Arc::clone(&context.access),
             querier,
-            Arc::clone(&common.clock),
-            Arc::clone(&common.metrics),
-            Arc::clone(&common.notices),
+            Arc::clone(&context.clock),
+            Arc::clone(&context.metrics),
+            Arc::clone(&context.notices),
             Arc::clone(&readiness),
-            CpuPool::on(common.computing.clone(), cores()),
+            CpuPool::on(context.computing.clone(), cores()),
         );
-        let api = Arc::new(api.with_span_counters(Arc::clone(&common.span_counters)));
+        let api = Arc::new(api.with_span_counters(Arc::clone(&context.span_counters)));
         let tasks = TaskTracker::new();
         optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
         let Listeners {
@@ -201,14 +201,14 @@ impl App {
             tasks.spawn(crate::net::certificates::watch(
                 "listen.tls",
                 move || tls.reload(),
-                Arc::clone(&common.metrics),
-                Arc::clone(&common.notices),
+                Arc::clone(&context.metrics),
+                Arc::clone(&context.notices),
                 stop.clone(),
             ));
         }
-        tasks.spawn(crate::access::keys::keep(Arc::clone(&common.access), stop.clone()));
+        tasks.spawn(crate::access::keys::keep(Arc::clone(&context.access), stop.clone()));
         tasks.spawn(housekeeping(
-            Arc::clone(&common.metrics),
+            Arc::clone(&context.metrics),
             receiver,
             limits.clone(),
             repeats,
@@ -227,7 +227,7 @@ impl App {
 
         stop.cancelled().await;
         readiness.set(false);
-        let last_scrape = LastScrape::begin(&common, last_http, limits, last_api);
+        let last_scrape = LastScrape::begin(&context, last_http, limits, last_api);
         tracing::info!("stopping: waiting for requests in flight");
         if tokio::time::timeout(grace, tasks.wait()).await.is_err() {
             tracing::warn!(

@@ -85,18 +85,18 @@ async fn standalone(
     tracing::info!(version = server::VERSION, config = ?args.config, "starting");
     server::context::reload::warn_without_effect(&settings.span_metrics);
     let stop = stop_on_signal()?;
-    let mut common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    common.computing = Some(computing);
-    let objects = server::object_store_client::open(&common.settings)?;
-    if common.settings.storage.probe {
+    let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    context.computing = Some(computing);
+    let objects = server::object_store_client::open(&context.settings)?;
+    if context.settings.storage.probe {
         let (objects, prefix) = (
             Arc::clone(&objects),
-            server::object_store_client::prefix(&common.settings),
+            server::object_store_client::prefix(&context.settings),
         );
         // A name of its own: in containers every process has the id 1, and nodes start together.
         let name = format!("{:016x}", rand::random::<u64>());
         let probe = async move { server::object_store_client::probe(&*objects, &prefix, &name).await };
-        if Node::is_known(&common.settings) {
+        if Node::is_known(&context.settings) {
             // Start anyway: the log's data exists nowhere else, and spans can be acknowledged without the store.
             tokio::spawn(async move {
                 if let Err(error) = probe.await {
@@ -107,11 +107,11 @@ async fn standalone(
             probe.await?;
         }
     }
-    let app = App::bind(common.clone(), Some(repeats)).await?;
+    let app = App::bind(context.clone(), Some(repeats)).await?;
     // Opening can be cancelled: it may wait for others to admit the node, or for a long log to be read, and nothing was
     // acknowledged yet.
     let node = tokio::select! {
-        node = Node::open(common.clone(), objects) => node?,
+        node = Node::open(context.clone(), objects) => node?,
         () = stop.cancelled() => {
             tracing::info!("told to end before it was open");
             return Ok(());
@@ -123,7 +123,7 @@ async fn standalone(
     if let Some(address) = node.peer_address() {
         writeln!(out, "listening peer {address}")?;
     }
-    let watched = (Arc::clone(&common.settings), Arc::clone(&common.notices));
+    let watched = (Arc::clone(&context.settings), Arc::clone(&context.notices));
     tokio::spawn(server::object_store_client::watch::watch(
         watched.0,
         watched.1,
@@ -131,7 +131,7 @@ async fn standalone(
     ));
     if let Some(path) = &args.config {
         // Ends with the stop token; a reload takes a millisecond, so the task is not awaited.
-        tokio::spawn(server::context::reload::watch(path.clone(), common, stop.clone()));
+        tokio::spawn(server::context::reload::watch(path.clone(), context, stop.clone()));
     }
     app.run(node.backend(), stop, out).await
 }

@@ -80,7 +80,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(600);
 
 /// A running node.
 pub struct Node {
-    common: NodeContext,
+    context: NodeContext,
     membership: Membership,
     storage: Storage,
     write: WritePath,
@@ -125,33 +125,33 @@ impl Node {
     /// Opens the data directory. An empty one joins the cluster that the settings name, or founds one.
     ///
     /// Errors: in one sentence, which part could not be opened and why.
-    pub fn open(common: NodeContext, objects: Arc<dyn ObjectStore>) -> BoxFuture<'static, anyhow::Result<Self>> {
-        Self::open_on(Platform::machine(), common, objects)
+    pub fn open(context: NodeContext, objects: Arc<dyn ObjectStore>) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Self::open_on(Platform::machine(), context, objects)
     }
 
     /// As [`Node::open`], on a given platform. The future is boxed so that it is compiled once, not in every calling
     /// crate.
     pub fn open_on(
         platform: Platform,
-        common: NodeContext,
+        context: NodeContext,
         objects: Arc<dyn ObjectStore>,
     ) -> BoxFuture<'static, anyhow::Result<Self>> {
-        Box::pin(Self::assemble(platform, common, objects))
+        Box::pin(Self::assemble(platform, context, objects))
     }
 
-    async fn assemble(platform: Platform, common: NodeContext, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Self> {
-        let data_dir = common.settings.node.data_dir.as_path();
+    async fn assemble(platform: Platform, context: NodeContext, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Self> {
+        let data_dir = context.settings.node.data_dir.as_path();
         storage::disk::prepare(data_dir, &platform)?;
         let id = membership::identity::load_or_make(data_dir)?;
-        let wal = storage::disk::lock_and_open_wal(&common, id, &platform).await?;
+        let wal = storage::disk::lock_and_open_wal(&context, id, &platform).await?;
         let background = Background::default();
-        let membership = Membership::open(&common, &platform, &wal, id, &objects, &background).await?;
-        let storage = Storage::open(&common, &membership, wal, objects, &background).await?;
-        let write = WritePath::new(&common, &membership, &storage);
-        let read = ReadPath::open(&common, &membership, &storage, &write.router, &background);
+        let membership = Membership::open(&context, &platform, &wal, id, &objects, &background).await?;
+        let storage = Storage::open(&context, &membership, wal, objects, &background).await?;
+        let write = WritePath::new(&context, &membership, &storage);
+        let read = ReadPath::open(&context, &membership, &storage, &write.router, &background);
         // A simulated node shares its process with others.
         if platform.wal_driver.is_none() {
-            let (available, taken) = (memory::available(), common.budgets.taken());
+            let (available, taken) = (memory::available(), context.budgets.taken());
             if taken > available {
                 tracing::warn!(
                     available = available.bytes() >> 20,
@@ -160,22 +160,22 @@ impl Node {
                      or raise the memory limit"
                 );
             }
-            let (queries, budget) = (Arc::clone(&read.reader.memory), common.budgets.queries);
+            let (queries, budget) = (Arc::clone(&read.reader.memory), context.budgets.queries);
             background.spawn(|stop| memory::keep_queries_within(queries, budget, available, stop));
         }
         membership.serve_shards(&storage, &write, &read, &background);
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
-        storage.maintain(&common, &platform, &membership, rules, &background)?;
-        let counters = Arc::clone(&common.span_counters);
-        let name = NodeInfo::of(&common.settings, id).name;
-        let remote_write = RemoteWrite::new(common.clone(), Arc::new(move || counters.collect()), name);
+        storage.maintain(&context, &platform, &membership, rules, &background)?;
+        let counters = Arc::clone(&context.span_counters);
+        let name = NodeInfo::of(&context.settings, id).name;
+        let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
-        let admin_address = admin_api::open(&common, &membership, &storage, &read, &remote_write, &background).await?;
+        let admin_address = admin_api::open(&context, &membership, &storage, &read, &remote_write, &background).await?;
         let view = membership.ring.view();
         let stored = view.tenants().map(|(tenant, _)| tenant.clone());
-        common.tenancy.know(stored.chain(storage.shards.live_tenants()));
+        context.tenancy.know(stored.chain(storage.shards.live_tenants()));
         Ok(Self {
-            common,
+            context,
             membership,
             storage,
             write,
@@ -190,19 +190,19 @@ impl Node {
     /// object store ([`shard::rebuild`]). The next [`Node::open`] goes on with it.
     ///
     /// Errors: the cause, in one sentence. A retry resumes at the failed step.
-    pub async fn rebuild_from_store(common: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
+    pub async fn rebuild_from_store(context: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
         let platform = Platform::machine();
-        let settings = &common.settings;
+        let settings = &context.settings;
         let data_dir = settings.node.data_dir.as_path();
         let snapshot_dir = membership::snapshot_dir(data_dir);
         for dir in [data_dir, &snapshot_dir] {
             shard::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
         }
         let id = membership::identity::load_or_make(data_dir)?;
-        let wal = storage::disk::open_wal(common, id, &platform, &data_dir.join("wal"))?;
+        let wal = storage::disk::open_wal(context, id, &platform, &data_dir.join("wal"))?;
         let options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
         let groups = Groups::new(options, wal.clone(), platform.vfs, Arc::new(NoPeers))?;
-        let founded = membership::bootstrap::rebuild_from_store(common, &groups, cluster, rebuilt).await;
+        let founded = membership::bootstrap::rebuild_from_store(context, &groups, cluster, rebuilt).await;
         groups.shutdown().await;
         wal.close();
         founded
@@ -211,12 +211,12 @@ impl Node {
     /// Opens the log of a data directory on which no node runs, to salvage its entries.
     ///
     /// Errors: the directory has no log, or a node runs on it.
-    pub fn log_of(common: &NodeContext) -> anyhow::Result<Wal> {
-        let data_dir = common.settings.node.data_dir.as_path();
+    pub fn log_of(context: &NodeContext) -> anyhow::Result<Wal> {
+        let data_dir = context.settings.node.data_dir.as_path();
         let dir = data_dir.join("wal");
         anyhow::ensure!(dir.is_dir(), "there is no log in {}", data_dir.display());
         storage::disk::open_wal(
-            common,
+            context,
             membership::identity::load_or_make(data_dir)?,
             &Platform::machine(),
             &dir,
@@ -268,7 +268,7 @@ impl Node {
     /// The node's interface for the listeners. Closing it closes the node.
     pub fn backend(self) -> Backend {
         let Self {
-            common,
+            context,
             membership: Membership { groups, peers, .. },
             storage: Storage { wal, shards, .. },
             write: WritePath { writer, .. },
@@ -277,7 +277,7 @@ impl Node {
             background,
             ..
         } = self;
-        let counters = Arc::clone(&common.span_counters);
+        let counters = Arc::clone(&context.span_counters);
         let warm_up = Arc::clone(&reader);
         let close = move || -> BoxFuture<'static, ()> {
             Box::pin(async move {

@@ -235,13 +235,13 @@ impl Machine {
         settings.cluster.join = self.join.iter().map(ToString::to_string).collect();
         settings.shards.count = self.shards.unwrap_or(settings.shards.count);
         settings.node.data_dir = self.folder.path().to_owned();
-        let mut common = NodeContext::new(settings, Arc::clone(&self.clock) as _);
+        let mut context = NodeContext::new(settings, Arc::clone(&self.clock) as _);
         // As many as the machine has would make runs differ between machines.
-        common.cpu = CpuPool::new(2);
-        self.counters.push(Arc::clone(&common.span_counters));
+        context.cpu = CpuPool::new(2);
+        self.counters.push(Arc::clone(&context.span_counters));
         let life = live(
             platform,
-            common,
+            context,
             self.around.bucket.clone(),
             requests,
             Arc::clone(&shown),
@@ -407,14 +407,14 @@ pub(crate) fn address_of(place: Place) -> SocketAddr {
 /// A node from its start to its end.
 async fn live(
     platform: Platform,
-    common: NodeContext,
+    context: NodeContext,
     bucket: Bucket,
     mut requests: mpsc::Receiver<Request>,
     shown: Arc<Shown>,
     world: Arc<World>,
     place: Place,
 ) {
-    let node = match Node::open_on(platform, common, Arc::new(bucket)).await {
+    let node = match Node::open_on(platform, context, Arc::new(bucket)).await {
         Ok(node) => node,
         Err(error) => {
             let why = format!("{error:#}");

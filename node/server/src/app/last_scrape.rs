@@ -43,14 +43,14 @@ pub(crate) struct LastScrape {
 impl LastScrape {
     /// Takes over the port. `None`, and the port closes, if no page was read in the last two intervals.
     pub(crate) fn begin(
-        common: &NodeContext,
+        context: &NodeContext,
         listener: Listener,
         limits: ConnectionLimits,
         api: Arc<Api>,
     ) -> Option<Self> {
-        let interval = common.span_metrics.load().interval.duration();
-        let since = common.clock.monotonic().saturating_sub(interval * 2);
-        let tenants = common.span_counters.read_since(since);
+        let interval = context.span_metrics.load().interval.duration();
+        let since = context.clock.monotonic().saturating_sub(interval * 2);
+        let tenants = context.span_counters.read_since(since);
         if tenants.is_empty() {
             return None;
         }
@@ -59,7 +59,7 @@ impl LastScrape {
         tasks.spawn(serve(listener, limits, service, stop.clone(), tasks.clone()));
         tasks.close();
         Some(Self {
-            counters: Arc::clone(&common.span_counters),
+            counters: Arc::clone(&context.span_counters),
             tenants,
             // Scrapers are not exact.
             wait_max: (interval * 11 / 10).min(WAIT_MAX),

@@ -40,22 +40,22 @@ impl Reload {
 }
 
 /// Reads the file and puts the sections in effect that may change.
-pub fn reload(path: &Path, common: &NodeContext) -> Reload {
+pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
     // next start must not block changes of limits and tokens.
     let settings = match settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings)) {
         Ok(settings) => settings,
         Err(error) => {
             let problems = error.to_string();
-            common.access.set_stale(Some(&problems));
+            context.access.set_stale(Some(&problems));
             return Reload::Refused(problems);
         }
     };
-    let was_open = common.access.is_open();
-    let policy = common.access.configure(&settings);
-    common.access.set_stale(policy.err());
-    if common.access.is_open() != was_open
-        && let Some(exposure) = Exposure::of(&common.settings, settings.access.as_ref())
+    let was_open = context.access.is_open();
+    let policy = context.access.configure(&settings);
+    context.access.set_stale(policy.err());
+    if context.access.is_open() != was_open
+        && let Some(exposure) = Exposure::of(&context.settings, settings.access.as_ref())
     {
         exposure.log();
     }
@@ -64,14 +64,14 @@ pub fn reload(path: &Path, common: &NodeContext) -> Reload {
         Ok(false) => Reload::Unchanged,
         Err(problem) => Reload::Refused(problem.to_owned()),
     };
-    if settings.limits != **common.limits.load() {
-        common.tenancy.configure(&settings.limits);
-        common.limits.store(Arc::new(settings.limits));
+    if settings.limits != **context.limits.load() {
+        context.tenancy.configure(&settings.limits);
+        context.limits.store(Arc::new(settings.limits));
         outcome = outcome.or_applied();
     }
-    if settings.span_metrics != **common.span_metrics.load() {
+    if settings.span_metrics != **context.span_metrics.load() {
         warn_without_effect(&settings.span_metrics);
-        common.span_metrics.store(Arc::new(settings.span_metrics));
+        context.span_metrics.store(Arc::new(settings.span_metrics));
         outcome = outcome.or_applied();
     }
     outcome
@@ -100,10 +100,10 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
 }
 
 /// Polls the file until stopped.
-pub async fn watch(path: PathBuf, common: NodeContext, stop: CancellationToken) {
+pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken) {
     let mut last_problems = String::new();
     while sleep_unless_stopped(EVERY, &stop).await {
-        match reload(&path, &common) {
+        match reload(&path, &context) {
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
                 last_problems.clear();
@@ -132,12 +132,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         std::fs::write(&path, "").unwrap();
-        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
-        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
         std::fs::write(&path, "span_metrics: {defaults: {processors: [span-metrics]}}").unwrap();
-        assert_eq!(reload(&path, &common), Reload::Applied);
-        assert!(common.span_metrics.load().of("acme").makes_any());
-        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(context.span_metrics.load().of("acme").makes_any());
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
     }
 
     #[test]
@@ -148,10 +148,10 @@ mod tests {
         let digest = "1".repeat(64);
         let verified = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
         write(&verified);
-        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
-        let policy = common.access.hash();
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let policy = context.access.hash();
         let is_stale = || {
-            common
+            context
                 .metrics
                 .encode()
                 .lines()
@@ -159,15 +159,15 @@ mod tests {
         };
         for wrong in ["", "access:", "access: {grants: [{name: a}]}", "access: ["] {
             write(wrong);
-            assert!(matches!(reload(&path, &common), Reload::Refused(_)), "{wrong}");
-            assert!(is_stale() && common.access.hash() == policy, "{wrong}");
+            assert!(matches!(reload(&path, &context), Reload::Refused(_)), "{wrong}");
+            assert!(is_stale() && context.access.hash() == policy, "{wrong}");
         }
         write(&verified);
-        assert_eq!(reload(&path, &common), Reload::Unchanged);
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
         assert!(!is_stale());
         write("access: {mode: open}");
-        assert_eq!(reload(&path, &common), Reload::Applied);
-        assert!(common.access.is_open());
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(context.access.is_open());
     }
 
     #[test]
@@ -175,10 +175,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         std::fs::write(&path, "").unwrap();
-        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
         let text = "{listen: {tls: {certificate_file: /none, key_file: /none}}, limits: {defaults: {retention: 3d}}}";
         std::fs::write(&path, text).unwrap();
-        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert_eq!(reload(&path, &context), Reload::Applied);
         assert!(settings::load(&path).is_err());
     }
 
@@ -189,24 +189,24 @@ mod tests {
         let write = |text: &str| std::fs::write(&path, text).unwrap();
         let before = "tenancy: {multitenancy_enabled: true, tenants_auto: false}\n";
         write(before);
-        let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
         let acme = TenantId::new("acme").unwrap();
-        let retention = || common.limits.load().of("acme").retention;
-        assert_eq!(reload(&path, &common), Reload::Unchanged);
-        assert!(common.tenancy.admit(&acme).is_err());
+        let retention = || context.limits.load().of("acme").retention;
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
+        assert!(context.tenancy.admit(&acme).is_err());
 
         write(&format!("{before}limits: {{tenants: {{acme: {{retention: 3d}}}}}}"));
-        assert_eq!(reload(&path, &common), Reload::Applied);
+        assert_eq!(reload(&path, &context), Reload::Applied);
         assert_eq!(retention(), settings::Period::days(3));
-        assert!(common.tenancy.admit(&acme).is_ok());
+        assert!(context.tenancy.admit(&acme).is_ok());
 
         write("limits: {tenants: {acme: {retention: 3}}}");
         assert!(
-            matches!(reload(&path, &common), Reload::Refused(text) if text.contains("limits.tenants.acme.retention"))
+            matches!(reload(&path, &context), Reload::Refused(text) if text.contains("limits.tenants.acme.retention"))
         );
         assert_eq!(retention(), settings::Period::days(3));
         std::fs::remove_file(&path).unwrap();
-        assert!(matches!(reload(&path, &common), Reload::Refused(_)));
+        assert!(matches!(reload(&path, &context), Reload::Refused(_)));
         assert_eq!(retention(), settings::Period::days(3));
     }
 }

@@ -48,7 +48,7 @@ use crate::span_metrics::remote_write::RemoteWrite;
 
 /// The components that the admin API reads and controls.
 pub(super) struct Admin {
-    pub(super) common: NodeContext,
+    pub(super) context: NodeContext,
     pub(super) ring: Arc<RingClient>,
     pub(super) shards: Arc<Shards>,
     pub(super) tails: Arc<LiveTails>,
@@ -65,14 +65,14 @@ pub(super) struct Admin {
 
 /// Listens where the settings say; `None` when they name no address.
 pub(super) async fn open(
-    common: &NodeContext,
+    context: &NodeContext,
     membership: &Membership,
     storage: &Storage,
     read: &ReadPath,
     remote_write: &Arc<RemoteWrite>,
     background: &Background,
 ) -> anyhow::Result<Option<SocketAddr>> {
-    let Some(address) = common.settings.listen.admin else {
+    let Some(address) = context.settings.listen.admin else {
         return Ok(None);
     };
     let listener = crate::net::bind(address)
@@ -82,7 +82,7 @@ pub(super) async fn open(
     let peers = membership.transport();
     let tls = peers.as_ref().and_then(PeerTransport::tls);
     let admin = Arc::new(Admin {
-        common: common.clone(),
+        context: context.clone(),
         ring: Arc::clone(&membership.ring),
         shards: Arc::clone(&storage.shards),
         tails: Arc::clone(&read.tails),

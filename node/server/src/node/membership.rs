@@ -47,36 +47,36 @@ pub(crate) struct Membership {
 impl Membership {
     /// Opens the ring: the one this disk belongs to, or for an empty disk the one that the settings name or a new one.
     pub(crate) async fn open(
-        common: &NodeContext,
+        context: &NodeContext,
         platform: &Platform,
         wal: &Wal,
         id: NodeId,
         objects: &Arc<dyn ObjectStore>,
         background: &Background,
     ) -> anyhow::Result<Self> {
-        let settings = &common.settings;
+        let settings = &context.settings;
         let known = identity::cluster(&settings.node.data_dir)?;
         let mut peers = Peers::open(settings, platform, id, known).await?;
         let founding = match known {
             0 => {
                 let peers = peers.as_ref().map(|peers| &peers.transport);
-                bootstrap_mode::for_empty_disk(common, objects, &crate::object_store_client::prefix(settings), peers)
+                bootstrap_mode::for_empty_disk(context, objects, &crate::object_store_client::prefix(settings), peers)
                     .await?
             }
             _ => None,
         };
-        let groups = open_groups(common, platform, wal, id, peers.as_ref())?;
+        let groups = open_groups(context, platform, wal, id, peers.as_ref())?;
         if let Some(peers) = &mut peers {
             peers.serve(groups.clone());
             if let Some(tls) = peers.transport.tls() {
-                let (metrics, notices) = (Arc::clone(&common.metrics), Arc::clone(&common.notices));
+                let (metrics, notices) = (Arc::clone(&context.metrics), Arc::clone(&context.notices));
                 let reload = move || tls.reload();
                 background.spawn(|stop| certificates::watch("cluster.tls", reload, metrics, notices, stop));
             }
             let groups = groups.clone();
             background.spawn(|stop| async move { stop.run_until_cancelled(groups.replace_silent_leaders()).await });
         }
-        let ring = bootstrap::open_ring(common, &groups, peers.as_ref(), founding, background).await?;
+        let ring = bootstrap::open_ring(context, &groups, peers.as_ref(), founding, background).await?;
         let wal_driver = platform.wal_driver.clone();
         let end = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
         background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), end, stop));
@@ -121,7 +121,7 @@ pub(crate) fn snapshot_dir(data_dir: &Path) -> PathBuf {
 }
 
 fn open_groups(
-    common: &NodeContext,
+    context: &NodeContext,
     platform: &Platform,
     wal: &Wal,
     id: NodeId,
@@ -131,7 +131,7 @@ fn open_groups(
         Some(peers) => Arc::new(peers.transport.clone()),
         None => Arc::new(NoPeers),
     };
-    let (settings, budgets) = (&common.settings, &common.budgets);
+    let (settings, budgets) = (&context.settings, &context.budgets);
     let snapshot_dir = snapshot_dir(&settings.node.data_dir);
     let mut options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
     // The largest entry must fit, or its request would be retried forever.

@@ -31,7 +31,7 @@ pub(crate) struct ReadPath {
 
 impl ReadPath {
     pub(crate) fn open(
-        common: &NodeContext,
+        context: &NodeContext,
         membership: &Membership,
         storage: &Storage,
         router: &Arc<Router>,
@@ -41,20 +41,20 @@ impl ReadPath {
             ring: Arc::clone(&membership.ring),
             shards: Arc::clone(&storage.shards),
             peers: membership.transport(),
-            clock: Arc::clone(&common.clock),
+            clock: Arc::clone(&context.clock),
             spool_dir: storage.spool_dir.clone(),
             new_block_id: Arc::clone(&storage.new_block_id),
             // Mirrors may use half as much memory as the local heads.
             bytes_max: storage.heads_max / 2,
             slots: Mutex::default(),
             losses: Default::default(),
-            notices: Arc::clone(&common.notices),
+            notices: Arc::clone(&context.notices),
         });
         if !tails.is_alone() {
             background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
             background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }
-        let reader = Reader::new(common.clone(), Arc::clone(&tails), Arc::clone(router), &storage.stored);
+        let reader = Reader::new(context.clone(), Arc::clone(&tails), Arc::clone(router), &storage.stored);
         Self {
             tails,
             reader: Arc::new(reader),

@@ -59,32 +59,32 @@ impl RuleTasks {
     }
 
     async fn search(self: Arc<Self>) {
-        let (reader, common) = (&*self.reader, &self.reader.common);
-        let traces_max = HIDDEN_MAX.min(common.budgets.queries.as_usize() / 4 / size_of::<model::TraceId>());
+        let (reader, context) = (&*self.reader, &self.reader.node_context);
+        let traces_max = HIDDEN_MAX.min(context.budgets.queries.as_usize() / 4 / size_of::<model::TraceId>());
         let mut scanner = Scanner::new(Arc::clone(&reader.erasures), traces_max);
         loop {
-            let (limits, next) = (common.limits.load_full(), tokio::time::Instant::now() + SEARCH_EVERY);
+            let (limits, next) = (context.limits.load_full(), tokio::time::Instant::now() + SEARCH_EVERY);
             let has_more = scanner.pass(reader, &reader.erasing_tenants(&limits)).await;
             let pending = reader.erasure().pending;
             let notice = pending.first_key_value().map(|(tenant, why)| match pending.len() - 1 {
                 0 => format!("tenant {tenant}: {why}"),
                 others => format!("tenant {tenant}: {why}. {others} other tenants are at /status/erasure"),
             });
-            common.notices.set(ERASURE_NOTICE, notice);
-            while !has_more && tokio::time::Instant::now() < next && Arc::ptr_eq(&limits, &common.limits.load()) {
+            context.notices.set(ERASURE_NOTICE, notice);
+            while !has_more && tokio::time::Instant::now() < next && Arc::ptr_eq(&limits, &context.limits.load()) {
                 tokio::time::sleep(POLL).await;
             }
         }
     }
 
     async fn wipe(self: Arc<Self>) {
-        let (erasures, common) = (&self.reader.erasures, &self.reader.common);
+        let (erasures, context) = (&self.reader.erasures, &self.reader.node_context);
         loop {
             tokio::time::sleep(SEARCH_EVERY).await;
-            let begun = common.clock.monotonic();
+            let begun = context.clock.monotonic();
             if erasures.is_wipe_due(
                 begun,
-                common.settings.retention.interval.duration().max(SEARCH_EVERY + POLL),
+                context.settings.retention.interval.duration().max(SEARCH_EVERY + POLL),
             ) {
                 let wiped = self.wipe_once().await;
                 erasures.note_wipe(
@@ -134,9 +134,9 @@ impl RuleTasks {
     }
 
     async fn plan(self: Arc<Self>) {
-        let (reader, common) = (&*self.reader, &self.reader.common);
+        let (reader, context) = (&*self.reader, &self.reader.node_context);
         loop {
-            tokio::time::sleep(common.settings.retention.interval.duration()).await;
+            tokio::time::sleep(context.settings.retention.interval.duration()).await;
             let mut notice = None;
             if reader.ring.group().is_leader() {
                 self.eraser.plan(reader).await;
@@ -149,13 +149,13 @@ impl RuleTasks {
                 self.eraser.stand_down();
                 self.thinner.stand_down();
             }
-            set_notice(&common.notices, THINNING_NOTICE, notice);
+            set_notice(&context.notices, THINNING_NOTICE, notice);
         }
     }
 
     /// Switches the feature level on with the first `thin_after`: nodes of earlier releases refuse that setting anyway.
     async fn may_thin(&self) -> anyhow::Result<bool> {
-        let (ring, limits) = (&self.reader.ring, self.reader.common.limits.load_full());
+        let (ring, limits) = (&self.reader.ring, self.reader.node_context.limits.load_full());
         if ring.ring_view().state.feature_level >= THINNING_LEVEL {
             return Ok(true);
         }

@@ -46,21 +46,21 @@ pub(crate) struct Storage {
 impl Storage {
     /// Returns once the node's shards have replayed their logs.
     pub(crate) async fn open(
-        common: &NodeContext,
+        context: &NodeContext,
         membership: &Membership,
         wal: Wal,
         objects: Arc<dyn ObjectStore>,
         background: &Background,
     ) -> anyhow::Result<Self> {
-        let (settings, ring) = (&common.settings, &membership.ring);
+        let (settings, ring) = (&context.settings, &membership.ring);
         let spool_dir = disk::spool_dir(&settings.node.data_dir);
-        let stored = StoredBlocks::open(common, ring, objects, &spool_dir).await?;
-        let heads_max = common.budgets.heads.as_usize();
+        let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
+        let heads_max = context.budgets.heads.as_usize();
         let new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
         let threads = crate::process::cores();
         let damaged_log = Arc::<DamagedLog>::default();
         let shards = Arc::new(Shards::new(ReplicaContext {
-            common: common.clone(),
+            context: context.clone(),
             groups: membership.groups.clone(),
             wal: wal.clone(),
             damaged_log: Arc::clone(&damaged_log),
@@ -83,7 +83,7 @@ impl Storage {
             heads_max,
             spool_dir,
             safeguards: Arc::new(Safeguards::new(
-                Arc::clone(&common.clock),
+                Arc::clone(&context.clock),
                 settings.retention.clock_jump_max.duration(),
             )),
             new_block_id,
@@ -93,7 +93,7 @@ impl Storage {
     /// Starts the maintenance tasks for the log and the stored blocks, and shows both on `/metrics`.
     pub(crate) fn maintain(
         &self,
-        common: &NodeContext,
+        context: &NodeContext,
         platform: &Platform,
         membership: &Membership,
         rewrites: Arc<dyn Rewrites>,
@@ -102,11 +102,11 @@ impl Storage {
         // A simulated node has no threads of its own.
         if platform.wal_driver.is_none() {
             let damaged_log = Arc::clone(&self.damaged_log);
-            background.spawn(|stop| scrub::run(common.clone(), self.wal.clone(), damaged_log, stop));
+            background.spawn(|stop| scrub::run(context.clone(), self.wal.clone(), damaged_log, stop));
         }
         let ring = &membership.ring;
         let metrics = Arc::new(HousekeepingMetrics::default());
-        common.metrics.register(|registry| {
+        context.metrics.register(|registry| {
             registry.register_collector(Box::new(Gauges {
                 shards: Arc::clone(&self.shards),
                 catalog: Arc::clone(ring) as Arc<dyn CatalogClient>,
@@ -116,6 +116,6 @@ impl Storage {
                 housekeeping: Arc::clone(&metrics),
             }));
         });
-        housekeeping::start(common, self, ring, metrics, rewrites, background)
+        housekeeping::start(context, self, ring, metrics, rewrites, background)
     }
 }

@@ -24,22 +24,22 @@ pub(crate) struct WritePath {
 }
 
 impl WritePath {
-    pub(crate) fn new(common: &NodeContext, membership: &Membership, storage: &Storage) -> Self {
+    pub(crate) fn new(context: &NodeContext, membership: &Membership, storage: &Storage) -> Self {
         let (ring, shards, heads_max) = (&membership.ring, &storage.shards, storage.heads_max);
         let router = Arc::new(Router::new(
             Arc::clone(ring),
             Arc::clone(shards),
             membership.transport(),
-            TraceLimiter::new(common.clone()),
+            TraceLimiter::new(context.clone()),
             heads_max,
-            common.budgets.in_flight.as_usize(),
+            context.budgets.in_flight.as_usize(),
         ));
         let writer = Arc::new(Writer {
-            common: common.clone(),
+            context: context.clone(),
             ring: Arc::clone(ring),
             shards: Arc::clone(shards),
             router: Arc::clone(&router),
-            importer: Importer::new(common, ring, storage),
+            importer: Importer::new(context, ring, storage),
             heads_max,
         });
         Self { router, writer }

@@ -64,7 +64,7 @@ pub type Collect = Arc<dyn Fn() -> Vec<(TenantId, Vec<Series>)> + Send + Sync>;
 type TargetKey = (Option<TenantId>, String);
 
 pub struct RemoteWrite {
-    common: NodeContext,
+    context: NodeContext,
     collect: Collect,
     instance: Arc<str>,
     targets: Mutex<BTreeMap<TargetKey, Running>>,
@@ -112,15 +112,15 @@ impl fmt::Debug for RemoteWrite {
 
 impl RemoteWrite {
     /// `instance` names this node in all series.
-    pub fn new(common: NodeContext, collect: Collect, instance: Arc<str>) -> Arc<Self> {
+    pub fn new(context: NodeContext, collect: Collect, instance: Arc<str>) -> Arc<Self> {
         let new = Arc::new(Self {
-            common,
+            context,
             collect,
             instance,
             targets: Mutex::default(),
         });
         let shown = Arc::clone(&new);
-        new.common
+        new.context
             .metrics
             .register(|registry| registry.register_collector(Box::new(TargetMetrics(shown))));
         new
@@ -129,7 +129,7 @@ impl RemoteWrite {
     /// Sends a round each interval until stopped. [`RemoteWrite::finish`] comes after it.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
-            let interval = self.common.span_metrics.load().interval.duration();
+            let interval = self.context.span_metrics.load().interval.duration();
             if stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_none() {
                 break;
             }
@@ -168,7 +168,7 @@ impl RemoteWrite {
                 problem: queue.notice(target.now()),
             }
         });
-        let label_sets = self.common.span_counters.label_sets();
+        let label_sets = self.context.span_counters.label_sets();
         let tenants = label_sets.into_iter().map(|(tenant, counts)| {
             let status = TenantStatus {
                 label_sets: counts.apart,
@@ -188,7 +188,7 @@ impl RemoteWrite {
 
     /// When a receiver last took series of this tenant.
     fn last_written(&self, tenant: &TenantId) -> Option<Timestamp> {
-        let settings = self.common.span_metrics.load_full();
+        let settings = self.context.span_metrics.load_full();
         let targets = self.targets().into_iter();
         let receivers = targets.filter(|((scope, _), _)| is_sent(tenant, scope.as_ref(), &settings));
         let newest_ms = receivers
@@ -198,7 +198,7 @@ impl RemoteWrite {
     }
 
     async fn round(&self) {
-        let settings = self.common.span_metrics.load_full();
+        let settings = self.context.span_metrics.load_full();
         self.configure(&settings);
         let targets = self.targets();
         if targets.is_empty() {
@@ -206,23 +206,23 @@ impl RemoteWrite {
         }
         let collect = Arc::clone(&self.collect);
         // Work is lost only while the process ends.
-        let Ok(series) = self.common.cpu.run(move || collect()).await else {
+        let Ok(series) = self.context.cpu.run(move || collect()).await else {
             return;
         };
         let series = Arc::new(series);
-        let at_ms = self.common.clock.unix_nanos() / 1_000_000;
+        let at_ms = self.context.clock.unix_nanos() / 1_000_000;
         for (key, target) in targets {
             let (settings, series) = (Arc::clone(&settings), Arc::clone(&series));
             let labelling = Labelling {
                 instance: Arc::clone(&self.instance),
-                is_multitenant: self.common.tenancy.is_multitenant(),
+                is_multitenant: self.context.tenancy.is_multitenant(),
             };
             let (of, to) = (key.clone(), Arc::clone(&target));
             let work = move || {
                 let tenants = labelling.tenants_of(&of, &settings, &series);
                 to.add(at_ms, settings.interval.duration(), &tenants);
             };
-            let _ = self.common.cpu.run(work).await;
+            let _ = self.context.cpu.run(work).await;
             self.report(&key, &target);
         }
     }
@@ -244,7 +244,7 @@ impl RemoteWrite {
             let is_wanted = wanted.contains_key(key);
             if !is_wanted {
                 running.stop.cancel();
-                self.common.notices.set_of(SUBJECT, part(key), None);
+                self.context.notices.set_of(SUBJECT, part(key), None);
             }
             is_wanted
         });
@@ -253,7 +253,7 @@ impl RemoteWrite {
                 running.target.configure(one, ANSWER_WITHIN);
                 continue;
             }
-            let target = Arc::new(Target::new(one.clone(), Arc::clone(&self.common.clock), ANSWER_WITHIN));
+            let target = Arc::new(Target::new(one.clone(), Arc::clone(&self.context.clock), ANSWER_WITHIN));
             let stop = CancellationToken::new();
             // Ends with its token; an in-flight request is sent again by `finish`.
             tokio::spawn(Arc::clone(&target).run(stop.clone()));
@@ -267,11 +267,11 @@ impl RemoteWrite {
         let notice = notice.map(|notice| format!("{}: {notice}", shown(key)));
         let part = part(key);
         if let Some(notice) = &notice
-            && self.common.notices.of(SUBJECT, part).as_ref() != Some(notice)
+            && self.context.notices.of(SUBJECT, part).as_ref() != Some(notice)
         {
             tracing::warn!("remote write to {notice}");
         }
-        self.common.notices.set_of(SUBJECT, part, notice);
+        self.context.notices.set_of(SUBJECT, part, notice);
     }
 }
 

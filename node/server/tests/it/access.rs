@@ -316,10 +316,10 @@ fn settings_that_open_a_running_node_are_warned_of_once() {
         std::fs::write(&path, settings).unwrap();
     };
     write("observe");
-    let common = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+    let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
     write("open");
-    assert_eq!(reload(&path, &common), Reload::Applied);
-    assert_eq!(reload(&path, &common), Reload::Unchanged);
+    assert_eq!(reload(&path, &context), Reload::Applied);
+    assert_eq!(reload(&path, &context), Reload::Unchanged);
     assert_eq!(log.text().matches("without authentication").count(), 1);
 }
 

@@ -33,9 +33,9 @@ impl Open {
         )
         .unwrap();
         settings.node.data_dir = folder.path().to_owned();
-        let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::object_store_client::open(&common.settings).unwrap();
-        let node = Node::open(common, objects).await.unwrap();
+        let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+        let objects = server::object_store_client::open(&context.settings).unwrap();
+        let node = Node::open(context, objects).await.unwrap();
         Self {
             at: node.admin_address().unwrap(),
             backend: node.backend(),

@@ -113,11 +113,11 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
     settings.storage.filesystem = Some(FilesystemSettings {
         path: Some(bucket.to_owned()),
     });
-    let common = NodeContext::new(settings, clock);
-    let objects = server::object_store_client::open(&common.settings).unwrap();
-    let app = App::bind(common.clone(), None).await.unwrap();
+    let context = NodeContext::new(settings, clock);
+    let objects = server::object_store_client::open(&context.settings).unwrap();
+    let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
-    let node = tokio::time::timeout(SOON, Node::open(common, objects))
+    let node = tokio::time::timeout(SOON, Node::open(context, objects))
         .await
         .unwrap()
         .unwrap();

@@ -49,11 +49,11 @@ listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'
     };
     let mut settings = settings::parse(&format!("{ports}{wal}{settings}")).unwrap();
     settings.node.data_dir = dir.to_owned();
-    let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let objects = server::object_store_client::open(&common.settings).unwrap();
-    let app = App::bind(common.clone(), None).await.unwrap();
+    let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    let objects = server::object_store_client::open(&context.settings).unwrap();
+    let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
-    let node = Node::open(common, objects).await.unwrap();
+    let node = Node::open(context, objects).await.unwrap();
     let stop = CancellationToken::new();
     let token = stop.clone();
     let task = tokio::spawn(async move {
@@ -428,9 +428,9 @@ async fn a_new_data_directory_does_not_take_over_what_another_has_in_the_object_
     let open = async |dir: &Path| {
         let mut settings = settings::parse(&settings).unwrap();
         settings.node.data_dir = dir.to_owned();
-        let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::object_store_client::open(&common.settings).unwrap();
-        Node::open(common, objects).await.map(drop).unwrap_err().to_string()
+        let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+        let objects = server::object_store_client::open(&context.settings).unwrap();
+        Node::open(context, objects).await.map(drop).unwrap_err().to_string()
     };
     // Nothing was flushed yet, and still.
     let refused = open(second.path()).await;

@@ -97,14 +97,14 @@ impl Admin {
 
     /// Validates the limits as a reload of the settings file does.
     fn set_limits(&self, limits: LimitSettings) -> Result<(), CommandError> {
-        let mut settings = (*self.common.settings).clone();
+        let mut settings = (*self.context.settings).clone();
         settings.limits = limits;
         settings
             .validate()
             .and_then(|()| crate::context::reload::check_rules(&settings))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
-        self.common.tenancy.configure(&settings.limits);
-        self.common.limits.store(Arc::new(settings.limits));
+        self.context.tenancy.configure(&settings.limits);
+        self.context.limits.store(Arc::new(settings.limits));
         Ok(())
     }
 
@@ -240,7 +240,7 @@ impl Admin {
         }
         let shards = view.state.map.shards.values();
         let there = shards.map(|record| record.members.len()).max().unwrap_or(0);
-        let copies = there.min(self.common.settings.cluster.replicas as usize);
+        let copies = there.min(self.context.settings.cluster.replicas as usize);
         if stay < copies {
             return Err(CommandError::refused(format!(
                 "{stay} active members would be left for {copies} copies of every shard: add a node first, or lower \

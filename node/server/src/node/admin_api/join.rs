@@ -21,7 +21,7 @@ impl Admin {
             return Err("no other node can reach this one: give it `listen.peer` and start it again");
         }
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        let name = quoted(&self.common.settings.node.cluster);
+        let name = quoted(&self.context.settings.node.cluster);
         let mut text = format!("{PREAMBLE}node:\n  cluster: {name}\ncluster:\n  join:\n");
         let view = self.ring.ring_view();
         let nodes = view.state.nodes.values();

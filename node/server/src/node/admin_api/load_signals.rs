@@ -69,9 +69,9 @@ impl LoadSamples {
 
 impl Admin {
     pub(super) fn signals(&self) -> Value {
-        let counted = &self.common.metrics;
+        let counted = &self.context.metrics;
         let now = Sample {
-            at: self.common.clock.monotonic(),
+            at: self.context.clock.monotonic(),
             bytes: counted.acknowledged.bytes.load(Ordering::Relaxed),
             requests: counted.acknowledged.requests.load(Ordering::Relaxed),
             spans: counted.acknowledged.spans.load(Ordering::Relaxed),
@@ -81,7 +81,7 @@ impl Admin {
         let from = self.load_samples.lock().advance(now);
         let rates = rates(&from, &now);
         let usage = self.wal.usage();
-        let quota = self.common.settings.wal.quota_bytes.bytes().max(1);
+        let quota = self.context.settings.wal.quota_bytes.bytes().max(1);
         json!({
             "ageSeconds": 0,
             "ingestBytesPerSecond": rates.bytes,

@@ -36,7 +36,7 @@ impl Admin {
         let view = self.ring.ring_view();
         let group = self.ring.group().status();
         let cluster = view.state.is_founded().then(|| format!("{:032x}", view.state.cluster));
-        let storage = match crate::object_store_client::watch::current_problem(&self.common.notices) {
+        let storage = match crate::object_store_client::watch::current_problem(&self.context.notices) {
             Some((problem, message)) => json!({"state": "Unusable", "problem": problem, "message": message}),
             None if self.reads.is_away() => {
                 let message = "object store: it does not answer reads of blocks";
@@ -56,11 +56,11 @@ impl Admin {
             "storage": storage,
             "view": self.ring_view(&view, &group).await,
             "signals": self.signals(),
-            "spanMetrics": self.common.span_counters.is_used().then(|| self.remote_write.status()),
+            "spanMetrics": self.context.span_counters.is_used().then(|| self.remote_write.status()),
             "limits": self.limits_hash(),
             // Computed after the hash, so that it never describes older limits than the hash does.
             "erasure": self.reader.erasure(),
-            "access": self.common.access.hash(),
+            "access": self.context.access.hash(),
             "trust": hashes.as_ref().map(|hashes| &hashes.authorities),
             "certificate": hashes.as_ref().map(|hashes| &hashes.certificate),
         })
@@ -69,7 +69,7 @@ impl Admin {
     /// The hash of the limits' canonical YAML, by which the operator knows that its limits are in effect.
     fn limits_hash(&self) -> String {
         let settings = NodeSettings {
-            limits: LimitSettings::clone(&self.common.limits.load()),
+            limits: LimitSettings::clone(&self.context.limits.load()),
             ..NodeSettings::default()
         };
         format!("{:016x}", twox_hash::XxHash3_64::oneshot(settings.to_yaml().as_bytes()))
@@ -138,7 +138,7 @@ impl Admin {
     /// The replication factor; 1 on a standalone node.
     fn copies_wanted(&self) -> usize {
         match self.peers {
-            Some(_) => self.common.settings.cluster.replicas as usize,
+            Some(_) => self.context.settings.cluster.replicas as usize,
             None => 1,
         }
     }

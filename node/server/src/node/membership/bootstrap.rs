@@ -36,13 +36,13 @@ const RESTORED_AT_ONCE_BYTES: usize = 512 << 10;
 
 /// Opens the ring. A disk that belongs to no cluster founds the one of `founding`, or joins the one that the settings name.
 pub(crate) async fn open_ring(
-    common: &NodeContext,
+    context: &NodeContext,
     groups: &Groups,
     peers: Option<&Peers>,
     founding: Option<NewCluster>,
     background: &Background,
 ) -> anyhow::Result<Arc<RingClient>> {
-    let settings = &common.settings;
+    let settings = &context.settings;
     let data_dir = settings.node.data_dir.as_path();
     let (machine, view) = RingMachine::new();
     let answers = machine.answers();
@@ -52,7 +52,7 @@ pub(crate) async fn open_ring(
     };
     let id = group.node();
     let transport = peers.map(|peers| peers.transport.clone());
-    let clock = Arc::clone(&common.clock);
+    let clock = Arc::clone(&context.clock);
     let ring = Arc::new(RingClient::new(group.clone(), view, answers, clock, transport.clone()));
     if let Some(peers) = peers {
         // Ring requests are served before the shards are open: a majority may need this node's vote.
@@ -84,7 +84,7 @@ pub(crate) async fn open_ring(
                     None => STANDALONE_ADDRESS.into(),
                 };
                 found_cluster(
-                    common,
+                    context,
                     &ring,
                     founding.cluster,
                     founding.rebuilt.as_ref(),
@@ -140,29 +140,29 @@ pub(crate) async fn open_ring(
 ///
 /// Errors: a write failed. A retry resumes at that step.
 pub(crate) async fn rebuild_from_store(
-    common: &NodeContext,
+    context: &NodeContext,
     groups: &Groups,
     cluster: u128,
     rebuilt: &Rebuilt,
 ) -> anyhow::Result<()> {
-    let settings = &common.settings;
+    let settings = &context.settings;
     let (machine, view) = RingMachine::new();
     let answers = machine.answers();
     let group = groups.open(GroupId::Ring, machine).await?;
-    let clock = Arc::clone(&common.clock);
+    let clock = Arc::clone(&context.clock);
     let ring = RingClient::new(group.clone(), view, answers, clock, None);
     group.found(&BTreeSet::from([group.node()])).await?;
     group.wait_recovered(RECOVERY_MAX).await?;
     if !ring.ring_view().state.is_founded() {
         let info = NodeInfo::of(settings, group.node());
-        found_cluster(common, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
+        found_cluster(context, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
     }
     identity::store_cluster_id(&settings.node.data_dir, cluster)
 }
 
 /// Founds a cluster of this node alone, with all shards here and with the rebuilt catalog, if any.
 async fn found_cluster(
-    common: &NodeContext,
+    context: &NodeContext,
     ring: &RingClient,
     cluster: u128,
     rebuilt: Option<&Rebuilt>,
@@ -178,7 +178,7 @@ async fn found_cluster(
     let id = ring.node();
     // A rebuilt cluster must not reuse a generation number.
     let generation = rebuilt.map_or(Generation(1), |rebuilt| rebuilt.next_generation);
-    let count = common.settings.shards.count;
+    let count = context.settings.shards.count;
     let shard = |index| ShardRecord {
         id: ShardId(index),
         range: HashRange::of_shard(index, count),

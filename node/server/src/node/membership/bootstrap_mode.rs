@@ -45,12 +45,12 @@ impl NewCluster {
 ///
 /// Errors: in one sentence, why the node can neither found nor join.
 pub(crate) async fn for_empty_disk(
-    common: &NodeContext,
+    context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
     peers: Option<&PeerTransport>,
 ) -> anyhow::Result<Option<NewCluster>> {
-    let settings = &common.settings;
+    let settings = &context.settings;
     let (cluster, name) = (&settings.cluster, &settings.node.cluster);
     let lost = match peers.filter(|_| !cluster.join.is_empty()) {
         None => {
@@ -69,7 +69,7 @@ pub(crate) async fn for_empty_disk(
                     if !prefix_owner::take(objects, prefix, id, name).await? {
                         prefix_owner::ensure_vacant(&**objects, prefix).await?;
                     }
-                    return restored(common, objects, prefix, source, id).await.map(Some);
+                    return restored(context, objects, prefix, source, id).await.map(Some);
                 }
             }
         }
@@ -83,7 +83,7 @@ pub(crate) async fn for_empty_disk(
             let id = identity::founding(&settings.node.data_dir)?;
             if prefix_owner::take(objects, prefix, id, name).await? {
                 return Ok(Some(match &cluster.restore_from {
-                    Some(source) => restored(common, objects, prefix, source, id).await?,
+                    Some(source) => restored(context, objects, prefix, source, id).await?,
                     None => NewCluster::new(id),
                 }));
             }
@@ -110,10 +110,10 @@ pub(crate) async fn for_empty_disk(
     if let Some(source) = &cluster.restore_from
         && !has_root(&store).await?
     {
-        return restored(common, objects, prefix, source, lost).await.map(Some);
+        return restored(context, objects, prefix, source, lost).await.map(Some);
     }
-    let names = Node::block_ids(Arc::clone(&common.clock));
-    let rebuilt = rebuild(&store, lost, options(common), &*names).await;
+    let names = Node::block_ids(Arc::clone(&context.clock));
+    let rebuilt = rebuild(&store, lost, options(context), &*names).await;
     let rebuilt = rebuilt.map_err(|error| {
         let advice = match &error {
             shard::Error::Checkpoint { .. } => {
@@ -131,9 +131,9 @@ pub(crate) async fn for_empty_disk(
     }))
 }
 
-fn options(common: &NodeContext) -> RebuildOptions {
+fn options(context: &NodeContext) -> RebuildOptions {
     RebuildOptions {
-        without_root: common.settings.cluster.rebuild_without_root,
+        without_root: context.settings.cluster.rebuild_without_root,
     }
 }
 
@@ -141,7 +141,7 @@ fn options(common: &NodeContext) -> RebuildOptions {
 ///
 /// Errors: one sentence with the cause. A retry resumes the restore.
 async fn restored(
-    common: &NodeContext,
+    context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
     source: &str,
@@ -161,8 +161,8 @@ async fn restored(
         "copying the blocks of another cluster"
     );
     let [from, to] = [&from, prefix].map(|prefix| Store::new(Arc::clone(objects), prefix.clone()));
-    let names = Node::block_ids(Arc::clone(&common.clock));
-    let rebuilt = restore(&from, &to, owner, options(common), &*names).await;
+    let names = Node::block_ids(Arc::clone(&context.clock));
+    let rebuilt = restore(&from, &to, owner, options(context), &*names).await;
     let rebuilt = rebuilt.with_context(cannot)?;
     tracing::info!(report = ?rebuilt.report, "the blocks were copied");
     Ok(NewCluster {

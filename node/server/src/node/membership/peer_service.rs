@@ -232,9 +232,9 @@ mod tests {
         let flushed = bucket
             .join(crate::object_store_client::prefix(&settings).as_ref())
             .join("l0");
-        let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = crate::object_store_client::open(&common.settings).unwrap();
-        let node = Node::open(common, objects).await.unwrap();
+        let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+        let objects = crate::object_store_client::open(&context.settings).unwrap();
+        let node = Node::open(context, objects).await.unwrap();
         let parts = node
             .membership
             .peers

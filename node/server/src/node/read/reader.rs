@@ -70,7 +70,7 @@ pub(crate) struct Reader {
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
     tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
-    pub(crate) common: NodeContext,
+    pub(crate) node_context: NodeContext,
     /// `None`: this node is alone.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
@@ -89,9 +89,14 @@ impl Drop for CancelOnDrop {
 }
 
 impl Reader {
-    pub(crate) fn new(common: NodeContext, tails: Arc<LiveTails>, router: Arc<Router>, stored: &StoredBlocks) -> Self {
+    pub(crate) fn new(
+        node_context: NodeContext,
+        tails: Arc<LiveTails>,
+        router: Arc<Router>,
+        stored: &StoredBlocks,
+    ) -> Self {
         // Threads of all queries that compute at once.
-        let cpu_slots = common
+        let cpu_slots = node_context
             .settings
             .query
             .threads
@@ -103,15 +108,22 @@ impl Reader {
             router,
             blocks: Arc::clone(&stored.blocks),
             caches: Arc::clone(&stored.query_caches),
-            scheduler: FairScheduler::on(common.computing.clone(), cpu_slots, Arc::clone(&common.clock)),
+            scheduler: FairScheduler::on(
+                node_context.computing.clone(),
+                cpu_slots,
+                Arc::clone(&node_context.clock),
+            ),
             threads: (cpu_slots * THREADS_PER_CPU).min(THREADS_MAX),
-            memory: Arc::new(SharedMemory::new(common.budgets.queries.bytes(), "memory.queries")),
+            memory: Arc::new(SharedMemory::new(
+                node_context.budgets.queries.bytes(),
+                "memory.queries",
+            )),
             tenant_pools: Mutex::default(),
             backoff: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
             erasures: Arc::default(),
-            day_sums: DaySums::new(common.budgets.summaries.bytes()),
-            common,
+            day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
+            node_context,
         }
     }
 
@@ -144,7 +156,7 @@ impl Reader {
         trace: Option<&TraceId>,
     ) -> Result<Arc<Snapshot>, ApiError> {
         let mut snapshot = self.snapshot_with_erased(tenant, consistency, trace).await?;
-        self.erasures.hide(&mut snapshot, &self.common.limits.load());
+        self.erasures.hide(&mut snapshot, &self.node_context.limits.load());
         Ok(Arc::new(snapshot))
     }
 
@@ -216,8 +228,8 @@ impl Reader {
     /// The peers available for remote scans.
     fn scanners(&self) -> Option<Arc<dyn RemoteScanners>> {
         let peers = self.peers.clone()?;
-        let clock = Arc::clone(&self.common.clock);
-        let patience = self.common.settings.query.share_after.duration();
+        let clock = Arc::clone(&self.node_context.clock);
+        let patience = self.node_context.settings.query.share_after.duration();
         let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, patience, self.backoff.clone());
         scan_peers.map(|scan_peers| Arc::new(scan_peers) as _)
     }
@@ -226,14 +238,14 @@ impl Reader {
     pub(crate) async fn serve_remote_scan(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
         let remote_scan =
             RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
-        let mut limits = budget_limits(&self.common.limits.load().of(remote_scan.tenant.as_str()));
+        let mut limits = budget_limits(&self.node_context.limits.load().of(remote_scan.tenant.as_str()));
         limits.bytes_max = limits.bytes_max.min(remote_scan.bytes_max);
         limits.series_max = remote_scan.series_max;
         let tenants = [remote_scan.tenant.clone()];
         let (context, _cancel) = self.context(&tenants, limits);
         let view = Arc::clone(self.ring.ring_view().state.catalog.view());
         let response = search::remote_worker::run(remote_scan, view, &context).await?;
-        self.common
+        self.node_context
             .metrics
             .row_groups_for_others
             .inc_by(response.stats.jobs_done.into());
@@ -251,10 +263,16 @@ impl Reader {
 
     /// The memory that all queries of a tenant share.
     fn tenant_memory(&self, tenant: &TenantId) -> Arc<SharedMemory> {
-        let limit = self.common.limits.load().of(tenant.as_str()).queries_memory_max.bytes();
+        let limit = self
+            .node_context
+            .limits
+            .load()
+            .of(tenant.as_str())
+            .queries_memory_max
+            .bytes();
         // Where tenants share a node with little memory, one of them leaves some of it to the others.
-        let limit = match self.common.settings.tenancy.multitenancy_enabled {
-            true => limit.min(self.common.budgets.queries.bytes() / 4 * 3),
+        let limit = match self.node_context.settings.tenancy.multitenancy_enabled {
+            true => limit.min(self.node_context.budgets.queries.bytes() / 4 * 3),
             false => limit,
         };
         let mut tenant_pools = self.tenant_pools.lock();

@@ -27,7 +27,7 @@ impl Reader {
     }
 
     pub(crate) fn erasure(&self) -> ErasureStatus {
-        let (limits, now) = (self.common.limits.load(), self.common.clock.monotonic());
+        let (limits, now) = (self.node_context.limits.load(), self.node_context.clock.monotonic());
         self.erasures.status(
             &self.erasing_tenants(&limits),
             &limits,
@@ -39,7 +39,7 @@ impl Reader {
     /// Hidden traces are left out: counts by rule would reveal their values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
         let snapshot = self.snapshot(&tenant, Consistency::Strict).await?;
-        let limits = budget_limits(&self.common.limits.load().of(tenant.as_str()));
+        let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
         let (context, _cancel) = self.context(&[tenant], limits);
         Ok(lifecycle::trial::run(&snapshot, &rules, &context).await?)
     }
@@ -47,11 +47,11 @@ impl Reader {
 
 impl Host for Reader {
     fn limits(&self) -> Arc<LimitSettings> {
-        self.common.limits.load_full()
+        self.node_context.limits.load_full()
     }
 
     fn settings(&self) -> &RetentionSettings {
-        &self.common.settings.retention
+        &self.node_context.settings.retention
     }
 
     fn catalog(&self) -> &dyn CatalogClient {
@@ -59,7 +59,7 @@ impl Host for Reader {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &*self.common.clock
+        &*self.node_context.clock
     }
 
     fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
@@ -75,7 +75,7 @@ impl Host for Reader {
             spans_max: u64::MAX,
             bytes_max: u64::MAX,
             join_steps_max: u64::MAX,
-            memory_max: self.common.budgets.queries.bytes(),
+            memory_max: self.node_context.budgets.queries.bytes(),
             ..Limits::default()
         };
         let budget = Budget::sharing(limits, vec![Arc::clone(&self.memory)]);

@@ -115,7 +115,7 @@ impl Reader {
         // Trace size has its own limit; this budget only charges the memory shared with other queries.
         let limits = Limits {
             memory_max: u64::MAX,
-            ..budget_limits(&self.common.limits.load().of(tenant))
+            ..budget_limits(&self.node_context.limits.load().of(tenant))
         };
         let (context, _cancel) = self.context(&query.tenants, limits);
         let budget = context.budget;

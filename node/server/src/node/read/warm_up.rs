@@ -45,7 +45,7 @@ impl Reader {
     }
 
     async fn run_warm_up_queries(&self) -> anyhow::Result<()> {
-        let end_unix_nanos = self.common.clock.unix_nanos();
+        let end_unix_nanos = self.node_context.clock.unix_nanos();
         let window = TimeRange {
             start_unix_nanos: end_unix_nanos.saturating_sub(WINDOW_NANOS),
             end_unix_nanos,
@@ -65,7 +65,7 @@ impl Reader {
         for tenant in self.busiest(window) {
             // Blocks alone: live spans are in memory, or on other nodes.
             let blocks = Arc::new(Snapshot::take_now(&*self.ring, &[], &tenant)?);
-            let mut limits = budget_limits(&self.common.limits.load().of(tenant.as_str()));
+            let mut limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
             limits.bytes_max = limits.bytes_max.min(BYTES_MAX);
             let tenants = [tenant];
             // Hitting a limit is fine; the next query reads other columns or another tenant.

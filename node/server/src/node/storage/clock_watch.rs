@@ -28,7 +28,7 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 const NOTICE: &str = "clock";
 
 pub(super) struct ClockWatch {
-    pub(super) common: NodeContext,
+    pub(super) context: NodeContext,
     pub(super) catalog: Arc<dyn CatalogClient>,
     pub(super) safeguards: Arc<Safeguards>,
     pub(super) metrics: Arc<HousekeepingMetrics>,
@@ -77,7 +77,7 @@ impl ClockWatch {
     }
 
     fn check(&mut self) {
-        let (clock, now) = (&self.common.clock, self.catalog.now());
+        let (clock, now) = (&self.context.clock, self.catalog.now());
         let is_advancing = self.seen.is_advancing(now.unix_nanos, clock.monotonic());
         // A ring time ahead of this clock cannot be stale.
         if !is_advancing && now.unix_nanos <= clock.unix_nanos() {
@@ -87,11 +87,11 @@ impl ClockWatch {
         // The ring's time stands still between two commands, and without a leader.
         let stood = clock.monotonic().saturating_sub(self.seen.since).as_nanos();
         let ring = now.unix_nanos.saturating_add(u64::try_from(stood).unwrap_or_default());
-        self.common.access.correct_clock(fault.is_some().then_some(ring));
+        self.context.access.correct_clock(fault.is_some().then_some(ring));
         self.metrics
             .has_clock_fault
             .store(fault.is_some().into(), Ordering::Relaxed);
-        set_notice(&self.common.notices, NOTICE, fault.and_then(advice));
+        set_notice(&self.context.notices, NOTICE, fault.and_then(advice));
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
             let clock = Arc::new(ManualClock::at(own));
             let ring = Arc::new(LocalCatalog::new(Catalog::default(), ring_time(ring)));
             let watch = ClockWatch {
-                common: NodeContext::new(NodeSettings::default(), clock.clone()),
+                context: NodeContext::new(NodeSettings::default(), clock.clone()),
                 catalog: ring.clone(),
                 safeguards: Arc::new(Safeguards::new(clock.clone(), Duration::from_secs(600))),
                 metrics: Arc::default(),
@@ -175,7 +175,7 @@ mod tests {
             self.clock.advance(Duration::from_secs(seconds));
             self.ring.set_now(ring_time(ring));
             self.watch.check();
-            let said = self.watch.common.notices.lines();
+            let said = self.watch.context.notices.lines();
             let is_wrong = self.watch.metrics.has_clock_fault.load(Ordering::Relaxed) == 1;
             assert_eq!(is_wrong, !said.is_empty());
             said
@@ -190,7 +190,7 @@ mod tests {
         for minutes in 1..4 {
             assert!(machine.check(60, NOW).contains("behind"));
             assert_eq!(
-                machine.watch.common.access.now().as_second(),
+                machine.watch.context.access.now().as_second(),
                 seconds(NOW) + 60 * minutes
             );
         }

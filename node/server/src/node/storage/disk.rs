@@ -36,17 +36,17 @@ pub(crate) fn prepare(data_dir: &Path, platform: &Platform) -> anyhow::Result<()
 
 /// Opens the log as soon as no other process has it, and clears the files derived from it. After a pod was deleted by
 /// force, the next one starts while the former is still ending.
-pub(crate) async fn lock_and_open_wal(common: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
-    let data_dir = common.settings.node.data_dir.as_path();
-    let begun = common.clock.monotonic();
+pub(crate) async fn lock_and_open_wal(context: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
+    let data_dir = context.settings.node.data_dir.as_path();
+    let begun = context.clock.monotonic();
     let mut is_logged = false;
     let wal = loop {
-        let error = match open_wal(common, id, platform, &data_dir.join("wal")) {
+        let error = match open_wal(context, id, platform, &data_dir.join("wal")) {
             Ok(wal) => break wal,
             Err(error) => error,
         };
         let is_locked = matches!(error.downcast_ref(), Some(WalError::Locked { .. }));
-        if !is_locked || common.clock.monotonic().saturating_sub(begun) >= LOCK_WAIT_MAX {
+        if !is_locked || context.clock.monotonic().saturating_sub(begun) >= LOCK_WAIT_MAX {
             return Err(error);
         }
         if !is_logged {
@@ -61,9 +61,9 @@ pub(crate) async fn lock_and_open_wal(common: &NodeContext, id: NodeId, platform
 }
 
 /// Opens the log and reports the outcome of its recovery.
-pub(crate) fn open_wal(common: &NodeContext, id: NodeId, platform: &Platform, dir: &Path) -> anyhow::Result<Wal> {
-    let settings = &common.settings.wal;
-    let clock = Arc::clone(&common.clock);
+pub(crate) fn open_wal(context: &NodeContext, id: NodeId, platform: &Platform, dir: &Path) -> anyhow::Result<Wal> {
+    let settings = &context.settings.wal;
+    let clock = Arc::clone(&context.clock);
     let wal_driver = platform.wal_driver.clone();
     // After a failed fsync the disk's contents are unknown: stop before anything more is acknowledged.
     let on_fatal = move |error: &WalError| {

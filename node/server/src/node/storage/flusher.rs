@@ -47,7 +47,7 @@ pub(crate) struct FlushContext {
     pub(crate) flusher: Flusher,
     pub(crate) group: Group<ShardMachine>,
     pub(crate) ring: Arc<RingClient>,
-    pub(crate) common: NodeContext,
+    pub(crate) context: NodeContext,
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
     /// Heap bytes of this shard's live spans at which it cuts early.
@@ -64,7 +64,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
     let mut purged = LogIndex(0);
     let group = flush.flusher.shard.group();
     let notices = FlushNotices {
-        notices: Arc::clone(&flush.common.notices),
+        notices: Arc::clone(&flush.context.notices),
         part: shard_part(group),
     };
     while sleep_unless_stopped(pause, &stop).await {
@@ -81,7 +81,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
             Err(error) => {
                 let text = format!("{error:#}");
                 tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; retrying");
-                flush.common.metrics.failed_flushes.inc();
+                flush.context.metrics.failed_flushes.inc();
                 notices.failed(&error, &text);
                 (pause, backoff) = (backoff, (backoff * 2).min(BACKOFF_MAX));
             }
@@ -158,7 +158,7 @@ impl FlushContext {
                 .since
                 .is_some_and(|since| self.damaged_log.wants_cut(since)),
         };
-        let (settings, now) = (&self.common.settings.flush, self.common.clock.monotonic());
+        let (settings, now) = (&self.context.settings.flush, self.context.clock.monotonic());
         is_due(&waiting, settings, self.cut_heap_bytes, self.wal.level(), now)
     }
 
@@ -348,7 +348,7 @@ mod tests {
         map.sealed.insert(key(0, 5), sealed(0, None));
         map.sealed.insert(key(1, 9), sealed(1, None));
         assert!(has_former(&map, key(0, 6), false));
-        assert!(!has_former(&map, key(1, 9), false), "they have no trace in common");
+        assert!(!has_former(&map, key(1, 9), false), "they have no trace in context");
         map.shards.clear();
         map.sealed.insert(key(0, 6), sealed(0, None));
         assert!(

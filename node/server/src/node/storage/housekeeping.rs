@@ -70,39 +70,39 @@ type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Starts all maintenance tasks.
 pub(super) fn start(
-    common: &NodeContext,
+    context: &NodeContext,
     storage: &Storage,
     ring: &Arc<RingClient>,
     metrics: Arc<HousekeepingMetrics>,
     rewrites: Arc<dyn Rewrites>,
     background: &Background,
 ) -> anyhow::Result<()> {
-    let (settings, stored) = (&common.settings, &storage.stored);
+    let (settings, stored) = (&context.settings, &storage.stored);
     let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
     let group = ring.group().clone();
     let is_leader: IsLeader = Arc::new(move || group.is_leader());
     let clock_watch = ClockWatch {
-        common: common.clone(),
+        context: context.clone(),
         catalog: Arc::clone(&catalog),
         safeguards: Arc::clone(&storage.safeguards),
         metrics: Arc::clone(&metrics),
         seen: ObservedRingTime::default(),
     };
     background.spawn(|stop| clock_watch.run(stop));
-    let limits = Arc::clone(&common.limits);
+    let limits = Arc::clone(&context.limits);
     let compactor = Arc::new(Compactor::new(CompactorOptions {
         // A block is thinned by its latest span, as it expires by it.
         retention_of: Arc::new(move |tenant| {
             let limits = limits.load().of(tenant.as_str());
             limits.thins_after().unwrap_or(limits.retention).duration()
         }),
-        settings: common.budgets.compaction(settings),
+        settings: context.budgets.compaction(settings),
         scratch_dir: settings.node.data_dir.join("merge"),
         store: stored.store.clone(),
         catalog: Arc::clone(&catalog),
         blocks: Arc::clone(&stored.blocks),
         new_block_id: Arc::clone(&storage.new_block_id),
-        clock: Arc::clone(&common.clock),
+        clock: Arc::clone(&context.clock),
         metrics: Arc::clone(&metrics),
     })?);
     let interval = settings.compaction.interval.duration();
@@ -111,7 +111,7 @@ pub(super) fn start(
         let (is_leader, has_checkpoint) = (Arc::clone(&is_leader), Arc::clone(&has_checkpoint));
         Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
     };
-    for _ in 0..common.budgets.jobs_max {
+    for _ in 0..context.budgets.jobs_max {
         let (compactor, rewrites) = (Arc::clone(&compactor), Arc::clone(&rewrites));
         background.spawn(|stop| merge(compactor, rewrites, interval, Arc::clone(&may_merge), stop));
     }
@@ -121,7 +121,7 @@ pub(super) fn start(
         blocks: Arc::clone(&stored.blocks),
         new_block_id: Arc::clone(&storage.new_block_id),
         scratch_dir: compactor.scratch_dir().to_owned(),
-        memory: common.budgets.job_memory.bytes() / 4,
+        memory: context.budgets.job_memory.bytes() / 4,
         metrics: Arc::clone(&metrics),
         damaged: Arc::default(),
     };
@@ -152,7 +152,7 @@ pub(super) fn start(
         metrics,
     };
     let deleters = Deleters {
-        common: common.clone(),
+        context: context.clone(),
         retention,
         collector,
         checkpointer,
@@ -251,7 +251,7 @@ async fn index(indexer: Indexer, interval: Duration, is_leader: IsLeader, stop: 
 
 /// Retention and garbage collection, with the catalog checkpoint that must precede them.
 struct Deleters {
-    common: NodeContext,
+    context: NodeContext,
     retention: Retention,
     collector: Collector,
     checkpointer: CatalogCheckpointer,
@@ -261,7 +261,7 @@ struct Deleters {
 
 impl Deleters {
     async fn run(self, is_leader: IsLeader, stop: CancellationToken) {
-        let interval = self.common.settings.retention.interval.duration();
+        let interval = self.context.settings.retention.interval.duration();
         // Intervals until the next survey. Starts at 0, so that a survey precedes any deletion.
         let mut until_survey = 0;
         loop {
@@ -274,9 +274,9 @@ impl Deleters {
                 until_survey = 0;
                 self.retention.safeguards.stand_down();
                 self.checkpointer.copy.forget();
-                self.common.notices.set(STORE_NOTICE, None);
-                self.common.notices.set(CATALOG_NOTICE, None);
-                self.common.notices.set(RETENTION_NOTICE, None);
+                self.context.notices.set(STORE_NOTICE, None);
+                self.context.notices.set(CATALOG_NOTICE, None);
+                self.context.notices.set(RETENTION_NOTICE, None);
                 continue;
             }
             if until_survey == 0 {
@@ -326,7 +326,7 @@ impl Deleters {
                 if let Some(advice) = &advice {
                     tracing::error!("{advice}");
                 }
-                self.common.notices.set(STORE_NOTICE, advice);
+                self.context.notices.set(STORE_NOTICE, advice);
                 true
             }
             Err(error) => {
@@ -367,17 +367,17 @@ impl Deleters {
         if let Some(notice) = &notice {
             tracing::error!("{notice}");
         }
-        self.common.notices.set(CATALOG_NOTICE, notice);
+        self.context.notices.set(CATALOG_NOTICE, notice);
     }
 
     async fn expire(&self) {
-        let limits = self.common.limits.load_full();
+        let limits = self.context.limits.load_full();
         let retention_of = move |tenant: &model::TenantId| limits.of(tenant.as_str()).retention.duration();
         let run = self.retention.run(&retention_of).await;
         if let Ok(run) = &run {
             let wait = self.retention.settings.large_drop_wait;
             let notice = large_drop_notice(&run.waiting, wait);
-            set_notice(&self.common.notices, RETENTION_NOTICE, notice);
+            set_notice(&self.context.notices, RETENTION_NOTICE, notice);
         }
         match run {
             Ok(run) if run.held.is_some() => {

@@ -83,8 +83,8 @@ impl DamagedLog {
 }
 
 /// Runs until stopped.
-pub(crate) async fn run(common: NodeContext, wal: Wal, damaged: Arc<DamagedLog>, stop: CancellationToken) {
-    let settings = &common.settings.wal;
+pub(crate) async fn run(context: NodeContext, wal: Wal, damaged: Arc<DamagedLog>, stop: CancellationToken) {
+    let settings = &context.settings.wal;
     let (interval, rate) = (settings.scrub_interval.duration(), settings.scrub_rate.bytes());
     if interval.is_zero() {
         return;
@@ -100,7 +100,7 @@ pub(crate) async fn run(common: NodeContext, wal: Wal, damaged: Arc<DamagedLog>,
         scrub = at;
         pause = Duration::from_secs_f64(step.bytes as f64 / rate as f64);
         for place in step.damage {
-            damaged.found(place, common.clock.monotonic());
+            damaged.found(place, context.clock.monotonic());
             if found.len() < PLACES_MAX {
                 found.insert(place);
             }
@@ -110,7 +110,7 @@ pub(crate) async fn run(common: NodeContext, wal: Wal, damaged: Arc<DamagedLog>,
             found.clear();
             pause = interval;
         }
-        common.notices.set(NOTICE, damaged.notice());
+        context.notices.set(NOTICE, damaged.notice());
     }
 }
 

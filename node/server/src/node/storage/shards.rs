@@ -67,7 +67,7 @@ pub(crate) struct Replica {
 
 /// Components shared by all replicas.
 pub(crate) struct ReplicaContext {
-    pub(crate) common: NodeContext,
+    pub(crate) context: NodeContext,
     pub(crate) groups: Groups,
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
@@ -80,16 +80,16 @@ pub(crate) struct ReplicaContext {
 }
 
 pub(crate) struct Shards {
-    context: ReplicaContext,
+    shared: ReplicaContext,
     replicas: RwLock<BTreeMap<GroupKey, Arc<Replica>>>,
     /// Generations whose log is damaged on this disk.
     damaged: Mutex<BTreeSet<GroupKey>>,
 }
 
 impl Shards {
-    pub(crate) fn new(context: ReplicaContext) -> Self {
+    pub(crate) fn new(shared: ReplicaContext) -> Self {
         Self {
-            context,
+            shared,
             replicas: RwLock::default(),
             damaged: Mutex::default(),
         }
@@ -147,8 +147,8 @@ impl Shards {
 
     /// Opens the replicas that the map assigns to this node; closes and deletes the retired ones.
     pub(crate) async fn reconcile(&self) {
-        let view = self.context.ring.ring_view();
-        let me = self.context.ring.node();
+        let view = self.shared.ring.ring_view();
+        let me = self.shared.ring.node();
         let map = &view.state.map;
         let mine: Vec<(GroupKey, BTreeSet<NodeId>)> = map
             .live_generations()
@@ -172,7 +172,7 @@ impl Shards {
             current.is_some_and(|record| record.generation > key.generation)
                 && (!mine.iter().any(|(live, _)| *live == key) || seeded_bugs::is(SeededBug::ForgetSealed))
         };
-        for group in self.context.groups.on_disk() {
+        for group in self.shared.groups.on_disk() {
             let GroupId::Shard(shard, generation) = group else {
                 continue;
             };
@@ -184,7 +184,7 @@ impl Shards {
             if let Some(replica) = replica {
                 replica.close().await;
             }
-            match self.context.groups.forget(group).await {
+            match self.shared.groups.forget(group).await {
                 Ok(()) => {
                     self.damaged.lock().remove(&key);
                     tracing::info!(shard = %key, "deleted the replica of a retired generation");
@@ -198,14 +198,14 @@ impl Shards {
     }
 
     async fn open(&self, key: GroupKey, members: &BTreeSet<NodeId>) -> anyhow::Result<()> {
-        let context = &self.context;
-        let view = context.ring.ring_view();
-        let counters = &context.common.span_counters;
+        let shared = &self.shared;
+        let view = shared.ring.ring_view();
+        let counters = &shared.context.span_counters;
         let shard = Shard::following(key, self.shard_options()).counted_by(counters.of_shard(key));
         let shard = Arc::new(shard);
         counters.watch(&shard);
         let machine = ShardMachine::new(Arc::clone(&shard));
-        let group = context
+        let group = shared
             .groups
             .open(GroupId::Shard(key.shard, key.generation), machine)
             .await?;
@@ -216,7 +216,7 @@ impl Shards {
         } else {
             // Not awaited: it finishes only when other members have opened the group, and they may be waiting for this
             // node to open the next one.
-            let me = context.ring.node();
+            let me = shared.ring.node();
             let before = members
                 .iter()
                 .filter(|member| **member < me && preferred != Some(**member));
@@ -243,26 +243,26 @@ impl Shards {
         let flush = FlushContext {
             flusher: self.flusher(&shard),
             group: group.clone(),
-            ring: Arc::clone(&context.ring),
-            common: context.common.clone(),
-            wal: context.wal.clone(),
-            damaged_log: Arc::clone(&context.damaged_log),
+            ring: Arc::clone(&shared.ring),
+            context: shared.context.clone(),
+            wal: shared.wal.clone(),
+            damaged_log: Arc::clone(&shared.damaged_log),
             // Half of the shard's share: the other half fills while this one is built.
             cut_heap_bytes: self.live_bytes_max() / 2,
-            builds: Arc::clone(&context.builds),
+            builds: Arc::clone(&shared.builds),
         };
         tasks.spawn(flusher::run(flush, stop.clone()));
         tasks.spawn(lead(
             Arc::clone(&shard),
             group.clone(),
-            Arc::clone(&context.ring),
+            Arc::clone(&shared.ring),
             stop.clone(),
         ));
         let batcher = ProposalBatcher::open(
             group.clone(),
-            &context.common.settings.replication,
-            Arc::clone(&context.common.clock),
-            context.common.cpu.clone(),
+            &shared.context.settings.replication,
+            Arc::clone(&shared.context.clock),
+            shared.context.cpu.clone(),
             &tasks,
         );
         let replica = Replica {
@@ -279,28 +279,28 @@ impl Shards {
 
     /// Bytes of live spans that one shard may have.
     fn live_bytes_max(&self) -> usize {
-        let shards = self.context.ring.ring_view().state.map.shards.len();
-        self.context.heads_max / shards.max(1)
+        let shards = self.shared.ring.ring_view().state.map.shards.len();
+        self.shared.heads_max / shards.max(1)
     }
 
     fn shard_options(&self) -> ShardOptions {
         ShardOptions {
-            spool_dir: self.context.spool_dir.clone(),
+            spool_dir: self.shared.spool_dir.clone(),
             live_bytes_max: self.live_bytes_max(),
             wait_for_disk: Arc::new(|| std::thread::sleep(WAIT_FOR_DISK)),
-            clock: Arc::clone(&self.context.common.clock),
-            new_block_id: Arc::clone(&self.context.new_block_id),
+            clock: Arc::clone(&self.shared.context.clock),
+            new_block_id: Arc::clone(&self.shared.new_block_id),
         }
     }
 
     fn flusher(&self, shard: &Arc<Shard>) -> Flusher {
         Flusher {
             shard: Arc::clone(shard),
-            store: self.context.stored.store.clone(),
-            catalog: Arc::clone(&self.context.ring) as Arc<dyn CatalogClient>,
-            blocks: Arc::clone(&self.context.stored.blocks),
-            reads: Arc::clone(&self.context.stored.reads),
-            new_block_id: Arc::clone(&self.context.new_block_id),
+            store: self.shared.stored.store.clone(),
+            catalog: Arc::clone(&self.shared.ring) as Arc<dyn CatalogClient>,
+            blocks: Arc::clone(&self.shared.stored.blocks),
+            reads: Arc::clone(&self.shared.stored.reads),
+            new_block_id: Arc::clone(&self.shared.new_block_id),
         }
     }
 
@@ -309,7 +309,7 @@ impl Shards {
     pub(crate) async fn wait_for_own(&self, within: Duration) -> anyhow::Result<()> {
         let waiting = async {
             for replica in self.all() {
-                let view = self.context.ring.ring_view();
+                let view = self.shared.ring.ring_view();
                 let members = view.state.map.live_generations().find(|(key, _)| *key == replica.key);
                 // A generation that ended while it was opened has no members any more, and never gets a leader.
                 if members.is_none_or(|(_, members)| members.len() > 1) {
@@ -331,7 +331,7 @@ impl Shards {
 
     /// Reconciles the replicas with the shard map until stopped.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut views = self.context.ring.views();
+        let mut views = self.shared.ring.views();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,

@@ -39,22 +39,22 @@ pub(crate) struct StoredBlocks {
 impl StoredBlocks {
     /// Errors: the prefix belongs to another cluster, or a cache cannot be opened.
     pub(crate) async fn open(
-        common: &NodeContext,
+        context: &NodeContext,
         ring: &Arc<RingClient>,
         objects: Arc<dyn ObjectStore>,
         spool_dir: &Path,
     ) -> anyhow::Result<Self> {
-        let settings = &common.settings;
-        let store = open_store(common, ring, &objects).await?;
+        let settings = &context.settings;
+        let store = open_store(context, ring, &objects).await?;
         let reads = Arc::new(WatchedReader::new(
             crate::object_store_client::for_reads(settings, objects)?,
-            Arc::clone(&common.clock),
+            Arc::clone(&context.clock),
         ));
         let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(Arc::clone(&reads) as _));
         let on_disk = disk::cache(settings, Arc::clone(&joining))?;
         // Half for each cache: decoded columns are several times larger, but the hot set is small and no longer needs
         // its stored form.
-        let columns_max = common.budgets.column_cache.bytes();
+        let columns_max = context.budgets.column_cache.bytes();
         let (stored_max, decoded_max) = (columns_max / 2, columns_max - columns_max / 2);
         let columns = Arc::new(ColumnCache::new(
             on_disk.clone().map_or(joining, |cache| cache as _),
@@ -64,14 +64,14 @@ impl StoredBlocks {
             store.clone(),
             Arc::clone(&columns) as _,
             spool_dir,
-            common.budgets.block_cache.bytes(),
+            context.budgets.block_cache.bytes(),
         )?);
         Ok(Self {
             store,
             reads,
             columns,
             on_disk,
-            query_caches: Arc::new(QueryCaches::new(decoded_max, common.budgets.block_cache.bytes())),
+            query_caches: Arc::new(QueryCaches::new(decoded_max, context.budgets.block_cache.bytes())),
             blocks,
         })
     }
@@ -91,11 +91,11 @@ impl StoredBlocks {
 
 /// The part of the object store that belongs to this cluster.
 async fn open_store(
-    common: &NodeContext,
+    context: &NodeContext,
     ring: &Arc<RingClient>,
     objects: &Arc<dyn ObjectStore>,
 ) -> anyhow::Result<Store> {
-    let settings = &common.settings;
+    let settings = &context.settings;
     let prefix = crate::object_store_client::prefix(settings);
     let catalog = Arc::clone(ring);
     let claim = PrefixClaim {

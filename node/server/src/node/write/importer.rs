@@ -50,7 +50,7 @@ const BACKLOG_BLOCKS_MAX: usize = 1024;
 const BACKLOG_NANOS: u64 = 3_600 * 1_000_000_000;
 
 pub(crate) struct Importer {
-    common: NodeContext,
+    context: NodeContext,
     ring: Arc<RingClient>,
     store: Store,
     blocks: Arc<Blocks>,
@@ -62,9 +62,9 @@ pub(crate) struct Importer {
 }
 
 impl Importer {
-    pub(crate) fn new(common: &NodeContext, ring: &Arc<RingClient>, storage: &Storage) -> Self {
+    pub(crate) fn new(context: &NodeContext, ring: &Arc<RingClient>, storage: &Storage) -> Self {
         Self {
-            common: common.clone(),
+            context: context.clone(),
             ring: Arc::clone(ring),
             store: storage.stored.store.clone(),
             blocks: Arc::clone(&storage.stored.blocks),
@@ -78,15 +78,15 @@ impl Importer {
         let busy = |_| ApiError::new(Kind::Throttled, "this node is busy with another import request");
         let _running = self.running.try_acquire().map_err(busy)?;
         self.check_backlog(&tenant)?;
-        let now = self.common.clock.unix_nanos().min(self.ring.now().unix_nanos);
-        let limits = self.common.limits.load().of(tenant.as_str());
-        if let Some(rate) = limits.ingest_rate_where(self.common.tenancy.is_multitenant()) {
-            let (burst, at) = (limits.ingest_burst.bytes(), self.common.clock.monotonic());
+        let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
+        let limits = self.context.limits.load().of(tenant.as_str());
+        if let Some(rate) = limits.ingest_rate_where(self.context.tenancy.is_multitenant()) {
+            let (burst, at) = (limits.ingest_burst.bytes(), self.context.clock.monotonic());
             self.rates.take(&tenant, body.len(), rate.bytes(), burst, at)?;
         }
         let limits = ingest_limits(&limits, now);
         let (oldest_unix_nanos, owner) = (limits.oldest_unix_nanos, tenant.clone());
-        let (outcome, table, mut overlap) = self.common.cpu.run(move || decode(&owner, &body, &limits)).await??;
+        let (outcome, table, mut overlap) = self.context.cpu.run(move || decode(&owner, &body, &limits)).await??;
 
         overlap.check(&self.blocks, &self.ring.view()).await?;
         let stored = match overlap.new_spans() {
@@ -130,7 +130,7 @@ impl Importer {
         self.ring.require_feature_level(ADOPT_LEVEL).await?;
         let owner = tenant.clone();
         let (block, mut overlap) = self
-            .common
+            .context
             .cpu
             .run(move || (build(&owner, table, &overlap), overlap))
             .await?;

@@ -38,7 +38,7 @@ const COUNTED_FOR: Duration = Duration::from_secs(1);
 const REMEMBERED_MAX: usize = 4096;
 
 pub(crate) struct TraceLimiter {
-    common: NodeContext,
+    context: NodeContext,
     in_flight: Mutex<HashMap<(GroupKey, TenantId), Arc<InFlightWrites>>>,
 }
 
@@ -119,9 +119,9 @@ pub(crate) struct Admitted {
 }
 
 impl TraceLimiter {
-    pub(crate) fn new(common: NodeContext) -> Self {
+    pub(crate) fn new(context: NodeContext) -> Self {
         Self {
-            common,
+            context,
             in_flight: Mutex::default(),
         }
     }
@@ -132,7 +132,7 @@ impl TraceLimiter {
     /// Errors: [`Kind::Throttled`] as in [`Self::check_live_traces`].
     pub(crate) async fn admit(&self, shard: &Arc<Shard>, sub_batch: SubBatch) -> Result<Admitted, ApiError> {
         let tenant = sub_batch.header().tenant.clone();
-        let limits = self.common.limits.load().of(tenant.as_str());
+        let limits = self.context.limits.load().of(tenant.as_str());
         let traces = TraceLimits {
             bytes_max: limits.trace_bytes_max.bytes(),
             spans_max: u64::from(limits.trace_spans_max),
@@ -182,7 +182,7 @@ impl TraceLimiter {
         let (mut known, limited) = if bytes <= INLINE_BYTES_MAX {
             limit()
         } else {
-            self.common.cpu.run(limit).await?
+            self.context.cpu.run(limit).await?
         };
         let Limited {
             sub_batch,
@@ -211,7 +211,7 @@ impl TraceLimiter {
 
     /// Checks `live_traces_max`; the result includes a bound on the size of the largest trace.
     pub(crate) fn check_live_traces(&self, shard: &Shard, tenant: &TenantId) -> Result<LiveTraces, ApiError> {
-        let max = self.common.limits.load().of(tenant.as_str()).live_traces_max as usize;
+        let max = self.context.limits.load().of(tenant.as_str()).live_traces_max as usize;
         let live = shard.head().live_traces(tenant);
         if live.count < max {
             return Ok(live);

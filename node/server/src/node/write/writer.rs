@@ -26,7 +26,7 @@ pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// The node's implementation of [`Ingest`].
 pub(crate) struct Writer {
-    pub(crate) common: NodeContext,
+    pub(crate) context: NodeContext,
     pub(crate) ring: Arc<RingClient>,
     pub(crate) shards: Arc<Shards>,
     pub(crate) router: Arc<Router>,
@@ -55,9 +55,9 @@ impl Writer {
         if self.shards.heap_bytes() >= self.heads_max {
             return Err(heads_are_full(self.heads_max));
         }
-        let limits = self.common.limits.load().of(tenant.as_str());
+        let limits = self.context.limits.load().of(tenant.as_str());
         // By a clock that is ahead, every span would be past its retention.
-        let now = self.common.clock.unix_nanos().min(self.ring.now().unix_nanos);
+        let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = ingest_limits(&limits, now);
         let outcome = loop {
             let ranges = Arc::new(ShardRanges::of(&self.ring));
@@ -69,7 +69,7 @@ impl Writer {
             let (mut outcome, routed) = if body.len() <= INLINE_BYTES_MAX {
                 split()?
             } else {
-                self.common.cpu.run(split).await??
+                self.context.cpu.run(split).await??
             };
             // Checked before anything is stored, for the shards that are led here.
             for routed in &routed {

@@ -467,12 +467,12 @@ span_metrics:
         own.url()
     );
     let clock = Arc::new(ManualClock::at(START_MS * 1_000_000));
-    let common = NodeContext::new(settings::parse(&text).unwrap(), clock);
+    let context = NodeContext::new(settings::parse(&text).unwrap(), clock);
     let collect: Collect = Arc::new(|| {
         let of = |name: &str| (TenantId::new(name).unwrap(), vec![counter("shop", 0, 1.0)]);
         vec![of("acme"), of("other"), of("quiet")]
     });
-    let remote_write = RemoteWrite::new(common.clone(), collect, "node-0".into());
+    let remote_write = RemoteWrite::new(context.clone(), collect, "node-0".into());
     remote_write.finish().await;
     let headers = |receiver: &MockReceiver| -> Vec<String> {
         let taken = receiver.taken.lock();
@@ -497,7 +497,7 @@ span_metrics:
     };
     let now = Some("2023-11-14T22:13:20Z".to_owned());
     assert_eq!(["acme", "other", "quiet"].map(written), [now.clone(), now, None]);
-    let metrics = common.metrics.encode();
+    let metrics = context.metrics.encode();
     for line in [
         "vivace_span_metrics_samples_total{target=\"main\",tenant=\"\",outcome=\"written\"} 1",
         "vivace_span_metrics_lag_seconds{target=\"main\",tenant=\"\"} 0.0",
@@ -517,7 +517,7 @@ span_metrics:
     all.rule(|_, _| Some(Fault::Status(401, &[])));
     remote_write.finish().await;
     remote_write.round().await;
-    let said = common.notices.lines();
+    let said = context.notices.lines();
     assert!(
         said.starts_with("remote write: main: ") && said.contains("401 Unauthorized"),
         "{said}"

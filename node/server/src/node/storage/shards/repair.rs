@@ -83,7 +83,7 @@ impl Shards {
             }
             self.replicas.write().remove(&replica.key);
             replica.close().await;
-            self.context.groups.close(group_of(replica.key)).await;
+            self.shared.groups.close(group_of(replica.key)).await;
         }
     }
 
@@ -93,12 +93,12 @@ impl Shards {
         if damaged.is_empty() {
             return Ok(());
         }
-        let view = self.context.ring.ring_view();
+        let view = self.shared.ring.ring_view();
         let Some(shards) = placement::reopened(&view.state.map, &damaged) else {
             return Ok(());
         };
         let epoch = view.state.map.epoch;
-        match self.context.ring.command(Body::SetShardMap { epoch, shards }).await? {
+        match self.shared.ring.command(Body::SetShardMap { epoch, shards }).await? {
             // The map was changed concurrently.
             Ok(_) | Err(RingCommandError::WrongEpoch { .. }) => Ok(()),
             Err(refusal) => Err(refusal.into()),
@@ -107,9 +107,9 @@ impl Shards {
 
     async fn salvage_sole_copies(&self) -> anyhow::Result<()> {
         let damaged: Vec<GroupKey> = self.damaged.lock().iter().copied().collect();
-        let me = BTreeSet::from([self.context.ring.node()]);
+        let me = BTreeSet::from([self.shared.ring.node()]);
         for key in damaged {
-            let view = self.context.ring.ring_view();
+            let view = self.shared.ring.ring_view();
             let sealed = view.state.map.sealed.get(&key);
             if self.get(key).is_none() && sealed.is_some_and(|sealed| sealed.members == me) {
                 self.save(key).await?;
@@ -120,13 +120,13 @@ impl Shards {
 
     /// Flushes the intact entries of a sealed generation, straight from the log, and retires it.
     async fn save(&self, key: GroupKey) -> anyhow::Result<()> {
-        let ring = &self.context.ring;
+        let ring = &self.shared.ring;
         let watermark = ring.watermark(key);
         let shard = Arc::new(Shard::starting_after(key, watermark, self.shard_options()));
         let flusher = self.flusher(&shard);
         let (mut last, mut lost) = (watermark, 0);
         loop {
-            let (wal, taking) = (self.context.wal.clone(), Arc::clone(&shard));
+            let (wal, taking) = (self.shared.wal.clone(), Arc::clone(&shard));
             let reading = tokio::task::spawn_blocking(move || {
                 let part = consensus::salvage(&wal, group_of(key), last, FILL_BYTES)?;
                 let mut unreadable = 0;
@@ -162,7 +162,7 @@ impl Shards {
             );
             tracing::error!("{notice}");
             let part = crate::telemetry::notice::shard_part(key);
-            self.context.common.notices.set_of("log", part, Some(notice));
+            self.shared.context.notices.set_of("log", part, Some(notice));
         }
         ring.propose(Body::Retire(key)).await?;
         tracing::info!(shard = %key, %last, lost, "flushed the intact entries of a damaged log");
