@@ -47,7 +47,7 @@ impl std::fmt::Debug for NodeContext {
 }
 
 impl NodeContext {
-    /// From settings that were checked.
+    /// Builds the context from validated settings.
     pub fn new(settings: NodeSettings, clock: Arc<dyn Clock>) -> Self {
         let budgets = Budgets::of(&settings, memory::available());
         let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));

@@ -75,7 +75,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 const HEADERS_MAX: usize = 128;
 /// Bytes of all headers of one request of HTTP/2 as RFC 9113 (6.5.2) counts them: names, values, and 32 for each.
 const HEADER_BYTES_MAX: usize = 64 << 10;
-/// The header limit given to h2. Beyond it h2 itself answers 431 and nothing else; up to it we say why.
+/// The header limit given to h2. Beyond it h2 itself answers 431 and nothing else; up to it the response gives a reason.
 const HEADER_BYTES_READ_MAX: u32 = 2 * HEADER_BYTES_MAX as u32;
 /// Receive windows of HTTP/2: a batch of 300 spans fits in a stream's, eight such in a connection's.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -221,7 +221,7 @@ async fn connection<I, S, F, B>(
         certificate,
         mut authorities,
     } = accepted;
-    let counts_for = certificate.is_some().then_some(CERTIFICATE_AGE);
+    let certificate_age = certificate.is_some().then_some(CERTIFICATE_AGE);
     let requests = Arc::new(Requests::of(Client {
         peer: Some(peer),
         certificate,
@@ -269,7 +269,7 @@ async fn connection<I, S, F, B>(
             return;
         }
         let outlived = async {
-            match (counts_for, &mut authorities) {
+            match (certificate_age, &mut authorities) {
                 (Some(age), Some(authorities)) => drop(tokio::time::timeout(age, authorities.changed()).await),
                 _ => std::future::pending().await,
             }
@@ -281,7 +281,7 @@ async fn connection<I, S, F, B>(
         }
     }
     served.as_mut().graceful_shutdown();
-    match counts_for {
+    match certificate_age {
         // A client of HTTP/2 may begin requests until it answers the ping that follows GOAWAY.
         Some(_) => drop(tokio::time::timeout(CLOSE_WITHIN, served).await),
         None => drop(served.await),

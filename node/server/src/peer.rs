@@ -112,7 +112,8 @@ struct Inner {
     connect_timeout: Duration,
     /// 0 until this node has joined or founded one.
     cluster: RwLock<u128>,
-    switched_on: AtomicU32,
+    /// The cluster's feature level.
+    feature_level: AtomicU32,
     address_book: AddressBook,
     links: Mutex<HashMap<NodeId, Link>>,
 }
@@ -163,7 +164,7 @@ impl PeerTransport {
                 network,
                 connect_timeout,
                 cluster: RwLock::new(cluster),
-                switched_on: AtomicU32::new(0),
+                feature_level: AtomicU32::new(0),
                 address_book: AddressBook::default(),
                 links: Mutex::default(),
             }),
@@ -202,15 +203,15 @@ impl PeerTransport {
     }
 
     /// Sets the cluster's feature level; older programs are turned away.
-    pub fn switched_on(&self, feature_level: u32) {
-        self.inner.switched_on.store(feature_level, Ordering::Relaxed);
+    pub fn set_feature_level(&self, feature_level: u32) {
+        self.inner.feature_level.store(feature_level, Ordering::Relaxed);
     }
 
     fn responder(&self) -> HelloResponder {
         HelloResponder {
             cluster: self.cluster(),
             node: self.inner.identity.node,
-            feature_level: self.inner.switched_on.load(Ordering::Relaxed),
+            feature_level: self.inner.feature_level.load(Ordering::Relaxed),
         }
     }
 

@@ -9,7 +9,7 @@ use super::Api;
 use super::answer::EncodedAnswer;
 use super::status::json_page;
 use crate::api_error::ApiError;
-use crate::telemetry::ingest_stats::{Reason, ServiceIngest};
+use crate::telemetry::ingest_stats::{Reason, TenantIngest};
 
 impl Api {
     pub(super) fn ingest_status(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
@@ -52,7 +52,7 @@ impl Api {
 }
 
 /// The refusals, most recent first.
-fn refused(arrived: &ServiceIngest) -> Vec<Value> {
+fn refused(arrived: &TenantIngest) -> Vec<Value> {
     let mut refused: Vec<_> = arrived.refused.iter().collect();
     refused.sort_by_key(|(_, refused)| std::cmp::Reverse(refused.last_unix_ms));
     let encoded = refused.into_iter().map(|(reason, refused)| {

@@ -63,7 +63,7 @@ pub struct TraceQuery {
     pub sources: TraceSources,
     /// OTLP bytes beyond which the trace may be cut.
     pub bytes_max: u64,
-    /// Which of its spans. `None`: all.
+    /// Selects spans of the trace. `None`: all.
     pub pick: Option<query::SpanPick>,
 }
 
@@ -186,7 +186,7 @@ pub struct CompareQuery {
     pub limits: Limits,
     pub compared: Compared,
     pub thresholds: comparison::rollout::Thresholds,
-    /// Of each side of a rollout.
+    /// Maximum of requests sampled from each side of a rollout.
     pub requests_max: usize,
 }
 

@@ -24,7 +24,7 @@ pub struct ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// `None`: it cannot be read.
+    /// `None`: the certificate cannot be parsed.
     pub(crate) fn read(der: &rustls::pki_types::CertificateDer<'_>) -> Option<Self> {
         let certificate = webpki::EndEntityCert::try_from(der).ok()?;
         let mut digest = [0; 32];
@@ -36,13 +36,13 @@ impl ClientCertificate {
         })
     }
 
-    /// Whether it is for the name that a grant asks for.
+    /// Whether the certificate is for the name that a grant asks for.
     pub(crate) fn fits(&self, proof: &CertificateProof) -> bool {
         let has_dns = |name: &String| self.dns.iter().any(|known| known.eq_ignore_ascii_case(name));
         proof.dns.as_ref().is_some_and(has_dns) || proof.uri.as_ref().is_some_and(|uri| self.uris.contains(uri))
     }
 
-    /// For logs.
+    /// The certificate's first name, for logs.
     pub(crate) fn name(&self) -> &str {
         self.uris.first().or(self.dns.first()).map_or("", String::as_str)
     }

@@ -170,7 +170,7 @@ impl Heads {
     }
 }
 
-/// The frames of HTTP/2, as far as their borders go.
+/// Tracks the boundaries of HTTP/2 frames.
 #[derive(Debug, Default)]
 struct Frames {
     head: [u8; FRAME_HEAD_BYTES],

@@ -140,7 +140,7 @@ impl Lingering {
         }
     }
 
-    /// Ready when the client has closed, or has had enough time.
+    /// Ready when the client has closed, or a limit of bytes or time is reached.
     pub(super) fn poll(&mut self, socket: &mut (impl AsyncRead + Unpin), cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; CHUNK_BYTES];
         while self.silence.as_mut().poll(cx).is_pending() {

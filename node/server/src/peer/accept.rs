@@ -6,7 +6,7 @@
 //! | one per connection | its socket | accept | peer closes; after stop, when its calls have ended |
 //!
 //! Invariants: nothing is read from a connection beyond its hello before certificate, cluster and node id are
-//! right; a refused one is closed at once, counted, and said in the log.
+//! right; a refused one is closed at once and logged.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

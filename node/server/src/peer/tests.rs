@@ -151,8 +151,8 @@ impl TestNode {
         };
         let groups = Groups::new(options, wal, vfs, Arc::new(transport.clone())).unwrap();
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let door = PeerListener::new(transport.clone(), groups.clone(), handler);
-        tasks.spawn(door.serve(Box::new(listener), stop.clone(), tasks.clone()));
+        let server = PeerListener::new(transport.clone(), groups.clone(), handler);
+        tasks.spawn(server.serve(Box::new(listener), stop.clone(), tasks.clone()));
         Self {
             transport,
             groups,
@@ -320,7 +320,7 @@ async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place()
 #[tokio::test]
 async fn a_program_too_old_for_what_is_switched_on_is_turned_away() {
     let nodes = trio(|_| Security::Plaintext).await;
-    nodes[1].transport.switched_on(2);
+    nodes[1].transport.set_feature_level(2);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();
     let refusal = HelloRefusal::TooOld { level: 2 };
     assert!(error.contains(&refusal.to_string()), "{error}");

@@ -48,7 +48,7 @@ pub fn computing() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 impl CpuPool {
-    /// At most `at_once` pieces of work run at once.
+    /// A pool that runs at most `at_once` jobs concurrently.
     pub fn new(at_once: usize) -> Self {
         Self::on(None, at_once)
     }

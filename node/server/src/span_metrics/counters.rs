@@ -104,7 +104,7 @@ impl SpanCounters {
         }
     }
 
-    /// As they are in effect.
+    /// The settings in effect.
     pub(crate) fn settings(&self) -> Arc<SpanMetricsSettings> {
         self.settings.load_full()
     }

@@ -60,7 +60,7 @@ const SUBJECT: &str = "remote write";
 /// Collects all current series. CPU-bound, so it is called off the async threads.
 pub type Collect = Arc<dyn Fn() -> Vec<(TenantId, Vec<Series>)> + Send + Sync>;
 
-/// A receiver: the tenant whose own it is, or none, and its name.
+/// Identifies a receiver: the tenant that owns it, if any, and its name.
 type TargetKey = (Option<TenantId>, String);
 
 pub struct RemoteWrite {
@@ -86,7 +86,7 @@ pub struct SpanMetricsStatus {
 struct TenantStatus {
     label_sets: u64,
     overflowed: u64,
-    /// When a receiver last took any, in whole seconds.
+    /// When a receiver last accepted its series, in whole seconds.
     last_written: Option<Timestamp>,
 }
 

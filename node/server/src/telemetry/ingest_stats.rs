@@ -16,17 +16,17 @@ const TENANTS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub struct IngestStats {
-    tenants: Mutex<HashMap<TenantId, ServiceIngest>>,
+    tenants: Mutex<HashMap<TenantId, TenantIngest>>,
 }
 
 /// Ingest statistics of one tenant, or of several combined.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct ServiceIngest {
+pub struct TenantIngest {
     /// Requests that were acknowledged.
     pub requests: u64,
     /// Spans that were accepted, by transport.
     pub spans: BTreeMap<&'static str, u64>,
-    /// Decompressed.
+    /// Decompressed bytes of those requests.
     pub bytes: u64,
     /// When the last span was accepted, in Unix milliseconds; 0: never.
     pub last_unix_ms: u64,
@@ -59,15 +59,15 @@ impl IngestStats {
         outcome: &IngestOutcome,
         unix_ms: u64,
     ) {
-        self.note(tenant, |arrived| {
-            arrived.requests += 1;
-            arrived.bytes += bytes as u64;
+        self.note(tenant, |stats| {
+            stats.requests += 1;
+            stats.bytes += bytes as u64;
             if outcome.accepted_spans > 0 {
-                *arrived.spans.entry(transport).or_default() += outcome.accepted_spans;
-                arrived.last_unix_ms = arrived.last_unix_ms.max(unix_ms);
+                *stats.spans.entry(transport).or_default() += outcome.accepted_spans;
+                stats.last_unix_ms = stats.last_unix_ms.max(unix_ms);
             }
             for (reason, count) in &outcome.reasons {
-                arrived.refuse(Reason::Spans(reason), *count, unix_ms, &outcome.message);
+                stats.refuse(Reason::Spans(reason), *count, unix_ms, &outcome.message);
             }
         });
     }
@@ -75,34 +75,34 @@ impl IngestStats {
     /// Notes a request that was refused as a whole.
     pub(crate) fn refuse(&self, tenant: &TenantId, refusal: &ApiError, unix_ms: u64) {
         let reason = Reason::Requests(refusal.kind.label());
-        self.note(tenant, |arrived| arrived.refuse(reason, 1, unix_ms, &refusal.message));
+        self.note(tenant, |stats| stats.refuse(reason, 1, unix_ms, &refusal.message));
     }
 
     /// The combined statistics of these tenants.
-    pub(crate) fn of(&self, tenants: &[TenantId]) -> ServiceIngest {
+    pub(crate) fn of(&self, tenants: &[TenantId]) -> TenantIngest {
         let known = self.tenants.lock();
-        let mut sum = ServiceIngest::default();
-        for arrived in tenants.iter().filter_map(|tenant| known.get(tenant)) {
-            sum.requests += arrived.requests;
-            sum.bytes += arrived.bytes;
-            sum.last_unix_ms = sum.last_unix_ms.max(arrived.last_unix_ms);
-            for (transport, spans) in &arrived.spans {
+        let mut sum = TenantIngest::default();
+        for stats in tenants.iter().filter_map(|tenant| known.get(tenant)) {
+            sum.requests += stats.requests;
+            sum.bytes += stats.bytes;
+            sum.last_unix_ms = sum.last_unix_ms.max(stats.last_unix_ms);
+            for (transport, spans) in &stats.spans {
                 *sum.spans.entry(transport).or_default() += spans;
             }
-            for (reason, refused) in &arrived.refused {
+            for (reason, refused) in &stats.refused {
                 sum.refuse(*reason, refused.count, refused.last_unix_ms, &refused.message);
             }
         }
         sum
     }
 
-    fn note(&self, tenant: &TenantId, change: impl FnOnce(&mut ServiceIngest)) {
+    fn note(&self, tenant: &TenantId, change: impl FnOnce(&mut TenantIngest)) {
         let mut tenants = self.tenants.lock();
-        if let Some(arrived) = tenants.get_mut(tenant) {
-            return change(arrived);
+        if let Some(stats) = tenants.get_mut(tenant) {
+            return change(stats);
         }
         if tenants.len() >= TENANTS_MAX {
-            let silent = tenants.iter().min_by_key(|(_, arrived)| arrived.heard_unix_ms());
+            let silent = tenants.iter().min_by_key(|(_, stats)| stats.heard_unix_ms());
             if let Some(silent) = silent.map(|(tenant, _)| tenant.clone()) {
                 tenants.remove(&silent);
             }
@@ -111,7 +111,7 @@ impl IngestStats {
     }
 }
 
-impl ServiceIngest {
+impl TenantIngest {
     fn refuse(&mut self, reason: Reason, count: u64, unix_ms: u64, message: &str) {
         let refused = self.refused.entry(reason).or_default();
         refused.count += count;
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(both.refused[&Reason::Requests("too_large")].message, "too much");
         // Nothing of beta was accepted.
         assert_eq!(both.last_unix_ms, 5);
-        assert_eq!(ingest_stats.of(&[tenant("other")]), ServiceIngest::default());
+        assert_eq!(ingest_stats.of(&[tenant("other")]), TenantIngest::default());
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn own_crates(level: &str) -> String {
         "wal",
         "wire",
     ]
-    .map(|room| format!("{room}={level}"))
+    .map(|name| format!("{name}={level}"))
     .join(",")
 }
 

@@ -32,7 +32,7 @@ pub(in crate::node) struct LoadSamples {
     next: Sample,
 }
 
-/// Per second.
+/// Rates per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Rates {
     bytes: u64,

@@ -13,7 +13,7 @@ use twox_hash::XxHash3_64;
 use crate::node::membership::ring::RingClient;
 use crate::node::storage::shards::Shards;
 
-/// Cheap to clone.
+/// A handle to the ring and the local replicas; cheap to clone.
 #[derive(Clone)]
 pub struct Observer {
     pub(crate) ring: Arc<RingClient>,

@@ -2,7 +2,7 @@
 //!
 //! Such a node answers, and its leaderships look healthy: followers sync its proposals, but it acknowledges nothing
 //! before its own log has it. So it transfers all leaderships, and holds the lease `ailing/<id>` by which the others
-//! know that they should hand it nothing back until its disk has been well for a while. A transfer needs no write here;
+//! know that they should hand it nothing back until its disk has been healthy for a while. A transfer needs no write here;
 //! if the successor does not take over, the group misses its leader's heartbeats and holds an election.
 //!
 //! Invariants: leadership goes only to a member that keeps up with the log, so that nothing moves when all disks stall.

@@ -198,7 +198,7 @@ pub(crate) struct DesiredSettings {
     pub(crate) shards: u32,
 }
 
-/// Keeps addresses and connections as the ring records them, and does the leader's duties while this node leads the ring.
+/// Keeps peer addresses as the ring records them, and does the leader's duties while this node leads the ring.
 pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: DesiredSettings, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
@@ -212,7 +212,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
             peers.address_book().record(node.id, &node.address);
         }
         if view.state.is_founded() {
-            peers.switched_on(view.state.feature_level);
+            peers.set_feature_level(view.state.feature_level);
         }
         if ring.group().is_leader()
             && let Err(error) = leader_step(&ring, wanted).await
@@ -330,8 +330,8 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             let status = replica.group.status();
             let is_wanted = record.key() == replica.key && record.preferred != me && status.leadership.is_leader;
             let matched = status.matched.get(&record.preferred).map_or(0, |matched| matched.0);
-            let is_spared = restarts.contains(&record.preferred) || stalled_disks.contains(&record.preferred);
-            if !is_wanted || is_spared || matched == 0 || matched + KEPT_UP_ENTRIES < status.last.0 {
+            let is_excluded = restarts.contains(&record.preferred) || stalled_disks.contains(&record.preferred);
+            if !is_wanted || is_excluded || matched == 0 || matched + KEPT_UP_ENTRIES < status.last.0 {
                 continue;
             }
             match replica.group.transfer_leader(record.preferred, HAND_OVER_WITHIN).await {

@@ -6,7 +6,7 @@
 //! - a node that is draining, lost or gone gets nothing, and its replicas move elsewhere;
 //! - copies of a shard are in as many zones as there are;
 //! - where there are too few nodes for as many copies as are asked for, a group that has lost a member is left alone
-//!   for as long as it has a majority, unless fewer copies could bear more: two that are both needed are safer than
+//!   for as long as it has a majority, unless fewer copies would tolerate more losses: two that are both needed are safer than
 //!   one;
 //! - at most [`MOVES_MAX`] generations are being retired at once, not counting those that have permanently lost their
 //!   majority.
@@ -39,7 +39,7 @@ fn is_safer_to_keep(members: usize, left: usize, count: usize) -> bool {
     left > count
         && left
             .checked_sub(majority)
-            .is_some_and(|bears| bears >= count.saturating_sub(1) / 2)
+            .is_some_and(|tolerated| tolerated >= count.saturating_sub(1) / 2)
 }
 
 /// The voters the ring should have, as many as are `asked` for, or by the number of nodes. `ready` are members whose copy of the

@@ -229,8 +229,8 @@ impl Reader {
     fn scanners(&self) -> Option<Arc<dyn RemoteScanners>> {
         let peers = self.peers.clone()?;
         let clock = Arc::clone(&self.node_context.clock);
-        let patience = self.node_context.settings.query.share_after.duration();
-        let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, patience, self.backoff.clone());
+        let share_delay = self.node_context.settings.query.share_after.duration();
+        let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, share_delay, self.backoff.clone());
         scan_peers.map(|scan_peers| Arc::new(scan_peers) as _)
     }
 

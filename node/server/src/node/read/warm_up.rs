@@ -25,7 +25,7 @@ const BYTES_MAX: u64 = 128 << 20;
 /// Grafana's default time range.
 const WINDOW_NANOS: u64 = 3_600_000_000_000;
 const STEPS: u64 = 60;
-/// The number that Grafana's queries get.
+/// As many exemplars as Grafana's queries get.
 const EXEMPLARS: usize = 100;
 /// Services, durations and times.
 const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
@@ -33,6 +33,7 @@ const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.se
 const CALLS: &str = "{ name =~ \".*[a-z].*\" && kind != internal } >> { status != error } | count() > 1000000000";
 
 impl Reader {
+    /// Runs the warm-up queries.
     ///
     /// Cancel: stops the reading.
     pub(crate) async fn warm_up(&self) {

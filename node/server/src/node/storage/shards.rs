@@ -220,7 +220,7 @@ impl Shards {
             let before = members
                 .iter()
                 .filter(|member| **member < me && preferred != Some(**member));
-            let patience = match preferred == Some(me) {
+            let delay = match preferred == Some(me) {
                 true => Duration::ZERO,
                 false => FOUND_AFTER * u32::try_from(1 + before.count()).unwrap_or(u32::MAX),
             };
@@ -230,7 +230,7 @@ impl Shards {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     _ = leadership.wait_for(|now| now.leader.is_some()) => return,
-                    () = tokio::time::sleep(patience) => {}
+                    () = tokio::time::sleep(delay) => {}
                 }
                 tokio::select! {
                     () = stop.cancelled() => {}

@@ -26,7 +26,7 @@ pub(super) enum Answer {
     /// A refused 2.0 request; the cause may be its version or its contents.
     RefusedOrOtherVersion(String),
     /// No request will succeed without manual intervention.
-    Rest(String),
+    Pause(String),
     TooLarge,
     /// Not to be sent again; the next round has newer values.
     Dropped(String),
@@ -53,10 +53,10 @@ pub(super) fn read(version: Version, status: StatusCode, headers: &HeaderMap, bo
         200..300 => Answer::Written,
         400 if version == Version::V2 && !knows_v2() => Answer::RefusedOrOtherVersion(why()),
         400 => Answer::Refused(why()),
-        401 | 403 | 404 | 300..400 => Answer::Rest(why()),
+        401 | 403 | 404 | 300..400 => Answer::Pause(why()),
         413 => Answer::TooLarge,
         415 if version == Version::V2 => Answer::OtherVersion,
-        415 => Answer::Rest(why()),
+        415 => Answer::Pause(why()),
         429 | 500.. => Answer::Again {
             after: retry_after(headers),
             why: why(),
@@ -109,7 +109,7 @@ mod tests {
         assert_eq!(of(Version::V1, 413), Answer::TooLarge);
         assert!(matches!(of(Version::V1, 422), Answer::Dropped(_)));
         for status in [301, 302, 307, 401, 403, 404, 415] {
-            assert!(matches!(of(Version::V1, status), Answer::Rest(_)), "{status}");
+            assert!(matches!(of(Version::V1, status), Answer::Pause(_)), "{status}");
         }
     }
 

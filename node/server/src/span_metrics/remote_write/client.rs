@@ -31,7 +31,7 @@ pub(super) struct Client {
     files: TlsFiles,
     /// The HTTP client, or why it could not be built.
     http: Result<reqwest::Client, String>,
-    /// For Amazon's service; or why there are none.
+    /// The AWS credentials if requests are signed, or why there are none.
     credentials: Option<Result<AwsCredentialProvider, String>>,
 }
 
@@ -85,11 +85,11 @@ impl Client {
     pub(super) async fn send(&self, batch: &WriteBatch) -> Answer {
         let http = match &self.http {
             Ok(http) => http,
-            Err(why) => return Answer::Rest(why.clone()),
+            Err(why) => return Answer::Pause(why.clone()),
         };
         let request = match self.request(http, batch) {
             Ok(request) => request,
-            Err(why) => return Answer::Rest(why),
+            Err(why) => return Answer::Pause(why),
         };
         let retry = |why| Answer::Again { after: None, why };
         let request = match self.signature(batch).await {

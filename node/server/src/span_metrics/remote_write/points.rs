@@ -7,13 +7,13 @@ use wire::remote_write::{
     BucketSpan, Count, Histogram as NativePoint, Label, Metric, Point, RequestWriter, STALE, Sample, ZeroCount,
 };
 
-/// Which series a metric is.
+/// The set of Prometheus series that represents a metric.
 #[derive(Debug, Clone)]
 pub(super) enum SeriesForm {
     Single(Metric),
     /// The bucket bounds as text, infinity last.
     Classic(Arc<[String]>),
-    /// With its schema, which may change while it goes on.
+    /// A native histogram with its schema, which may change between rounds.
     Native(i8),
 }
 
@@ -27,12 +27,12 @@ impl SeriesForm {
         }
     }
 
-    /// Whether it only grows.
+    /// Whether the metric only grows.
     pub(super) fn is_cumulative(&self) -> bool {
         !matches!(self, Self::Single(Metric::Gauge))
     }
 
-    /// How many series it is.
+    /// The number of Prometheus series.
     pub(super) fn series(&self) -> usize {
         match self {
             Self::Single(_) | Self::Native(_) => 1,

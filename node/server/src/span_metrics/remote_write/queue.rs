@@ -30,7 +30,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(30), Duration::from
 const PAUSE: Duration = Duration::from_secs(60);
 /// How long a metric is left out that the receiver does not take.
 const MEMBER_PAUSE: Duration = Duration::from_secs(3_600);
-/// Parts that a refused request is sent in.
+/// The number of groups into which the metrics of a refused request are split.
 const PARTS: usize = 8;
 /// Groups that are sent apart at once. A receiver that refuses everything would else be sent each metric alone.
 const GROUPS_MAX: usize = 64;
@@ -39,14 +39,14 @@ const GROUP_AGE_MAX: Duration = Duration::from_secs(1_800);
 /// A receiver that has not taken anything for this long is worth a notice.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// Since the queue was made.
+/// Totals since the queue was created.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Counted {
     /// Samples that the receiver took.
     pub(super) written: usize,
     /// Samples that it refused, or that there was no room for.
     pub(super) dropped: usize,
-    /// Requests that were taken, and others.
+    /// Requests that the receiver accepted, and those that failed.
     pub(super) succeeded: usize,
     pub(super) failed: usize,
     /// When the receiver last took anything.
@@ -60,12 +60,12 @@ pub(super) struct Queue {
     bytes_max: usize,
     /// Counts requests, so that streams take turns.
     turn: u64,
-    spoken: NegotiatedVersion,
+    negotiated: NegotiatedVersion,
     samples_max: usize,
     /// No request before this time.
     paused_until: Duration,
-    suspects: PossiblySplit,
-    trouble: Problems,
+    suspects: Suspects,
+    problems: Problems,
     counted: Counted,
     /// When the receiver last took anything, by the tenant that a header names.
     written_ms: BTreeMap<Option<TenantId>, u64>,
@@ -82,18 +82,18 @@ struct Stream {
 
 /// Metrics that were in a request that was refused.
 #[derive(Debug, Default)]
-struct PossiblySplit {
+struct Suspects {
     groups: BTreeMap<u32, (Duration, Vec<Member>)>,
     next_group: u32,
     /// Members that are not sent, until when.
-    resting: HashMap<Member, Duration>,
+    paused: HashMap<Member, Duration>,
 }
 
 /// Problems to report until the receiver accepts a request again.
 #[derive(Debug, Default)]
 struct Problems {
     /// The receiver refuses everything.
-    rest: Option<String>,
+    pause: Option<String>,
     /// Since when requests fail that may succeed later.
     failing: Option<(Duration, String)>,
     /// The receiver refuses single metrics.
@@ -107,11 +107,11 @@ impl Queue {
             bytes: 0,
             bytes_max: BYTES_MAX,
             turn: 0,
-            spoken: NegotiatedVersion::new(version),
+            negotiated: NegotiatedVersion::new(version),
             samples_max: SAMPLES_MAX,
             paused_until: Duration::ZERO,
-            suspects: PossiblySplit::default(),
-            trouble: Problems::default(),
+            suspects: Suspects::default(),
+            problems: Problems::default(),
             counted: Counted::default(),
             written_ms: BTreeMap::new(),
         }
@@ -119,11 +119,11 @@ impl Queue {
 
     /// Resets the learned state after the receiver's settings have changed.
     pub(super) fn forget_receiver(&mut self, version: Version) {
-        self.spoken = NegotiatedVersion::new(version);
+        self.negotiated = NegotiatedVersion::new(version);
         self.samples_max = SAMPLES_MAX;
         self.paused_until = Duration::ZERO;
-        self.suspects = PossiblySplit::default();
-        self.trouble = Problems::default();
+        self.suspects = Suspects::default();
+        self.problems = Problems::default();
         for stream in self.streams.values_mut() {
             stream.due = Duration::ZERO;
         }
@@ -132,7 +132,7 @@ impl Queue {
     /// How the next round is to be made.
     pub(super) fn plan(&mut self, now: Now) -> Plan {
         Plan {
-            version: self.spoken.version,
+            version: self.negotiated.version,
             samples_max: self.samples_max,
             apart: self.suspects.apart(now.monotonic),
         }
@@ -205,7 +205,7 @@ impl Queue {
         let stream = due.min_by_key(|stream| stream.turn)?;
         let mut batch = stream.waiting.pop_front()?;
         let before = batch.bytes();
-        if self.spoken.version == Version::V1 {
+        if self.negotiated.version == Version::V1 {
             batch = rewrite::to_v1(batch);
         }
         if batch.is_first && batch.at_ms + AGE_MAX_MS < now.unix_ms {
@@ -233,7 +233,7 @@ impl Queue {
             Answer::Written => self.counted.succeeded += 1,
             _ => self.counted.failed += 1,
         }
-        let answer = self.spoken.learn(answer, &batch);
+        let answer = self.negotiated.learn(answer, &batch);
         match answer {
             Answer::Written => {
                 stream.failures = 0;
@@ -241,25 +241,25 @@ impl Queue {
                 self.written_ms.insert(key.tenant.clone(), now.unix_ms);
                 self.counted.written += batch.samples;
                 self.suspects.clear(batch.group);
-                (self.trouble.rest, self.trouble.failing) = (None, None);
-                if self.suspects.resting.is_empty() {
-                    self.trouble.member = None;
+                (self.problems.pause, self.problems.failing) = (None, None);
+                if self.suspects.paused.is_empty() {
+                    self.problems.member = None;
                 }
             }
             Answer::Again { after, why } => {
                 stream.due = now.monotonic + after.unwrap_or_else(|| backoff(stream.failures));
                 stream.failures += 1;
-                let since = self.trouble.failing.take().map_or(now.monotonic, |(since, _)| since);
-                self.trouble.failing = Some((since, why));
+                let since = self.problems.failing.take().map_or(now.monotonic, |(since, _)| since);
+                self.problems.failing = Some((since, why));
                 again.push(batch);
             }
-            Answer::Rest(why) => {
+            Answer::Pause(why) => {
                 self.paused_until = now.monotonic + PAUSE;
-                self.trouble.rest = Some(why);
+                self.problems.pause = Some(why);
                 again.push(batch);
             }
             Answer::OtherVersion => {
-                self.spoken = NegotiatedVersion::new(Version::V1);
+                self.negotiated = NegotiatedVersion::new(Version::V1);
                 again.push(rewrite::to_v1(batch));
             }
             Answer::TooLarge => {
@@ -279,7 +279,7 @@ impl Queue {
                 if !batch.is_first && self.suspects.add(&batch, now.monotonic) {
                     let name = rewrite::name(&batch);
                     tracing::warn!(name, %why, "remote write: a metric is refused, and is left out for an hour");
-                    self.trouble.member = Some(format!("{name} is left out for an hour: {why}"));
+                    self.problems.member = Some(format!("{name} is left out for an hour: {why}"));
                 }
             }
             Answer::Dropped(why) => {
@@ -320,8 +320,8 @@ impl Queue {
 
     /// The current problem, as a notice for operators.
     pub(super) fn notice(&self, now: Now) -> Option<String> {
-        let Problems { rest, failing, member } = &self.trouble;
-        if let Some(why) = rest {
+        let Problems { pause, failing, member } = &self.problems;
+        if let Some(why) = pause {
             return Some(format!("the receiver refuses everything; retrying every minute: {why}"));
         }
         let failing = failing.as_ref();
@@ -332,26 +332,26 @@ impl Queue {
     }
 }
 
-impl PossiblySplit {
+impl Suspects {
     /// Members that are not sent with the others.
     fn apart(&mut self, now: Duration) -> HashMap<Member, Option<u32>> {
-        self.resting.retain(|_, until| *until > now);
+        self.paused.retain(|_, until| *until > now);
         self.groups.retain(|_, (since, _)| *since + GROUP_AGE_MAX > now);
         let groups = self.groups.iter();
         let grouped = groups.flat_map(|(group, (_, members))| members.iter().map(|member| (*member, Some(*group))));
         grouped
-            .chain(self.resting.keys().map(|member| (*member, None)))
+            .chain(self.paused.keys().map(|member| (*member, None)))
             .collect()
     }
 
-    /// A request was taken.
+    /// Dissolves the group of a request that was accepted.
     fn clear(&mut self, group: Option<u32>) {
         if let Some(group) = group {
             self.groups.remove(&group);
         }
     }
 
-    /// A request was refused: its members are sent in smaller groups. Returns whether it was a single one, which rests.
+    /// A request was refused: its members are sent in smaller groups. Returns whether it was a single one, which is paused.
     fn add(&mut self, batch: &WriteBatch, now: Duration) -> bool {
         let own = batch.group.and_then(|group| self.groups.remove(&group));
         let members = match own {
@@ -363,12 +363,12 @@ impl PossiblySplit {
                     .flat_map(|(_, members)| members.iter().copied())
                     .collect();
                 let members = batch.members.iter().copied().collect::<BTreeSet<_>>().into_iter();
-                let is_new = |member: &Member| !known.contains(member) && !self.resting.contains_key(member);
+                let is_new = |member: &Member| !known.contains(member) && !self.paused.contains_key(member);
                 members.filter(is_new).collect()
             }
         };
         if let [alone] = members.as_slice() {
-            self.resting.insert(*alone, now + MEMBER_PAUSE);
+            self.paused.insert(*alone, now + MEMBER_PAUSE);
             return true;
         }
         if !members.is_empty() && self.groups.len() + PARTS <= GROUPS_MAX {

@@ -36,7 +36,7 @@ pub(super) type Member = u64;
 pub(super) struct WriteBatch {
     pub(super) stream: StreamKey,
     pub(super) version: Version,
-    /// Compressed.
+    /// The request, compressed with Snappy.
     pub(super) body: Bytes,
     pub(super) samples: usize,
     pub(super) at_ms: u64,
@@ -106,7 +106,7 @@ struct Known {
 #[derive(Debug, Default)]
 pub(super) struct SeriesTracker {
     known: HashMap<Key, Known>,
-    /// As they were in the last round.
+    /// Each tenant's labels in the last round.
     tenants: BTreeMap<TenantId, TenantLabels>,
     /// Bounds as text, for as long as the same ones are in use.
     bounds: Vec<BoundsText>,
