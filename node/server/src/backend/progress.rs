@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_made_that_nobody_wants() {
+    fn a_preview_is_built_only_on_demand() {
         let preview = Progress::default();
         assert!(!preview.is_wanted());
         let mut next = Box::pin(preview.next());

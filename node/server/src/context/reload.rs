@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_file_opens_nothing_and_revokes_nothing() {
+    fn an_invalid_file_leaves_the_access_policy_unchanged() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_the_next_start_needs_hold_nothing_up() {
+    fn missing_secret_files_do_not_block_a_reload() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         std::fs::write(&path, "").unwrap();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_change_and_what_is_wrong_changes_nothing() {
+    fn valid_limits_are_reloaded_and_invalid_ones_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();

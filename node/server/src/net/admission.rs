@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_fits_is_not_asked_to_come_back() {
+    fn a_request_above_the_burst_is_not_retryable() {
         let limiter = RateLimiter::default();
         let take = |bytes| limiter.take(&TenantId::single(), bytes, 100, 200, Duration::ZERO);
         assert_eq!(take(201).unwrap_err().kind, Kind::TooLarge);

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn without_ipv6_every_address_is_every_address_of_ipv4() {
+    async fn the_ipv6_wildcard_falls_back_to_ipv4() {
         // Linux's error when IPv6 is switched off: address family not supported.
         let off = || io::Error::from_raw_os_error(97);
         let in_use = || io::Error::from(io::ErrorKind::AddrInUse);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_address_is_one_of_both_families() {
+    async fn the_wildcard_address_accepts_ipv4_and_ipv6() {
         let listener = bind("[::]:0".parse().unwrap()).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok());

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_http2_are_half_until_they_end() {
+    fn http2_headers_are_unfinished_until_their_last_frame() {
         let whole = [frame(3, 4, 0), frame(2, HEADERS, END_HEADERS), frame(5, DATA, 1)].concat();
         let cases: [(Vec<u8>, bool); 9] = [
             (vec![], false),
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_http1_are_half_until_the_service_has_them() {
+    fn http1_headers_are_unfinished_until_the_service_has_them() {
         let (mut heads, requests) = (Heads::Unknown(0), Arc::new(Requests::default()));
         heads.take(b"P", &requests);
         heads.take(b"OST", &requests);
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn only_refusals_that_are_not_the_services_get_a_reason() {
+    fn only_hypers_own_refusals_get_a_reason() {
         let bare =
             "HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\ndate: x\r\n\r\n";
         let text = String::from_utf8(with_reason(bare.as_bytes()).unwrap()).unwrap();

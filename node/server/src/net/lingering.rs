@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn so_many_bytes_are_thrown_away() {
+    async fn lingering_discards_a_bounded_number_of_bytes() {
         for (length, expected) in [(9, Poll::Pending), (10, Poll::Pending), (11, Poll::Ready(()))] {
             let (mut client, mut socket) = tokio::io::duplex(100);
             client.write_all(&vec![0; length]).await.unwrap();

@@ -110,7 +110,7 @@ async fn a_head_of_http2_that_does_not_end_closes_the_connection() {
 
 /// A client with a certificate must reconnect after an hour, or when the trusted CAs change.
 #[tokio::test(start_paused = true)]
-async fn a_certificate_counts_for_an_hour() {
+async fn a_client_certificate_is_trusted_for_an_hour() {
     let certificate = rcgen::generate_simple_self_signed(vec!["gateway.example.com".to_owned()]).unwrap();
     for (change_after, expected) in [(None, 61), (Some(5), 6)] {
         let (authorities, changed) = tokio::sync::watch::channel(());
@@ -137,7 +137,7 @@ async fn a_certificate_counts_for_an_hour() {
 
 /// A client of HTTP/2 that is asked to leave, does not say that it has heard it, and goes on.
 #[tokio::test(start_paused = true)]
-async fn a_certificate_does_not_count_for_ever_where_its_client_stays() {
+async fn a_client_with_a_certificate_that_ignores_shutdown_is_disconnected() {
     let certificate = rcgen::generate_simple_self_signed(vec!["gateway.example.com".to_owned()]).unwrap();
     let (_authorities, changed) = tokio::sync::watch::channel(());
     let mut client = connected_as(|server| Accepted {
@@ -162,7 +162,7 @@ async fn a_certificate_does_not_count_for_ever_where_its_client_stays() {
 
 /// A client that is answered before its body was read may keep sending for a while.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_still_sends_is_listened_to_for_a_while() {
+async fn lingering_close_reads_from_a_sending_client_for_a_limited_time() {
     let head = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n";
     for (pause, times, survives) in [(4, 1, true), (6, 1, false), (1, 29, true), (1, 32, false)] {
         let mut client = connected();

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_follow_their_files_and_survive_them() {
+    fn keys_are_reloaded_and_kept_when_their_files_vanish() {
         let folder = tempfile::tempdir().unwrap();
         let [id, secret, token] = ["id", "secret", "token"].map(|name| folder.path().join(name));
         let write = |keys: [&str; 3]| {

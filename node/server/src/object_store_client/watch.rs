@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_store_without_the_object_is_well() {
+    async fn a_missing_probe_object_is_healthy() {
         let (notices, key) = (Notices::default(), ObjectPath::from("a/owner.json"));
         let mut silent = 1;
         set_notice(&notices, READS, Step::Read, &key, &refusal("down"));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writers_trouble_is_said_until_it_is_over() {
+    fn a_write_failure_is_reported_until_it_is_cleared() {
         let notices = Notices::default();
         let error =
             anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: no")).context("flush");

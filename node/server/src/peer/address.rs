@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_later_word_counts() {
+    fn the_latest_address_wins() {
         let (address_book, node) = (AddressBook::default(), NodeId(1));
         let [a, b, c]: [Arc<str>; 3] = ["a:1".into(), "b:1".into(), "c:1".into()];
         address_book.record(node, &a);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_do_not_fill_the_book() {
+    fn the_address_book_is_bounded() {
         let (address_book, address) = (AddressBook::default(), Arc::from("a:1"));
         for node in 1..=ENTRIES_MAX as u64 + 1 {
             address_book.hear(NodeId(node), &address);

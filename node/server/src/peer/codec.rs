@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn envelopes_come_back() {
+    fn envelopes_round_trip() {
         let ring = Envelope {
             group: GroupId::Ring,
             message: PeerMessage {

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_of_one_cluster_meet_and_both_sides_know_whom() {
+    async fn the_handshake_identifies_both_sides() {
         for caller in [hello(7, 2, 3), hello(7, 0, 4), hello(0, 0, 3)] {
             let (called, answered) = handshake(&caller, US).await;
             assert_eq!((called, answered), (Ok(US), Ok(caller)));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_wrong_is_told_why() {
+    async fn a_refused_caller_learns_the_reason() {
         let empty = HelloResponder { cluster: 0, ..US };
         let cases = [
             (hello(8, 2, 3), US, HelloRefusal::OtherCluster { cluster: 7 }),

@@ -579,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_back() {
+    fn messages_round_trip() {
         for request in queries() {
             assert_eq!(PeerRequest::decode(request.encode()), Ok(request));
         }

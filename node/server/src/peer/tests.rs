@@ -268,7 +268,7 @@ async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes
 }
 
 #[tokio::test]
-async fn questions_are_answered_and_the_asker_is_known() {
+async fn requests_are_answered_and_the_caller_is_known() {
     let nodes = trio(|_| Security::Plaintext).await;
     let answer = ask(&nodes[0], &nodes[1], "how are you").await.unwrap();
     assert_eq!(answer, [&1_u64.to_le_bytes()[..], b"how are you"].concat());
@@ -280,7 +280,7 @@ async fn questions_are_answered_and_the_asker_is_known() {
 }
 
 #[tokio::test]
-async fn a_question_as_long_as_allowed_passes_and_a_longer_one_does_not() {
+async fn requests_at_and_beyond_the_size_limit() {
     let nodes = trio(|_| Security::Plaintext).await;
     for (bytes, passes) in [
         (ASK_BYTES_MAX - 9, true),
@@ -318,7 +318,7 @@ async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place()
 }
 
 #[tokio::test]
-async fn a_program_too_old_for_what_is_switched_on_is_turned_away() {
+async fn a_program_below_the_feature_level_is_refused() {
     let nodes = trio(|_| Security::Plaintext).await;
     nodes[1].transport.set_feature_level(2);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();
@@ -440,7 +440,7 @@ async fn an_entry_that_is_too_large_ends_the_stream_with_a_reason() {
 }
 
 #[tokio::test]
-async fn a_node_that_stood_still_keeps_its_connections_though_callers_gave_up() {
+async fn a_stalled_node_keeps_its_connections_despite_cancelled_calls() {
     let ours = TestNode::start(1, CLUSTER, Security::Plaintext).await;
     let (sleeps, mut has_slept) = tokio::sync::mpsc::unbounded_channel();
     let (waker, wake) = std::sync::mpsc::channel();

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn each_tenant_sees_its_own() {
+    fn statistics_are_kept_per_tenant() {
         let ingest_stats = IngestStats::default();
         let (acme, beta) = (tenant("acme"), tenant("beta"));
         ingest_stats.take("otlp_grpc", &acme, 100, &outcome(3, vec![], ""), 1);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_silent_for_longest_is_forgotten() {
+    fn the_longest_idle_tenant_is_evicted() {
         let ingest_stats = IngestStats::default();
         for number in 0..=TENANTS_MAX {
             let name = tenant(&format!("t{number}"));

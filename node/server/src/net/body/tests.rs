@@ -76,7 +76,7 @@ async fn frames_are_joined_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trickle_is_given_up() {
+async fn a_body_below_the_minimum_rate_is_refused() {
     let second = Duration::from_secs(1);
     // 100 bytes a second for a minute: just enough. 99: not. Silence: not.
     assert_eq!(collected(frames(vec![(second, 100); 60]), 1 << 20).await, Ok(6000));

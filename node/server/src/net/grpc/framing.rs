@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes() {
+    fn message_prefixes_are_validated() {
         let gzip = Encoding::from_header(Some("gzip")).unwrap();
         for (bytes, declared, expected) in [
             (&b"\0\0\0\0\0"[..], Encoding::Identity, Ok(Encoding::Identity)),

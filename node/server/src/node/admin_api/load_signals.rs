@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_in_a_hurry_do_not_shorten_the_time_that_is_looked_at() {
+    fn frequent_polls_do_not_shorten_the_rate_interval() {
         let mut load_samples = LoadSamples::default();
         let from = |load_samples: &mut LoadSamples, seconds| load_samples.advance(sample(seconds, 0, 0)).at.as_secs();
         assert_eq!(from(&mut load_samples, 3), 0);

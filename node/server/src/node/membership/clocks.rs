@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_clock_moves_nothing_whoever_has_it() {
+    fn one_wrong_clock_does_not_move_the_rings_time() {
         let later = NOW + HOUR / 60;
         for wrong in [NOW + YEAR, NOW - YEAR, NOW + 2 * HOUR, 0, u64::MAX] {
             assert_eq!(stamp(later, &[(2, wrong), (3, later)], 3), later, "another's: {wrong}");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_long_rest_time_goes_on_once_a_majority_says_so() {
+    fn after_long_downtime_the_rings_time_advances_with_a_majority() {
         let later = NOW + 100 * HOUR;
         assert_eq!(stamp(later, &[], 1), later, "alone");
         assert_eq!(stamp(later, &[], 3), NOW, "nobody else is known yet");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_heard_goes_on_with_time_and_is_forgotten() {
+    fn clock_reports_advance_with_time_and_expire() {
         let clock = Arc::new(ManualClock::at(NOW));
         let clocks = Clocks::new(clock.clone());
         let voters = [1, 2, 3].map(NodeId).into();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_founding_that_was_cut_off_goes_on_with_its_id() {
+    fn an_interrupted_founding_resumes_with_its_id() {
         let folder = tempfile::tempdir().unwrap();
         let id = founding(folder.path()).unwrap();
         assert_ne!(id, 0);

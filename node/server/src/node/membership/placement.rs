@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_never_takes_its_own_vote() {
+    fn a_leader_never_demotes_itself() {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         let step = |now: &[u64], wanted: &[u64]| voters_step(&ids(now), &ids(wanted), NodeId(1));
         assert_eq!(step(&[1], &[1, 2, 3]), VotersStep::Set(ids(&[1, 2, 3])));
@@ -590,7 +590,7 @@ mod tests {
 
     /// Three of five copies are all needed; three new ones could lose one.
     #[test]
-    fn fewer_copies_are_made_where_they_bear_more() {
+    fn fewer_copies_are_chosen_if_they_tolerate_more_losses() {
         let mut state = founded(4);
         for id in 2..=5 {
             put(&mut state, node(id, "", NodeState::Active));
@@ -605,7 +605,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_that_lost_their_majority_wait_for_no_person() {
+    fn generations_without_a_majority_do_not_block_moves() {
         let mut state = spread(8, 3);
         for (id, now) in [
             (4, NodeState::Active),

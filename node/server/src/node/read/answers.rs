@@ -142,7 +142,7 @@ mod tests {
 
     /// A series that is found later counts as zero where these do, and takes their place if its label is smaller.
     #[test]
-    fn nothing_is_shown_of_series_that_are_ranked_before_all_are_known() {
+    fn ranked_series_are_left_out_of_previews() {
         assert_eq!(shown("{ } | rate() by(name)", 2), 2);
         assert_eq!(shown("{ } | rate() by(name)", 1), 0, "a smaller label may come");
         assert_eq!(shown("{ } | rate() by(name) | topk(1)", 2), 0);

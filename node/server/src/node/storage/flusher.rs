@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_cuts_when_it_has_enough() {
+    fn a_cut_is_due_at_each_threshold() {
         let settings = FlushSettings::default();
         assert!(!due(&nothing_due(), Level::Normal));
         assert!(due(&nothing_due(), Level::FlushAdvised));

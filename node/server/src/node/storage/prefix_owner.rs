@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_written_while_a_volume_went_was_not_written() {
+    async fn a_write_fails_if_its_volume_is_unmounted_meanwhile() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let claim = PrefixClaim {
             cluster: 7,
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_founder_takes_the_prefix_once_and_joins_its_owner_else() {
+    async fn a_founder_claims_a_vacant_prefix_or_joins_its_owner() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
         // The same attempt again, and the same node with an empty disk.
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_two_that_come_at_once_one_becomes_the_owner() {
+    async fn one_of_two_concurrent_claims_wins() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let all: Vec<_> = (1..=8).map(|n| owned(&objects, &prefix(), n, "c")).collect();
         let outcomes = futures::future::join_all(all.iter().map(|store| store.claim())).await;
@@ -600,7 +600,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_owner_that_cannot_be_read_is_nobody() {
+    async fn an_unreadable_owner_file_is_an_error() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let long = "9".repeat(OWNER_BYTES_MAX as usize + 1);
         for text in ["", "{}", "nonsense", &long] {

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_places_are_kept() {
+    fn the_number_of_damaged_places_is_bounded() {
         let log = DamagedLog::default();
         for offset in 0..PLACES_MAX as u32 + 1 {
             assert_eq!(log.places(), offset as usize);

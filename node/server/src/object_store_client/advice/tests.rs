@@ -134,7 +134,7 @@ async fn what_is_not_implemented_depends_on_the_step() {
 }
 
 #[tokio::test]
-async fn names_and_ports_are_no_advice() {
+async fn names_and_ports_do_not_affect_the_advice() {
     // Nothing listens on the lowest ports of loopback; the digits are those of a redirect and of a refusal.
     for endpoint in ["http://127.0.0.1:301", "http://127.0.0.1:403"] {
         for key in [
@@ -155,7 +155,7 @@ async fn names_and_ports_are_no_advice() {
 }
 
 #[test]
-fn a_duration_is_no_advice() {
+fn durations_do_not_affect_the_advice() {
     for text in [
         "in 301.403ms - nothing",
         "after 403 retries in 301s",

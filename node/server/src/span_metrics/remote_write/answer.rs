@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_s_words_and_wishes_are_bounded() {
+    fn response_text_and_retry_after_are_bounded() {
         let mut headers = HeaderMap::new();
         headers.insert(RETRY_AFTER, HeaderValue::from_static("86400"));
         let Answer::Again { after, why } = read(Version::V1, StatusCode::BAD_GATEWAY, &headers, &[b'x'; 5_000]) else {

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nobody_waits_for_a_generation_that_has_ended() {
+    async fn queries_do_not_wait_for_a_retired_generation() {
         let key = GroupKey {
             shard: ShardId(0),
             generation: Generation(1),

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_any_more_once_waiting_was_in_vain_for_long_enough() {
+    async fn queries_stop_waiting_after_a_long_quorum_loss() {
         let losses = QuorumLosses::default();
         let begun = Instant::now();
         assert!(losses.any().now_or_never().is_none() && !losses.is_settled(QuorumOf::Ring));
