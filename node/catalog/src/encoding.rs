@@ -245,10 +245,8 @@ pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
     for live in view.objects.values() {
         write_message(&mut out, 3, |out| put_object(out, &live.record));
     }
-    for blocks in view.tenants.values() {
-        for record in blocks.iter() {
-            write_message(&mut out, 4, |out| put_block(out, record));
-        }
+    for record in view.blocks() {
+        write_message(&mut out, 4, |out| put_block(out, record));
     }
     for pending in view.pending.values() {
         write_message(&mut out, 5, |out| {

@@ -376,7 +376,7 @@ impl Catalog {
             let known = view.watermarks.entry(*group).or_default();
             *known = (*known).max(*watermark);
         }
-        for record in part.tenants.values().flat_map(|blocks| blocks.iter()) {
+        for record in part.blocks() {
             if view.tenant_of.contains_key(&record.id) {
                 continue;
             }

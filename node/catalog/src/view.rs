@@ -77,6 +77,11 @@ impl CatalogView {
         self.tenants.iter().map(|(tenant, blocks)| (tenant, &**blocks))
     }
 
+    /// All blocks, by tenant and then oldest id first.
+    pub fn blocks(&self) -> impl Iterator<Item = &Arc<BlockRecord>> {
+        self.tenants.values().flat_map(|blocks| blocks.iter())
+    }
+
     /// The blocks of a tenant, oldest id first.
     pub fn blocks_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<BlockRecord>> + use<'a> {
         self.tenants.get(tenant).into_iter().flat_map(|blocks| blocks.iter())
@@ -193,7 +198,7 @@ impl CatalogView {
     pub fn parts(&self, bytes: usize) -> Vec<Self> {
         let mut parts = vec![self.with_only([])];
         let (mut records, mut size) = (Vec::new(), 0);
-        for record in self.tenants().flat_map(|(_, blocks)| blocks.iter()) {
+        for record in self.blocks() {
             records.push(record);
             size += match &record.split_traces {
                 SplitTraces::Listed(traces) => RECORD_BYTES + size_of_val(&**traces),

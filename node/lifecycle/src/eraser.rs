@@ -110,7 +110,7 @@ impl Eraser {
             progress.before = Some(findings);
         }
         if !round.vacated.is_empty() {
-            let records = round.view.tenants().flat_map(|(_, blocks)| blocks.iter());
+            let records = round.view.blocks();
             for record in records.filter(|record| round.vacated.contains(&record.object)) {
                 round.queue.entry((record.max_unix_nanos, record.id)).or_default();
             }
@@ -315,7 +315,7 @@ async fn held_traces(
 fn tainted_objects(view: &CatalogView) -> BTreeSet<ObjectId> {
     // Per object: row groups in its blocks, and the ends of the last row group and index among them.
     let mut named: BTreeMap<ObjectId, (usize, u32, Option<u64>)> = BTreeMap::new();
-    for record in view.tenants().flat_map(|(_, blocks)| blocks.iter()) {
+    for record in view.blocks() {
         let (groups, last, end) = named.entry(record.object).or_default();
         *groups += record.row_groups.len();
         (*last, *end) = (record.row_groups.end.max(*last), record.index.end().max(*end));

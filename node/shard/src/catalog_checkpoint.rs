@@ -91,10 +91,8 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
     let day_of = |record: &BlockRecord| record.id.unix_millis() / MILLIS_PER_DAY;
     let recent_from = (now_unix_nanos / 1_000_000 / MILLIS_PER_DAY).saturating_sub(RECENT_DAYS - 1);
     let mut older: BTreeMap<(&TenantId, u64), Vec<&Arc<BlockRecord>>> = BTreeMap::new();
-    for (tenant, blocks) in view.tenants() {
-        for record in blocks.iter().filter(|record| day_of(record) < recent_from) {
-            older.entry((tenant, day_of(record))).or_default().push(record);
-        }
+    for record in view.blocks().filter(|record| day_of(record) < recent_from) {
+        older.entry((&record.tenant, day_of(record))).or_default().push(record);
     }
     let (mut records, mut manifests) = (Vec::new(), Vec::new());
     for ((tenant, day), blocks) in older {
@@ -108,8 +106,7 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
         });
         manifests.push(bytes);
     }
-    let is_recent = |record: &&Arc<BlockRecord>| day_of(record) >= recent_from;
-    let recent = view.tenants().flat_map(|(_, blocks)| blocks.iter().filter(is_recent));
+    let recent = view.blocks().filter(|record| day_of(record) >= recent_from);
     Checkpoint {
         root: Root {
             cluster,
@@ -427,9 +424,7 @@ impl CatalogCheckpointer {
 
 /// Whether a root in the bucket matches `view`, apart from trace-id indexes.
 fn is_same(kept: &Newest, view: &CatalogView) -> bool {
-    let blocks = view.tenants().flat_map(|(_, blocks)| blocks.iter());
-    let copied = kept.catalog.view();
-    let expected = view.with_only(blocks);
+    let (copied, expected) = (kept.catalog.view(), view.with_only(view.blocks()));
     (copied.block_count(), copied.watermarks().collect::<Vec<_>>())
         == (expected.block_count(), expected.watermarks().collect())
         && expected

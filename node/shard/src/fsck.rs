@@ -90,7 +90,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
         }
     }
     let mut blocks: BTreeMap<_, Vec<&Arc<BlockRecord>>> = BTreeMap::new();
-    for record in view.tenants().flat_map(|(_, blocks)| blocks.iter()) {
+    for record in view.blocks() {
         blocks.entry(record.object).or_default().push(record);
         findings.blocks += 1;
         findings.spans += record.spans;
@@ -173,7 +173,7 @@ async fn read_block(reader: &Arc<dyn RangeReader>, path: &Arc<str>, record: &Blo
 /// Flushes of one log that hold the same entries, or entries beyond the watermark.
 fn overlaps(view: &CatalogView) -> Vec<(String, String)> {
     let mut ranges: BTreeMap<GroupKey, BTreeSet<(u64, u64, Arc<str>)>> = BTreeMap::new();
-    for record in view.tenants().flat_map(|(_, blocks)| blocks.iter()) {
+    for record in view.blocks() {
         let Some(LogRange { group, from, to }) = record.source else {
             continue;
         };
@@ -263,7 +263,7 @@ mod tests {
         fixture.store.upload(&short, whole.slice(1..)).await.unwrap();
         let mut whole = fixture.store.get(&changed).await.unwrap().to_vec();
         let view = fixture.view();
-        let mut records = view.tenants().flat_map(|(_, blocks)| blocks.iter());
+        let mut records = view.blocks();
         let index = records
             .find(|record| view.object(record.object).unwrap().path == changed)
             .unwrap()
@@ -285,7 +285,7 @@ mod tests {
         flush(&fixture, 2).await;
         let view = fixture.view();
         let objects: Vec<_> = view.objects().cloned().collect();
-        let records = view.tenants().flat_map(|(_, blocks)| blocks.iter());
+        let records = view.blocks();
         let part = |record: &BlockRecord, from: u64, to: u64| {
             let source = Some(LogRange {
                 group: GROUP,

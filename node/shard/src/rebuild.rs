@@ -178,8 +178,7 @@ pub async fn rebuild(
     report.unnamed = unnamed.len();
     catalog.absorb(&CatalogView::of_announced(unnamed))?;
     let catalog = Catalog::of(catalog.view().without_watermarks());
-    let blocks = catalog.view().tenants().flat_map(|(_, blocks)| blocks.iter());
-    report.spans = blocks.map(|record| record.spans).sum();
+    report.spans = catalog.view().blocks().map(|record| record.spans).sum();
     Ok(Rebuilt {
         catalog,
         next_generation,

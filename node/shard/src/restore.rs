@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use catalog::{Catalog, ObjectRecord};
+use catalog::{BlockRecord, Catalog, ObjectRecord};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::BlockId;
 use object_store::ObjectStoreExt as _;
@@ -64,9 +64,8 @@ async fn restore_once(
     let lost: BTreeSet<&str> = rebuilt.report.lost.iter().map(|key| &**key).collect();
     let view = rebuilt.catalog.view();
     let is_there = |object: &Arc<ObjectRecord>| !lost.contains(&*object.path);
-    let blocks = view.tenants().flat_map(|(_, blocks)| blocks.iter());
-    let blocks = blocks.filter(|block| view.object(block.object).is_some_and(is_there));
-    let catalog = Catalog::of(view.only(blocks));
+    let is_whole = |block: &&Arc<BlockRecord>| view.object(block.object).is_some_and(is_there);
+    let catalog = Catalog::of(view.only(view.blocks().filter(is_whole)));
     copy(source, target, &catalog).await?;
     Ok(Rebuilt { catalog, ..rebuilt })
 }

@@ -50,10 +50,7 @@ async fn a_checkpoint_round_trips() {
         (watermarks, pending, view.announced().collect::<Vec<_>>())
     };
     assert_eq!(rest(kept.catalog.view()), rest(&view));
-    let blocks = |view: &CatalogView| -> Vec<_> {
-        let blocks = view.tenants().flat_map(|(_, blocks)| blocks.iter());
-        blocks.map(|record| (**record).clone()).collect()
-    };
+    let blocks = |view: &CatalogView| -> Vec<_> { view.blocks().map(|record| (**record).clone()).collect() };
     assert_eq!(blocks(kept.catalog.view()), blocks(&view));
     assert!(
         view.objects()

@@ -49,8 +49,7 @@ async fn traces(fixture: &Fixture) -> [Traces; 2] {
 }
 
 fn spans(view: &CatalogView) -> u64 {
-    let blocks = view.tenants().flat_map(|(_, blocks)| blocks.iter());
-    blocks.map(|record| record.spans).sum()
+    view.blocks().map(|record| record.spans).sum()
 }
 
 async fn run(steps: &[Step], folds_at_end: bool) {

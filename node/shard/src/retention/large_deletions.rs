@@ -42,15 +42,12 @@ pub fn large_drops(
             return None;
         }
         let cutoff = now.unix_nanos.checked_sub(nanos(kept).saturating_add(late_after))?;
-        let (mut due, mut count) = (0, 0);
-        for record in blocks.iter() {
-            count += 1;
-            due += usize::from(record.ages_from_unix_nanos() < cutoff);
-        }
-        (due * LARGE_PART > count).then(|| LargeDrop {
+        let ends = blocks.iter().map(|record| record.ages_from_unix_nanos());
+        let due = ends.filter(|end| *end < cutoff).count();
+        (due * LARGE_PART > blocks.len()).then(|| LargeDrop {
             tenant: tenant.clone(),
             due,
-            blocks: count,
+            blocks: blocks.len(),
         })
     });
     large.collect()
