@@ -28,6 +28,19 @@ impl ByteRange {
     pub fn end(self) -> Option<u64> {
         self.offset.checked_add(self.length)
     }
+
+    pub fn range(self) -> Range<u64> {
+        self.offset..self.offset + self.length
+    }
+}
+
+impl From<Range<u64>> for ByteRange {
+    fn from(range: Range<u64>) -> Self {
+        Self {
+            offset: range.start,
+            length: range.end - range.start,
+        }
+    }
 }
 
 /// Entries of one generation's log: above `from`, up to and including `to`.

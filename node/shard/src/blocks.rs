@@ -217,11 +217,7 @@ impl Blocks {
     pub async fn open(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
         let load = async {
             let path = self.path_of(view, record)?;
-            let location = SectionLocation {
-                index: record.index.offset..record.index.offset + record.index.length,
-                bloom: record.bloom.offset..record.bloom.offset + record.bloom.length,
-            };
-            self.open_at(&self.reader, path.as_ref(), &location, &record.tenant, None)
+            self.open_at(&self.reader, path.as_ref(), &location_of(record), &record.tenant, None)
                 .await
         };
         self.open.get_or_insert_async(&record.id, load).await
@@ -270,8 +266,7 @@ impl Blocks {
         }
         let load = async {
             let path = self.path_of(view, record)?;
-            let section = record.bloom.offset..record.bloom.offset + record.bloom.length;
-            let filter = TraceFilter::read(&self.reader, path.as_ref(), section, record.traces).await?;
+            let filter = TraceFilter::read(&self.reader, path.as_ref(), record.bloom.range(), record.traces).await?;
             Ok(Arc::new(filter))
         };
         self.trace_filters.get_or_insert_async(&record.id, load).await
@@ -307,5 +302,13 @@ impl Blocks {
     /// Bytes of indexes and filters in memory.
     pub fn cached_bytes(&self) -> u64 {
         self.open.weight() + self.indexes.weight() + self.trace_filters.weight()
+    }
+}
+
+/// Where a block's index and filters lie in its object.
+pub(crate) fn location_of(record: &BlockRecord) -> SectionLocation {
+    SectionLocation {
+        index: record.index.range(),
+        bloom: record.bloom.range(),
     }
 }

@@ -13,8 +13,7 @@ use std::sync::Arc;
 
 use block::SectionSummary;
 use catalog::{
-    BlockExtent, BlockRecord, ByteRange, CatalogError, CatalogView, Command, LogRange, ObjectId, ObjectRecord,
-    SplitTraces,
+    BlockExtent, BlockRecord, CatalogError, CatalogView, Command, LogRange, ObjectId, ObjectRecord, SplitTraces,
 };
 use model::{BlockId, LogIndex, TimeCoverage};
 use seeded_bugs::SeededBug;
@@ -108,12 +107,14 @@ impl Flusher {
             None => self.store.upload_file(&key, block.path(), bytes).await?,
         };
         self.reads.answered();
+        let sections = &block.summary().sections;
+        let index_end = sections.iter().map(|section| section.index.end).max();
         let object = ObjectRecord {
             id,
             path: Arc::from(key),
             bytes,
             // The footer follows the last index section to the end of the object.
-            footer: footer_range(&block),
+            footer: (index_end.unwrap_or(0)..bytes).into(),
             checksum: block.checksum(),
             etag,
         };
@@ -210,8 +211,8 @@ pub fn record_of_section(
         tenant: section.tenant.clone(),
         object,
         row_groups: section.row_groups.clone(),
-        bloom: byte_range(&section.bloom),
-        index: byte_range(&section.index),
+        bloom: section.bloom.clone().into(),
+        index: section.index.clone().into(),
         bytes: section.data.end - section.data.start,
         spans: section.totals.spans,
         traces: section.totals.traces,
@@ -225,25 +226,4 @@ pub fn record_of_section(
         source: None,
         created_unix_nanos: 0,
     })
-}
-
-fn byte_range(range: &std::ops::Range<u64>) -> ByteRange {
-    ByteRange {
-        offset: range.start,
-        length: range.end - range.start,
-    }
-}
-
-fn footer_range(block: &SpooledBlock) -> ByteRange {
-    let summary = block.summary();
-    let offset = summary
-        .sections
-        .iter()
-        .map(|section| section.index.end)
-        .max()
-        .unwrap_or(0);
-    ByteRange {
-        offset,
-        length: summary.bytes - offset,
-    }
 }

@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
 use std::sync::Arc;
 
-use block::{Block, Columns, RangeReader, SectionLocation, StoreReader};
-use catalog::{BlockRecord, ByteRange, CatalogView, GroupKey, LogRange, ObjectRecord};
+use block::{Block, Columns, RangeReader, StoreReader};
+use catalog::{BlockRecord, CatalogView, GroupKey, LogRange, ObjectRecord};
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use twox_hash::XxHash3_64;
 
+use crate::blocks::location_of;
 use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
 use crate::garbage_collector::{FOLDERS, object_of};
@@ -157,11 +158,7 @@ async fn read_whole(
 }
 
 async fn read_block(reader: &Arc<dyn RangeReader>, path: &Arc<str>, record: &BlockRecord) -> block::Result<()> {
-    let range = |range: ByteRange| range.offset..range.offset + range.length;
-    let location = SectionLocation {
-        index: range(record.index),
-        bloom: range(record.bloom),
-    };
+    let location = location_of(record);
     let block = Block::open(Arc::clone(reader), path, &location, &record.tenant).await?;
     block.filters(&location).await?;
     for group in 0..block.index().fences().len() {

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use block::{Block, MemoryReader, SectionSummary};
 use bytes::Bytes;
 use catalog::{
-    BlockExtent, BlockRecord, ByteRange, Catalog, CatalogView, GroupKey, LogRange, ObjectId, ObjectRecord, SplitTraces,
+    BlockExtent, BlockRecord, Catalog, CatalogView, GroupKey, LogRange, ObjectId, ObjectRecord, SplitTraces,
 };
 use futures::TryStreamExt as _;
 use model::{BlockId, Generation, LogIndex, ShardId};
@@ -314,10 +314,7 @@ async fn read_object(
         id: object,
         path: Arc::from(key),
         bytes: length,
-        footer: ByteRange {
-            offset: footer,
-            length: length - footer,
-        },
+        footer: (footer..length).into(),
         checksum: XxHash3_64::oneshot(bytes),
         etag: None,
     };

@@ -25,16 +25,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::SectionLocation;
 use block::trace_index::{BLOCKS_MAX, ENTRIES_MAX, INDEX_ENTRIES_MAX, TraceIndexWriter};
 use catalog::{
-    BlockRecord, ByteRange, CatalogError, CatalogView, Command, ObjectId, ObjectRecord, TRACE_INDEXES_MAX,
-    TraceIndexRecord,
+    BlockRecord, CatalogError, CatalogView, Command, ObjectId, ObjectRecord, TRACE_INDEXES_MAX, TraceIndexRecord,
 };
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 
-use crate::blocks::Blocks;
+use crate::blocks::{Blocks, location_of};
 use crate::catalog_client::CatalogClient;
 use crate::compaction::scratch::ScratchFile;
 use crate::error::{Error, Result};
@@ -305,10 +303,7 @@ impl Indexer {
                 id,
                 path: Arc::from(key),
                 bytes,
-                footer: ByteRange {
-                    offset: directory,
-                    length: bytes - directory,
-                },
+                footer: (directory..bytes).into(),
                 checksum,
                 etag,
             },
@@ -319,10 +314,6 @@ impl Indexer {
 
     async fn add(&self, view: &CatalogView, record: &BlockRecord, writer: &mut TraceIndexWriter) -> Result<()> {
         let open = self.blocks.open(view, record).await?;
-        let location = SectionLocation {
-            index: record.index.offset..record.index.offset + record.index.length,
-            bloom: record.bloom.offset..record.bloom.offset + record.bloom.length,
-        };
-        Ok(writer.add(open.block(), &location).await?)
+        Ok(writer.add(open.block(), &location_of(record)).await?)
     }
 }

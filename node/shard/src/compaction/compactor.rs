@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block::{Block, BlockSummary, MergeOptions};
-use catalog::{BlockRecord, ByteRange, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, TenantBlocks};
+use catalog::{BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, TenantBlocks};
 use model::{BlockId, Clock, TenantId, TraceId};
 use parking_lot::Mutex;
 use settings::CompactionSettings;
@@ -304,16 +304,12 @@ impl Compactor {
         self.options.catalog.change(Command::Announce { object: id }).await?;
         let (key, bytes) = (Store::merged_key(&record.tenant, id), merged.summary.bytes);
         let etag = self.options.store.upload_file(&key, merged.file.path(), bytes).await?;
-        // The footer follows the index section to the end of the object.
-        let offset = record.index.offset + record.index.length;
         Ok(ObjectRecord {
             id,
             path: Arc::from(key),
             bytes,
-            footer: ByteRange {
-                offset,
-                length: bytes - offset,
-            },
+            // The footer follows the index section to the end of the object.
+            footer: (record.index.range().end..bytes).into(),
             checksum: merged.checksum,
             etag,
         })
