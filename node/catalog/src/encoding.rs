@@ -31,14 +31,8 @@ impl Command {
                 object,
                 records,
             } => write_message(&mut out, 1, |out| {
-                put_range(
-                    out,
-                    &LogRange {
-                        group: *group,
-                        from: *from,
-                        to: *to,
-                    },
-                );
+                let (group, from, to) = (*group, *from, *to);
+                put_range(out, &LogRange { group, from, to });
                 if let Some(object) = object {
                     write_message(out, 5, |out| put_object(out, object));
                 }
@@ -47,7 +41,7 @@ impl Command {
                 }
             }),
             Self::Replace { old, objects, records } => write_message(&mut out, 2, |out| {
-                put_ids(out, 1, old);
+                put_ids(out, 1, old.iter().copied());
                 for object in objects {
                     write_message(out, 2, |out| put_object(out, object));
                 }
@@ -56,7 +50,7 @@ impl Command {
                 }
             }),
             Self::Delete { ids, reason } => write_message(&mut out, 3, |out| {
-                put_ids(out, 1, ids);
+                put_ids(out, 1, ids.iter().copied());
                 write_varint_field(out, 2, reason_number(*reason));
             }),
             Self::Adopt {
@@ -71,12 +65,11 @@ impl Command {
             Self::ForgetObject { object } => write_message(&mut out, 4, |out| put_id(out, 1, object.0)),
             Self::Announce { object } => write_message(&mut out, 6, |out| put_id(out, 1, object.0)),
             Self::Withdraw { objects } => write_message(&mut out, 7, |out| {
-                put_ids(out, 1, &objects.iter().map(|object| object.0).collect::<Vec<_>>());
+                put_ids(out, 1, objects.iter().map(|object| object.0));
             }),
             Self::PutTraceIndex { tenant, old, new } => write_message(&mut out, 5, |out| {
                 write_bytes(out, 1, tenant.as_str().as_bytes());
-                let old: Vec<BlockId> = old.iter().map(|object| object.0).collect();
-                put_ids(out, 2, &old);
+                put_ids(out, 2, old.iter().map(|object| object.0));
                 if let Some(new) = new {
                     write_message(out, 3, |out| put_index(out, new));
                 }
@@ -119,7 +112,7 @@ fn reason_number(reason: DeleteReason) -> u64 {
 }
 
 fn get_add_block(bytes: &[u8]) -> Result<Command> {
-    let range = get_range(bytes)?;
+    let LogRange { group, from, to } = get_range(bytes)?;
     let (mut object, mut records) = (None, Vec::new());
     each_field(bytes, |entry| {
         match entry.number {
@@ -130,9 +123,9 @@ fn get_add_block(bytes: &[u8]) -> Result<Command> {
         Ok(())
     })?;
     Ok(Command::AddBlock {
-        group: range.group,
-        from: range.from,
-        to: range.to,
+        group,
+        from,
+        to,
         object,
         records,
     })
@@ -258,11 +251,7 @@ pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
         write_message(&mut out, 6, |out| put_index(out, index));
     }
     if !view.announced.is_empty() {
-        put_ids(
-            &mut out,
-            7,
-            &view.announced().map(|object| object.0).collect::<Vec<_>>(),
-        );
+        put_ids(&mut out, 7, view.announced().map(|object| object.0));
     }
     out
 }
@@ -526,23 +515,16 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
 
 fn put_times(out: &mut Vec<u8>, number: u32, times: &TimeCoverage) {
     let ends = times.intervals().iter().flat_map(|(start, end)| [start, end]);
-    write_bytes(
-        out,
-        number,
-        &ends.flat_map(|time| time.to_le_bytes()).collect::<Vec<u8>>(),
-    );
+    let bytes: Vec<u8> = ends.flat_map(|time| time.to_le_bytes()).collect();
+    write_bytes(out, number, &bytes);
 }
 
 fn get_times(entry: &Entry<'_>) -> Result<TimeCoverage> {
-    let (intervals, rest) = entry.bytes()?.as_chunks::<16>();
-    if !rest.is_empty() {
-        return Err(DecodeError::OutOfRange("times"));
-    }
     let interval = |bytes: &[u8; 16]| {
         let bits = u128::from_le_bytes(*bytes);
         (bits as u64, (bits >> 64) as u64)
     };
-    Ok(intervals.iter().map(interval).collect())
+    Ok(get_packed(entry, "times")?.iter().map(interval).collect())
 }
 
 fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
@@ -609,19 +591,11 @@ fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
 }
 
 fn get_trace(entry: &Entry<'_>) -> Result<TraceId> {
-    let id = entry
-        .bytes()?
-        .try_into()
-        .map_err(|_| DecodeError::OutOfRange("trace id"))?;
-    Ok(TraceId(id))
+    Ok(TraceId(get_u128(entry, "trace id")?.to_be_bytes()))
 }
 
 fn get_traces(entry: &Entry<'_>) -> Result<Arc<[TraceId]>> {
-    let (ids, rest) = entry.bytes()?.as_chunks::<16>();
-    if !rest.is_empty() {
-        return Err(DecodeError::OutOfRange("trace ids"));
-    }
-    Ok(ids.iter().map(|id| TraceId(*id)).collect())
+    Ok(get_packed(entry, "trace ids")?.iter().copied().map(TraceId).collect())
 }
 
 fn put_id(out: &mut Vec<u8>, number: u32, id: BlockId) {
@@ -632,15 +606,20 @@ fn get_id(entry: &Entry<'_>) -> Result<BlockId> {
     get_u128(entry, "id").map(BlockId)
 }
 
-fn put_ids(out: &mut Vec<u8>, number: u32, ids: &[BlockId]) {
-    let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_be_bytes()).collect();
+fn put_ids(out: &mut Vec<u8>, number: u32, ids: impl Iterator<Item = BlockId>) {
+    let bytes: Vec<u8> = ids.flat_map(|id| id.0.to_be_bytes()).collect();
     write_bytes(out, number, &bytes);
 }
 
 fn get_ids(entry: &Entry<'_>) -> Result<Vec<BlockId>> {
-    let (ids, rest) = entry.bytes()?.as_chunks::<16>();
-    if !rest.is_empty() {
-        return Err(DecodeError::OutOfRange("ids"));
+    let ids = get_packed(entry, "ids")?.iter();
+    Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
+}
+
+/// Values of sixteen bytes each; `what` is named in the error.
+fn get_packed<'a>(entry: &Entry<'a>, what: &'static str) -> Result<&'a [[u8; 16]]> {
+    match entry.bytes()?.as_chunks() {
+        (values, []) => Ok(values),
+        _ => Err(DecodeError::OutOfRange(what)),
     }
-    Ok(ids.iter().map(|id| BlockId(u128::from_be_bytes(*id))).collect())
 }
