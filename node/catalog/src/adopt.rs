@@ -19,9 +19,7 @@ impl Catalog {
         check_name_age(object.id, now)?;
         let (objects, records) = (vec![object], vec![record]);
         self.check_new(&objects, &records, 0)?;
-        Ok(Change {
-            added: insert(self.edit(), objects, records, now, None),
-            ..Change::default()
-        })
+        let added = insert(self.edit(), objects, records, now, None);
+        Ok(Change { added, removed: 0 })
     }
 }

@@ -87,8 +87,6 @@ pub struct Change {
     pub added: usize,
     /// Blocks that are gone.
     pub removed: usize,
-    /// Objects forgotten.
-    pub forgotten: usize,
 }
 
 /// Why a command was refused. Nothing changed.

@@ -158,20 +158,13 @@ impl Catalog {
         records: Vec<BlockRecord>,
         now: RingTime,
     ) -> Result<Change, CatalogError> {
-        let group = range.group;
+        let LogRange { group, from, to } = range;
         let watermark = self.view.watermark(group).ok_or(CatalogError::UnknownGroup { group })?;
-        if range.to <= range.from {
-            return Err(CatalogError::EmptyRange {
-                from: range.from,
-                to: range.to,
-            });
+        if to <= from {
+            return Err(CatalogError::EmptyRange { from, to });
         }
-        if range.from != watermark && !seeded_bugs::is(SeededBug::SkipContiguity) {
-            return Err(CatalogError::NotContiguous {
-                group,
-                watermark,
-                from: range.from,
-            });
+        if from != watermark && !seeded_bugs::is(SeededBug::SkipContiguity) {
+            return Err(CatalogError::NotContiguous { group, watermark, from });
         }
         let objects: Vec<ObjectRecord> = object.into_iter().collect();
         if let Some(object) = objects.first() {
@@ -179,12 +172,9 @@ impl Catalog {
         }
         self.check_new(&objects, &records, 0)?;
         let view = self.edit();
-        view.watermarks.insert(group, range.to);
+        view.watermarks.insert(group, to);
         let added = insert(view, objects, records, now, Some(range));
-        Ok(Change {
-            added,
-            ..Change::default()
-        })
+        Ok(Change { added, removed: 0 })
     }
 
     fn replace(
@@ -218,11 +208,7 @@ impl Catalog {
         };
         let removed = remove(view, gone, now);
         let added = insert(view, objects, records, now, None);
-        Ok(Change {
-            added,
-            removed,
-            ..Change::default()
-        })
+        Ok(Change { added, removed })
     }
 
     fn delete(&mut self, ids: &[BlockId], now: RingTime) -> Change {
@@ -235,10 +221,7 @@ impl Catalog {
             return Change::default();
         }
         let removed = remove(self.edit(), &there, now);
-        Change {
-            removed,
-            ..Change::default()
-        }
+        Change { added: 0, removed }
     }
 
     fn put_trace_index(
@@ -325,10 +308,7 @@ impl Catalog {
             });
         }
         self.edit().pending.remove(&object);
-        Ok(Change {
-            forgotten: 1,
-            ..Change::default()
-        })
+        Ok(Change::default())
     }
 
     /// Validates blocks that are to be added. The `leaving` blocks do not count towards the limit.
