@@ -74,6 +74,30 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
+    /// For `map_err`: names the failed request in an error of the object store.
+    pub(crate) fn store(
+        operation: &'static str,
+        path: &(impl ToString + ?Sized),
+    ) -> impl Fn(object_store::Error) -> Self + Copy {
+        move |source| Self::Store {
+            operation,
+            path: path.to_string(),
+            source,
+        }
+    }
+
+    /// The path of the object that the store did not find, if that is the error.
+    pub(crate) fn missing_object(&self) -> Option<&str> {
+        match self {
+            Self::Store {
+                path,
+                source: object_store::Error::NotFound { .. },
+                ..
+            } => Some(path),
+            _ => None,
+        }
+    }
+
     /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {

@@ -63,17 +63,14 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
             findings.problems.push((path, why));
             return Ok(findings);
         }
-        Err(Error::Store {
-            path,
-            source: object_store::Error::NotFound { .. },
-            ..
-        }) => {
-            findings
-                .problems
-                .push((path, "is listed in the newest root but missing".to_owned()));
+        Err(error) => {
+            let Some(path) = error.missing_object() else {
+                return Err(error);
+            };
+            let why = "is listed in the newest root but missing";
+            findings.problems.push((path.to_owned(), why.to_owned()));
             return Ok(findings);
         }
-        Err(error) => return Err(error),
     };
     let view = newest.catalog.view();
     findings.root = Some((newest.root.recent.view().revision(), newest.root.taken_unix_nanos));
@@ -101,23 +98,15 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
         findings.objects += 1;
         findings.bytes += object.bytes;
         let key = object.path.to_string();
-        match lengths.get(&key) {
-            None => findings
-                .problems
-                .push((key, "is listed in the catalog but missing".to_owned())),
-            Some(found) if *found != object.bytes => {
-                let why = format!("has {found} bytes, expected {}", object.bytes);
-                findings.problems.push((key, why));
-            }
-            Some(_) if depth == Depth::Bytes => match read_whole(store, &reader, object, &blocks[&object.id]).await {
-                Ok(problems) => findings
-                    .problems
-                    .extend(problems.into_iter().map(|why| (key.clone(), why))),
-                // Further reads would fail in the same way.
-                Err(error) => return Err(error),
-            },
-            Some(_) => {}
-        }
+        let problems = match lengths.get(&key) {
+            None => vec!["is listed in the catalog but missing".to_owned()],
+            Some(found) if *found != object.bytes => vec![format!("has {found} bytes, expected {}", object.bytes)],
+            // An error of the store ends the check, because further reads would fail in the same way.
+            Some(_) if depth == Depth::Bytes => read_whole(store, &reader, object, &blocks[&object.id]).await?,
+            Some(_) => continue,
+        };
+        let problems = problems.into_iter().map(|why| (key.clone(), why));
+        findings.problems.extend(problems);
     }
     findings.problems.extend(overlaps(view));
     Ok(findings)
@@ -132,11 +121,7 @@ async fn read_whole(
 ) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     let path: Arc<str> = store.path(&object.path).to_string().into();
-    let failed = |source| Error::Store {
-        operation: "read",
-        path: path.to_string(),
-        source,
-    };
+    let failed = Error::store("read", &path);
     let mut hash = XxHash3_64::new();
     let read = store.inner().get(&store.path(&object.path)).await.map_err(failed)?;
     let mut parts = read.into_stream();

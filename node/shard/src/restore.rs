@@ -44,10 +44,7 @@ pub async fn restore(
     let mut round = 1;
     loop {
         match restore_once(source, target, cluster, options, new_block_id).await {
-            Err(Error::Store {
-                source: object_store::Error::NotFound { .. },
-                ..
-            }) if round < ROUNDS_MAX => round += 1,
+            Err(error) if error.missing_object().is_some() && round < ROUNDS_MAX => round += 1,
             restored => return restored,
         }
     }
@@ -87,11 +84,7 @@ async fn copy(source: &Store, target: &Store, catalog: &Catalog) -> Result<()> {
     let copies = stream::iter(missing).map(|object| async move {
         let (from, to) = (source.path(&object.path), target.path(&object.path));
         let copied = source.inner().copy(&from, &to).await;
-        copied.map_err(|source| Error::Store {
-            operation: "copy",
-            path: from.to_string(),
-            source,
-        })
+        copied.map_err(Error::store("copy", &from))
     });
     copies.buffer_unordered(IN_FLIGHT).try_collect().await
 }

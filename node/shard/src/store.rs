@@ -20,6 +20,7 @@ use futures::stream::BoxStream;
 use model::{BlockId, TenantId};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
+use tokio::io::AsyncReadExt as _;
 
 use crate::error::{Error, Result};
 use crate::incomplete_uploads::{IncompleteUpload, Uploads};
@@ -116,28 +117,19 @@ impl Store {
         let mut reader = tokio::fs::File::open(file).await.map_err(io)?;
         if bytes <= PART_BYTES as u64 {
             let mut body = Vec::with_capacity(usize::try_from(bytes).unwrap_or(0));
-            tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut body)
-                .await
-                .map_err(io)?;
+            reader.read_to_end(&mut body).await.map_err(io)?;
             return self.upload(key, body.into()).await;
         }
         let path = self.path(key);
-        let fail = |source| Error::Store {
-            operation: "upload",
-            path: path.to_string(),
-            source,
-        };
+        let fail = Error::store("upload", &path);
         let upload = self.inner.put_multipart(&path).await.map_err(fail)?;
         let mut parts = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
         let sending = async {
             loop {
                 // One buffer per part: the part keeps it until it is sent.
                 let mut part = Vec::with_capacity(PART_BYTES);
-                let mut limited = tokio::io::AsyncReadExt::take(&mut reader, PART_BYTES as u64);
-                let read = tokio::io::AsyncReadExt::read_to_end(&mut limited, &mut part)
-                    .await
-                    .map_err(io)?;
-                if read == 0 {
+                let mut limited = (&mut reader).take(PART_BYTES as u64);
+                if limited.read_to_end(&mut part).await.map_err(io)? == 0 {
                     return Ok(());
                 }
                 parts.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(fail)?;
@@ -160,11 +152,7 @@ impl Store {
             return Ok(Vec::new());
         };
         let found = uploads.unfinished(&self.prefix).await;
-        let found = found.map_err(|source| Error::Store {
-            operation: "list unfinished uploads",
-            path: self.prefix.to_string(),
-            source,
-        })?;
+        let found = found.map_err(Error::store("list unfinished uploads", &self.prefix))?;
         let depth = self.prefix.parts().count();
         let with_key = |upload: IncompleteUpload| {
             let key = Path::from_iter(upload.path.parts().skip(depth)).to_string();
@@ -177,11 +165,7 @@ impl Store {
     pub async fn give_up(&self, upload: &IncompleteUpload) -> Result<()> {
         let Some(uploads) = &self.uploads else { return Ok(()) };
         let given_up = uploads.give_up(upload).await;
-        given_up.map_err(|source| Error::Store {
-            operation: "abort the upload of",
-            path: upload.path.to_string(),
-            source,
-        })
+        given_up.map_err(Error::store("abort the upload of", &upload.path))
     }
 
     /// Uploads bytes and verifies their size in the store.
@@ -189,11 +173,7 @@ impl Store {
         let path = self.path(key);
         let length = body.len() as u64;
         let put = self.inner.put(&path, PutPayload::from(body)).await;
-        put.map_err(|source| Error::Store {
-            operation: "upload",
-            path: path.to_string(),
-            source,
-        })?;
+        put.map_err(Error::store("upload", &path))?;
         self.verify(key, length).await
     }
 
@@ -202,22 +182,14 @@ impl Store {
         match self.verify(key, bytes).await {
             Ok(tag) => Ok(Some(tag)),
             Err(Error::Verify { .. }) => Ok(None),
-            Err(Error::Store {
-                source: object_store::Error::NotFound { .. },
-                ..
-            }) => Ok(None),
+            Err(error) if error.missing_object().is_some() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     async fn verify(&self, key: &str, expected: u64) -> Result<Tag> {
         let path = self.path(key);
-        let head = self.inner.head(&path).await;
-        let head = head.map_err(|source| Error::Store {
-            operation: "verify",
-            path: path.to_string(),
-            source,
-        })?;
+        let head = self.inner.head(&path).await.map_err(Error::store("verify", &path))?;
         if head.size != expected {
             return Err(Error::Verify {
                 path: path.to_string(),
@@ -235,11 +207,7 @@ impl Store {
         match self.inner.put_opts(&path, PutPayload::from(body), options).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => Ok(false),
-            Err(source) => Err(Error::Store {
-                operation: "write",
-                path: path.to_string(),
-                source,
-            }),
+            Err(source) => Err(Error::store("write", &path)(source)),
         }
     }
 
@@ -247,11 +215,7 @@ impl Store {
     pub async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key);
         let read = async { self.inner.get(&path).await?.bytes().await };
-        read.await.map_err(|source| Error::Store {
-            operation: "read",
-            path: path.to_string(),
-            source,
-        })
+        read.await.map_err(Error::store("read", &path))
     }
 
     /// Deletes an object; succeeds if it is gone already.
@@ -259,11 +223,7 @@ impl Store {
         let path = self.path(key);
         match self.inner.delete(&path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(source) => Err(Error::Store {
-                operation: "delete",
-                path: path.to_string(),
-                source,
-            }),
+            Err(source) => Err(Error::store("delete", &path)(source)),
         }
     }
 
@@ -272,17 +232,9 @@ impl Store {
         let root = self.path(below);
         let depth = self.prefix.parts().count();
         let listed = self.inner.list(Some(&root));
-        let place = root.to_string();
-        Box::pin(listed.map(move |meta| match meta {
-            Ok(meta) => {
-                let key = Path::from_iter(meta.location.parts().skip(depth)).to_string();
-                Ok((key, meta))
-            }
-            Err(source) => Err(Error::Store {
-                operation: "list",
-                path: place.clone(),
-                source,
-            }),
+        Box::pin(listed.map(move |meta| {
+            let meta = meta.map_err(Error::store("list", &root))?;
+            Ok((Path::from_iter(meta.location.parts().skip(depth)).to_string(), meta))
         }))
     }
 }

@@ -31,13 +31,7 @@ pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, V
         match read.await {
             Ok(true) => holding.push(key),
             Ok(false) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(source) => {
-                return Err(Error::Store {
-                    operation: "read",
-                    path: key,
-                    source,
-                });
-            }
+            Err(source) => return Err(Error::store("read", &key)(source)),
         }
         objects += 1;
     }
