@@ -18,9 +18,8 @@ use twox_hash::XxHash3_64;
 use crate::blocks::location_of;
 use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
-use crate::garbage_collector::{FOLDERS, object_of};
 use crate::rebuild::sentence;
-use crate::store::Store;
+use crate::store::{Store, object_of};
 
 /// How much is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,16 +74,14 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
     let view = newest.catalog.view();
     findings.root = Some((newest.root.recent.view().revision(), newest.root.taken_unix_nanos));
     let mut lengths = BTreeMap::new();
-    for folder in FOLDERS {
-        let mut listed = store.list(folder);
-        while let Some((key, meta)) = listed.try_next().await? {
-            match object_of(&key) {
-                Some(object) if view.object(object).is_some() => {
-                    lengths.insert(key, meta.size);
-                }
-                Some(_) => findings.unnamed += 1,
-                None => findings.foreign += 1,
+    let mut listed = store.list_data();
+    while let Some((key, meta)) = listed.try_next().await? {
+        match object_of(&key) {
+            Some(object) if view.object(object).is_some() => {
+                lengths.insert(key, meta.size);
             }
+            Some(_) => findings.unnamed += 1,
+            None => findings.foreign += 1,
         }
     }
     let mut blocks: BTreeMap<_, Vec<&Arc<BlockRecord>>> = BTreeMap::new();

@@ -41,13 +41,11 @@ use crate::catalog_client::CatalogClient;
 use crate::error::Result;
 use crate::housekeeping::{HousekeepingMetrics, count, show};
 use crate::retention::{Safeguard, Safeguards};
-use crate::store::Store;
+use crate::store::{Store, object_of};
 
 /// An orphan is kept this much longer than the catalog accepts its name, to allow for clock skew and commands in
 /// flight.
 pub const NAME_MARGIN_NANOS: u64 = 3_600 * 1_000_000_000;
-/// The folders that hold our objects.
-pub(crate) const FOLDERS: [&str; 3] = ["l0", "blocks", "traces"];
 /// Most unknown objects that are rechecked against a newer catalog. Concurrent uploads cannot explain more.
 const UNKNOWN_MAX: usize = 1_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
@@ -187,29 +185,27 @@ impl Collector {
             not_there: before.announced().filter(|object| self.is_old(*object, now)).collect(),
             ..Listed::default()
         };
-        for folder in FOLDERS {
-            let mut objects = self.store.list(folder);
-            while let Some((key, _)) = objects.try_next().await? {
-                listed.objects += 1;
-                let Some(object) = object_of(&key) else {
-                    listed.foreign += 1;
-                    continue;
-                };
-                listed.lost.remove(&object);
-                listed.not_there.remove(&object);
-                if before.knows_object(object) {
-                    continue;
-                }
-                let (some, max) = match before.is_announced(object) {
-                    true if self.is_old(object, now) => (&mut listed.old, self.settings.drops_per_run_max as usize),
-                    true => continue,
-                    false => (&mut listed.unknown, UNKNOWN_MAX),
-                };
-                if some.len() < max {
-                    some.push((key, object));
-                } else if !before.is_announced(object) {
-                    listed.more_unknown += 1;
-                }
+        let mut objects = self.store.list_data();
+        while let Some((key, _)) = objects.try_next().await? {
+            listed.objects += 1;
+            let Some(object) = object_of(&key) else {
+                listed.foreign += 1;
+                continue;
+            };
+            listed.lost.remove(&object);
+            listed.not_there.remove(&object);
+            if before.knows_object(object) {
+                continue;
+            }
+            let (some, max) = match before.is_announced(object) {
+                true if self.is_old(object, now) => (&mut listed.old, self.settings.drops_per_run_max as usize),
+                true => continue,
+                false => (&mut listed.unknown, UNKNOWN_MAX),
+            };
+            if some.len() < max {
+                some.push((key, object));
+            } else if !before.is_announced(object) {
+                listed.more_unknown += 1;
             }
         }
         Ok(listed)
@@ -271,39 +267,6 @@ impl Listed {
                 .count() as u64,
             ..CollectorRun::default()
         }
-    }
-}
-
-/// The object that a key names; `None` unless the key is exactly one that [`Store`] makes.
-pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
-    let object = Store::object_of_key(key)?;
-    let is_version_7 = (object.0.0 >> 76) & 0xf == 7 && (object.0.0 >> 62) & 0b11 == 0b10;
-    let parts: Vec<&str> = key.split('/').collect();
-    let &[folder, below, name] = parts.as_slice() else {
-        return None;
-    };
-    let is_ours = match folder {
-        "l0" => is_pair(below) && is_flushed_name(name, object),
-        "blocks" => name == format!("{}.parquet", object.0),
-        "traces" => name == format!("{}.index", object.0),
-        _ => false,
-    };
-    (is_version_7 && is_ours).then_some(object)
-}
-
-/// `<shard>-<generation>`.
-fn is_pair(text: &str) -> bool {
-    let number = |part: &str| part.parse::<u64>().is_ok_and(|n| n.to_string() == part);
-    text.split_once('-')
-        .is_some_and(|(shard, generation)| number(shard) && number(generation))
-}
-
-/// `<from>-<to>-<uuid>.parquet`.
-fn is_flushed_name(name: &str, object: ObjectId) -> bool {
-    let index = |digits: Option<&str>| digits.and_then(|digits| digits.parse::<u64>().ok());
-    match (index(name.get(..20)), index(name.get(21..41))) {
-        (Some(from), Some(to)) => name == format!("{from:020}-{to:020}-{}.parquet", object.0),
-        _ => false,
     }
 }
 

@@ -22,6 +22,7 @@
 //! Unflushed spans are lost with the disks, since only the logs held them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -31,14 +32,13 @@ use catalog::{
     BlockExtent, BlockRecord, Catalog, CatalogView, GroupKey, LogRange, ObjectId, ObjectRecord, SplitTraces,
 };
 use futures::TryStreamExt as _;
-use model::{BlockId, Generation, LogIndex, ShardId};
+use model::{BlockId, Generation};
 use twox_hash::XxHash3_64;
 
 use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
-use crate::garbage_collector::object_of;
-use crate::store::Store;
+use crate::store::{Store, flushed_range, object_of};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -109,7 +109,8 @@ pub async fn rebuild(
     }
     let known = newest.map(|newest| newest.catalog).unwrap_or_default();
     let known = known.view();
-    let mut listed = list(store).await?;
+    let ours = |(key, _): (String, _)| ready(Ok(object_of(&key).map(|object| (key, object))));
+    let mut listed: BTreeMap<String, ObjectId> = store.list_data().try_filter_map(ours).try_collect().await?;
     let next_generation = next_generation(known, listed.keys());
     report.lost = known
         .objects()
@@ -186,20 +187,6 @@ pub async fn rebuild(
     })
 }
 
-/// Objects of ours that hold spans or index them: their keys and names.
-async fn list(store: &Store) -> Result<BTreeMap<String, ObjectId>> {
-    let mut found = BTreeMap::new();
-    for folder in crate::garbage_collector::FOLDERS {
-        let mut listed = store.list(folder);
-        while let Some((key, _)) = listed.try_next().await? {
-            if let Some(object) = object_of(&key) {
-                found.insert(key, object);
-            }
-        }
-    }
-    Ok(found)
-}
-
 fn next_generation<'a>(known: &CatalogView, keys: impl Iterator<Item = &'a String>) -> Generation {
     let of_keys = keys.filter_map(|key| Some(flushed_range(key)?.group.generation));
     let of_watermarks = known.watermarks().map(|(group, _)| group.generation);
@@ -218,21 +205,6 @@ fn is_beyond(known: &CatalogView, range: &LogRange) -> bool {
             of_shard.all(|(known, _)| known.generation < group.generation)
         }
     }
-}
-
-/// The range in the key of a flushed object.
-pub(crate) fn flushed_range(key: &str) -> Option<LogRange> {
-    let mut parts = key.strip_prefix("l0/")?.split('/');
-    let (shard, generation) = parts.next()?.split_once('-')?;
-    let name = parts.next()?;
-    Some(LogRange {
-        group: GroupKey {
-            shard: ShardId(shard.parse().ok()?),
-            generation: Generation(generation.parse().ok()?),
-        },
-        from: LogIndex(name.get(..20)?.parse().ok()?),
-        to: LogIndex(name.get(21..41)?.parse().ok()?),
-    })
 }
 
 /// Weighted interval scheduling: the indexes of non-overlapping ranges with the largest total weight.

@@ -69,11 +69,8 @@ async fn restore_once(
 
 /// Copies the objects of a catalog that are not at the target yet.
 async fn copy(source: &Store, target: &Store, catalog: &Catalog) -> Result<()> {
-    let mut there: BTreeMap<String, u64> = BTreeMap::new();
-    for folder in crate::garbage_collector::FOLDERS {
-        let listed = target.list(folder).map_ok(|(key, meta)| (key, meta.size));
-        there.extend(listed.try_collect::<Vec<_>>().await?);
-    }
+    let listed = target.list_data().map_ok(|(key, meta)| (key, meta.size));
+    let there: BTreeMap<String, u64> = listed.try_collect().await?;
     let missing: Vec<Arc<ObjectRecord>> = catalog
         .view()
         .objects()

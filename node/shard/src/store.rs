@@ -14,10 +14,10 @@ use std::path::Path as FilePath;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::{LogRange, ObjectId};
+use catalog::{GroupKey, LogRange, ObjectId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use model::{BlockId, TenantId};
+use model::{BlockId, Generation, LogIndex, ShardId, TenantId};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
 use tokio::io::AsyncReadExt as _;
@@ -92,18 +92,11 @@ impl Store {
 
     /// The object id in a key of ours; `None` for foreign objects.
     pub fn object_of_key(key: &str) -> Option<ObjectId> {
-        let name = key
-            .rsplit('/')
-            .next()?
-            .strip_suffix(".parquet")
-            .or_else(|| key.rsplit('/').next()?.strip_suffix(".index"))?;
-        let uuid = name.get(name.len().checked_sub(36)?..)?;
-        let hex: String = uuid.chars().filter(|c| *c != '-').collect();
-        let is_ours = hex.len() == 32 && uuid.len() == 36;
-        is_ours
-            .then(|| u128::from_str_radix(&hex, 16).ok())
-            .flatten()
-            .map(|id| ObjectId(BlockId(id)))
+        let name = key.rsplit('/').next()?;
+        let stem = name.strip_suffix(".parquet").or_else(|| name.strip_suffix(".index"))?;
+        let hex = stem.get(stem.len().checked_sub(36)?..)?.replace('-', "");
+        let id = u128::from_str_radix(&hex, 16).ok().filter(|_| hex.len() == 32)?;
+        Some(ObjectId(BlockId(id)))
     }
 
     /// Uploads a file and verifies its size in the store. Returns its ETag.
@@ -237,6 +230,41 @@ impl Store {
             Ok((Path::from_iter(meta.location.parts().skip(depth)).to_string(), meta))
         }))
     }
+
+    /// Every object in the folders of blocks and trace-id indexes, one folder after the other.
+    pub(crate) fn list_data(&self) -> BoxStream<'_, Result<(String, ObjectMeta)>> {
+        futures::stream::iter(["l0", "blocks", "traces"])
+            .flat_map(|folder| self.list(folder))
+            .boxed()
+    }
+}
+
+/// The object that a key names; `None` unless the key is exactly one that [`Store`] makes.
+pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
+    let object = Store::object_of_key(key)?;
+    let is_version_7 = (object.0.0 >> 76) & 0xf == 7 && (object.0.0 >> 62) & 0b11 == 0b10;
+    let is_ours = match key.split('/').collect::<Vec<_>>()[..] {
+        ["l0", _, _] => key == Store::flushed_key(flushed_range(key)?, object),
+        ["blocks", _, name] => name == format!("{}.parquet", object.0),
+        ["traces", _, name] => name == format!("{}.index", object.0),
+        _ => false,
+    };
+    (is_version_7 && is_ours).then_some(object)
+}
+
+/// The range in the key of a flushed object.
+pub(crate) fn flushed_range(key: &str) -> Option<LogRange> {
+    let mut parts = key.strip_prefix("l0/")?.split('/');
+    let (shard, generation) = parts.next()?.split_once('-')?;
+    let name = parts.next()?;
+    Some(LogRange {
+        group: GroupKey {
+            shard: ShardId(shard.parse().ok()?),
+            generation: Generation(generation.parse().ok()?),
+        },
+        from: LogIndex(name.get(..20)?.parse().ok()?),
+        to: LogIndex(name.get(21..41)?.parse().ok()?),
+    })
 }
 
 #[cfg(test)]

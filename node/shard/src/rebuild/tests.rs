@@ -80,7 +80,7 @@ async fn run(steps: &[Step], folds_at_end: bool) {
                 let command = Command::AddBlock {
                     group: crate::housekeeping::fixture::GROUP,
                     from,
-                    to: LogIndex(from.0 + 3),
+                    to: model::LogIndex(from.0 + 3),
                     object: None,
                     records: Vec::new(),
                 };
