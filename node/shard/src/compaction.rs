@@ -22,7 +22,6 @@
 mod backoff;
 mod compactor;
 mod picker;
-pub(crate) mod scratch;
 mod splits;
 
 pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome, Rewrite};

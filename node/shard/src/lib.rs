@@ -27,6 +27,7 @@ pub mod range_cache;
 pub mod rebuild;
 pub mod restore;
 pub mod retention;
+mod scratch;
 pub mod shard_state;
 pub mod span_counter;
 pub mod spool;

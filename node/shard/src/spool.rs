@@ -7,8 +7,7 @@
 //! log keeps a range until the catalog names the uploaded block.
 
 use std::fs::{self, File};
-use std::hash::Hasher as _;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -21,14 +20,11 @@ use catalog::{BlockExtent, LogRange, ObjectId};
 use futures::future::BoxFuture;
 use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
-use twox_hash::XxHash3_64;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::head::Cut;
 use crate::permissions;
-
-/// Bytes gathered before they are written to the file.
-const BUFFER_BYTES: usize = 1 << 20;
+use crate::scratch::ScratchFile;
 
 /// One built block, on local disk. The file is deleted with the last reader.
 #[derive(Debug)]
@@ -37,7 +33,7 @@ pub struct SpooledBlock {
     object: Mutex<ObjectId>,
     /// Whether the object store may have it, or a part of it.
     was_sent: AtomicBool,
-    path: PathBuf,
+    file: ScratchFile,
     summary: BlockSummary,
     checksum: u64,
     traces: Vec<SectionTraces>,
@@ -113,12 +109,12 @@ impl SpooledBlock {
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
+        self.file.path()
     }
 
     /// The block's file name in the spool.
     pub(crate) fn file_name(&self) -> &str {
-        let name = self.path.file_name().and_then(|name| name.to_str());
+        let name = self.path().file_name().and_then(|name| name.to_str());
         name.unwrap_or_default()
     }
 
@@ -162,16 +158,6 @@ impl SpooledBlock {
     }
 }
 
-impl Drop for SpooledBlock {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_file(&self.path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(path = %self.path.display(), %error, "cannot remove a spooled block; it is removed at the next start");
-        }
-    }
-}
-
 /// Empties the spool. The log still holds all its spans.
 pub fn clear(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
@@ -183,46 +169,12 @@ pub fn clear(dir: &Path) -> io::Result<()> {
 
 /// Builds the block of a cut that holds spans. CPU-bound, about 2 µs per span; blocks the thread.
 pub fn build(dir: &Path, group: catalog::GroupKey, cut: &Cut, object: BlockId) -> Result<SpooledBlock> {
-    let range = LogRange {
-        group,
-        from: cut.from,
-        to: cut.to,
-    };
-    let path = dir.join(format!("{group}-{}-{}-{object}.parquet", cut.from, cut.to));
-    build_file(&path, cut)
-        .map(|(summary, checksum, traces)| SpooledBlock {
-            range,
-            was_sent: AtomicBool::new(false),
-            object: Mutex::new(ObjectId(object)),
-            path: path.clone(),
-            summary,
-            checksum,
-            traces,
-        })
-        .inspect_err(|_| {
-            // Remove the partial file; the cut is built again.
-            let _ = fs::remove_file(&path);
-        })
-}
-
-type Built = (BlockSummary, u64, Vec<SectionTraces>);
-
-fn build_file(path: &Path, cut: &Cut) -> Result<Built> {
-    let spool = |source| Error::Spool {
-        path: path.to_owned(),
-        source,
-    };
-    let file = permissions::new_file(path).map_err(spool)?;
+    let (from, to) = (cut.from, cut.to);
+    let (file, sink) = ScratchFile::create(dir.join(format!("{group}-{from}-{to}-{object}.parquet")))?;
     let mut stats = BlockStats::default();
-    for (_, chunks) in &cut.tenants {
-        for chunk in chunks {
-            stats.add_table(&chunk.table());
-        }
+    for chunk in cut.tenants.iter().flat_map(|(_, chunks)| chunks) {
+        stats.add_table(&chunk.table());
     }
-    let sink = Hashed {
-        inner: BufWriter::with_capacity(BUFFER_BYTES, file),
-        hash: XxHash3_64::new(),
-    };
     let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
     let mut traces = Vec::with_capacity(cut.tenants.len());
     for (tenant, chunks) in &cut.tenants {
@@ -231,27 +183,16 @@ fn build_file(path: &Path, cut: &Cut) -> Result<Built> {
         writer.section(tenant, &tables)?;
         traces.push(SectionTraces::of(tenant, &tables));
     }
-    let (mut sink, summary) = writer.finish()?;
-    sink.inner.flush().map_err(spool)?;
-    Ok((summary, sink.hash.finish(), traces))
-}
-
-/// A writer that hashes the bytes written.
-pub(crate) struct Hashed<W> {
-    pub(crate) inner: W,
-    pub(crate) hash: XxHash3_64,
-}
-
-impl<W: Write> Write for Hashed<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.inner.write(bytes)?;
-        self.hash.write(&bytes[..written]);
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
-    }
+    let (sink, summary) = writer.finish()?;
+    Ok(SpooledBlock {
+        range: LogRange { group, from, to },
+        object: Mutex::new(ObjectId(object)),
+        was_sent: AtomicBool::new(false),
+        checksum: file.finish(sink)?,
+        file,
+        summary,
+        traces,
+    })
 }
 
 /// Reads spooled blocks synchronously on the calling thread. They were just written and are in the page cache, so a

@@ -34,9 +34,9 @@ use parking_lot::Mutex;
 
 use crate::blocks::{Blocks, location_of};
 use crate::catalog_client::CatalogClient;
-use crate::compaction::scratch::ScratchFile;
 use crate::error::{Error, Result};
 use crate::housekeeping::{HousekeepingMetrics, count};
+use crate::scratch::ScratchFile;
 use crate::store::Store;
 
 /// The number of unindexed blocks that triggers an index. Fewer are read concurrently: two small reads each, or none if
@@ -289,7 +289,7 @@ impl Indexer {
             return Ok(None);
         }
         let id = ObjectId((self.new_block_id)());
-        let (file, sink) = ScratchFile::create(&self.scratch_dir, id.0)?;
+        let (file, sink) = ScratchFile::create(self.scratch_dir.join(format!("{}.parquet", id.0)))?;
         let runtime = tokio::runtime::Handle::current();
         let writing = tokio::task::spawn_blocking(move || runtime.block_on(writer.write(sink)));
         let (sink, directory, bytes) = writing.await.expect("writing an index does not panic")?;

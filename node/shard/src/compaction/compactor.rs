@@ -14,13 +14,13 @@ use tokio::sync::watch;
 
 use super::backoff::{self, Backoff};
 use super::picker::{Job, ROW_BYTES, Rules, choose, outstanding};
-use super::scratch::ScratchFile;
 use super::splits;
 use crate::blocks::{Blocks, OpenBlock};
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count, show};
+use crate::scratch::ScratchFile;
 use crate::spool;
 use crate::store::Store;
 
@@ -341,7 +341,7 @@ impl Compactor {
         let (here, mut gone) = watch::channel(());
         let runtime = tokio::runtime::Handle::current();
         let thread = tokio::task::spawn_blocking(move || {
-            let (file, sink) = ScratchFile::create(&dir, object.0)?;
+            let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
             let writing = async {
                 match keeps {
                     Some(keeps) => block::rewrite(&inputs[0], &*keeps, sink).await,

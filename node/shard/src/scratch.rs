@@ -1,22 +1,36 @@
-//! The file that a merge, or a new trace-id index, is written to before it is uploaded. It is deleted on drop, or at
-//! the next start after a crash.
+//! The file that a cut, a merge or a new trace-id index is written to before it is uploaded. It is deleted on drop, or
+//! at the next start after a crash.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use model::BlockId;
 use twox_hash::XxHash3_64;
 
 use crate::error::{Error, Result};
 use crate::permissions;
-use crate::spool::Hashed;
 
 /// Bytes gathered before they are written to the file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-pub(crate) type Sink = Hashed<BufWriter<File>>;
+/// Writes to a scratch file, and hashes the bytes written.
+pub(crate) struct Sink {
+    inner: BufWriter<File>,
+    hash: XxHash3_64,
+}
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.inner.write(bytes)?;
+        self.hash.write(&bytes[..written]);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct ScratchFile {
@@ -24,13 +38,11 @@ pub(crate) struct ScratchFile {
 }
 
 impl ScratchFile {
-    /// Creates a scratch file for an object, and a writer for it.
-    pub(crate) fn create(dir: &Path, object: BlockId) -> Result<(Self, Sink)> {
-        let scratch = Self {
-            path: dir.join(format!("{object}.parquet")),
-        };
+    /// Creates the file, and a writer for it.
+    pub(crate) fn create(path: PathBuf) -> Result<(Self, Sink)> {
+        let scratch = Self { path };
         let file = permissions::new_file(&scratch.path).map_err(|source| scratch.error(source))?;
-        let sink = Hashed {
+        let sink = Sink {
             inner: BufWriter::with_capacity(BUFFER_BYTES, file),
             hash: XxHash3_64::new(),
         };
