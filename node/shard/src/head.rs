@@ -184,36 +184,18 @@ pub struct Cut {
 }
 
 impl Head {
-    /// A head whose log starts after `watermark`.
-    pub fn starting_after(watermark: LogIndex) -> Self {
-        let head = Self::default();
-        let mut state = head.state.write();
-        (state.dropped_to, state.spooled_to) = (watermark, watermark);
-        drop(state);
-        head
-    }
-
-    /// Sets the counter for rows appended by [`Head::append_counted`].
+    /// Sets the counter for the rows that [`Head::append`] marks.
     pub(crate) fn counted_by(mut self, counter: Arc<dyn SpanCounter>) -> Self {
         self.counter = Some(counter);
         self
     }
 
-    /// Appends spans of log entry `index` to the tenant's open chunk.
+    /// Appends spans of log entry `index` to the tenant's open chunk. `arrived` marks them for span metrics, with their
+    /// arrival time on the monotonic clock.
     ///
     /// `fill` appends to the table it is given and must not fail half-way through a span. Calls come from one thread at a
     /// time, in log order.
-    pub fn append<T, E>(
-        &self,
-        index: LogIndex,
-        tenant: &TenantId,
-        fill: impl FnOnce(&mut SpanTable) -> Result<T, E>,
-    ) -> Result<T, E> {
-        self.append_counted(index, tenant, None, fill)
-    }
-
-    /// Appends spans. `arrived` marks them for span metrics, with their arrival time on the monotonic clock.
-    pub(crate) fn append_counted<T, E>(
+    pub(crate) fn append<T, E>(
         &self,
         index: LogIndex,
         tenant: &TenantId,
@@ -265,22 +247,11 @@ impl Head {
     /// The tenant's spans above `watermark`.
     pub fn tail(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
         let state = self.state.read();
-        if watermark < state.dropped_to {
-            return Err(StaleCatalog {
-                dropped_to: state.dropped_to,
-            });
+        let dropped_to = state.dropped_to;
+        if watermark < dropped_to || !state.fits(watermark) {
+            return Err(StaleCatalog { dropped_to });
         }
-        let chunks = state
-            .tenants
-            .get(tenant)
-            .map(|head| head.chunks.iter())
-            .into_iter()
-            .flatten();
-        if !state.fits(watermark) {
-            return Err(StaleCatalog {
-                dropped_to: state.dropped_to,
-            });
-        }
+        let chunks = state.tenants.get(tenant).into_iter().flat_map(|head| &head.chunks);
         // An open chunk may have been opened for an entry that is not appended yet.
         let chunks = chunks.filter(|chunk| chunk.from >= watermark).map(Arc::clone).collect();
         let spooled = state
@@ -496,7 +467,7 @@ mod tests {
 
     fn append(head: &Head, index: u64, tenant: &str, ids: &[u8]) {
         let tenant = TenantId::new(tenant).unwrap();
-        head.append(LogIndex(index), &tenant, |table| {
+        head.append(LogIndex(index), &tenant, None, |table| {
             for id in ids {
                 table.append(0, 0, &span(1, *id)).unwrap();
             }
@@ -516,7 +487,7 @@ mod tests {
 
     #[test]
     fn a_cut_partitions_the_log_for_every_reader() {
-        let head = Head::starting_after(LogIndex(0));
+        let head = Head::default();
         append(&head, 1, "a", &[1, 2]);
         append(&head, 2, "b", &[3]);
         let cut = head.cut(LogIndex(2));
@@ -543,7 +514,7 @@ mod tests {
 
     #[test]
     fn tenants_do_not_share_chunks() {
-        let head = Head::starting_after(LogIndex(0));
+        let head = Head::default();
         append(&head, 1, "a", &[1]);
         append(&head, 1, "b", &[2]);
         assert_eq!(live(&head, "a", 0), Ok(vec![1]));
@@ -553,12 +524,12 @@ mod tests {
 
     #[test]
     fn dropping_chunks_keeps_a_concurrently_appended_entry() {
-        let head = Head::starting_after(LogIndex(0));
+        let head = Head::default();
         append(&head, 1, "a", &[1]);
         head.cut(LogIndex(1));
         std::thread::scope(|scope| {
             let tenant = TenantId::new("a").unwrap();
-            let appended = head.append(LogIndex(2), &tenant, |table| {
+            let appended = head.append(LogIndex(2), &tenant, None, |table| {
                 // The block of the cut is named at this very moment.
                 scope.spawn(|| head.drop_to(LogIndex(1)));
                 while head.dropped_to() < LogIndex(1) {
@@ -605,8 +576,7 @@ mod tests {
         let head = Head::default().counted_by(of_head);
         let tenant = TenantId::new("a").unwrap();
         let fill = |table: &mut SpanTable| table.append(0, 0, &span(1, 1));
-        head.append_counted(LogIndex(1), &tenant, Some(Duration::ZERO), fill)
-            .unwrap();
+        head.append(LogIndex(1), &tenant, Some(Duration::ZERO), fill).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| head.count_spans());
             counter.begun.wait();
@@ -617,7 +587,7 @@ mod tests {
 
     #[test]
     fn memory_is_counted_down_to_zero() {
-        let head = Head::starting_after(LogIndex(0));
+        let head = Head::default();
         for index in 1..50 {
             append(&head, index, "a", &[index as u8]);
         }

@@ -301,7 +301,7 @@ impl Shard {
                 let is_counted = counter.is_some_and(|counter| counter.is_on(&header.tenant));
                 let arrived = is_counted.then(|| self.options.clock.monotonic());
                 let fill = |table: &mut SpanTable| append_contents(table, &contents);
-                outcome.spans += self.head.append_counted(index, &header.tenant, arrived, fill)?;
+                outcome.spans += self.head.append(index, &header.tenant, arrived, fill)?;
             }
         }
         Ok(())
@@ -363,7 +363,7 @@ impl Shard {
             let (entries, reached) = read(from, upto)?;
             for (index, command) in entries {
                 self.make_room();
-                self.fill_entry(index, &command)?;
+                self.fill_entry(&mut self.state.lock(), index, &command)?;
             }
             let mut state = self.state.lock();
             state.filled = state.filled.max(reached);
@@ -371,11 +371,7 @@ impl Shard {
         Ok(false)
     }
 
-    fn fill_entry(&self, index: LogIndex, command: &Bytes) -> Result<()> {
-        self.fill_one(&mut self.state.lock(), index, command)
-    }
-
-    fn fill_one(&self, state: &mut State, index: LogIndex, command: &Bytes) -> Result<()> {
+    fn fill_entry(&self, state: &mut State, index: LogIndex, command: &Bytes) -> Result<()> {
         if let ShardCommand::Append { entry, .. } = ShardCommand::decode(command)?
             && state.takes(index)
         {
@@ -405,7 +401,7 @@ impl Shard {
             return Ok(());
         }
         state.repeats.extend(repeats.iter().map(|position| (index, *position)));
-        self.fill_one(&mut state, index, command)?;
+        self.fill_entry(&mut state, index, command)?;
         state.applied = index;
         Ok(())
     }
@@ -637,14 +633,8 @@ fn append_contents(table: &mut SpanTable, contents: &Contents<'_>) -> Result<u32
     let mut added = 0;
     for span in contents.spans() {
         let span = span?;
-        let resource = resources
-            .get(span.resource as usize)
-            .copied()
-            .ok_or(CommandError::Malformed)?;
-        let scope = scopes
-            .get(span.scope as usize)
-            .copied()
-            .ok_or(CommandError::Malformed)?;
+        let resource = *resources.get(span.resource as usize).ok_or(CommandError::Malformed)?;
+        let scope = *scopes.get(span.scope as usize).ok_or(CommandError::Malformed)?;
         added += u32::from(table.append_distinct(resource, scope, span.span)?.is_some());
     }
     Ok(added)
