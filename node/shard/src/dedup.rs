@@ -15,8 +15,8 @@ use model::LogIndex;
 /// How long a batch is remembered: the Collector gives up retrying after five minutes by default.
 pub const WINDOW: Duration = Duration::from_secs(300);
 
-/// Most batches in the set. Beyond it the oldest are evicted early, which `dedup_evicted` counts. At 64 bytes each they
-/// take 16 MiB per shard, and the window fits 900 batches per second.
+/// Most batches in the set. Beyond it the oldest are evicted early. At 64 bytes each they take 16 MiB per shard, and
+/// the window fits 900 batches per second.
 pub const BATCHES_MAX: usize = 256 * 1024;
 
 /// Most expired batches kept for snapshots, 48 bytes each. More accumulate only while nothing can be flushed for longer
@@ -49,7 +49,6 @@ pub struct Dedup {
     order: VecDeque<Seen>,
     /// In the order in which they were stored and forgotten; all are older than those in `order`.
     forgotten: VecDeque<Forgotten>,
-    evicted: u64,
 }
 
 impl Dedup {
@@ -60,7 +59,6 @@ impl Dedup {
             set: order.iter().map(|seen| seen.hash).collect(),
             order,
             forgotten: VecDeque::new(),
-            evicted: 0,
         }
     }
 
@@ -77,7 +75,6 @@ impl Dedup {
         self.order.push_back(batch);
         if self.order.len() > BATCHES_MAX {
             self.forget_oldest(batch.index);
-            self.evicted += 1;
         }
         true
     }
@@ -111,11 +108,6 @@ impl Dedup {
         let unneeded = self.forgotten.partition_point(|forgotten| forgotten.at <= index);
         self.forgotten.drain(..unneeded);
     }
-
-    /// Batches evicted early because the set was full.
-    pub fn evicted(&self) -> u64 {
-        self.evicted
-    }
 }
 
 #[cfg(test)]
@@ -145,7 +137,7 @@ mod tests {
         for n in 0..=BATCHES_MAX as u64 {
             assert!(dedup.insert(seen(u128::from(n), 1000, n)));
         }
-        assert_eq!((dedup.order.len(), dedup.evicted()), (BATCHES_MAX, 1));
+        assert_eq!(dedup.order.len(), BATCHES_MAX);
         assert!(!dedup.insert(seen(1, 1000, 0)) && dedup.insert(seen(0, 1000, 0)));
     }
 
