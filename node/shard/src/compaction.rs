@@ -25,7 +25,7 @@ mod picker;
 mod splits;
 
 pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome, Rewrite};
-pub use self::picker::{BLOCK_SPANS_MAX, Job, Outstanding, Rules, Window, choose, outstanding};
+pub use self::picker::{BLOCK_SPANS_MAX, Job, Rules, Window, choose, outstanding};
 
 #[cfg(test)]
 mod tests;

@@ -245,7 +245,7 @@ impl Compactor {
         let now = self.options.catalog.now().unix_nanos;
         let waiting = view
             .tenants()
-            .map(|(tenant, blocks)| outstanding(blocks.iter(), &self.rules_of(tenant, blocks), now).blocks);
+            .map(|(tenant, blocks)| outstanding(blocks.iter(), &self.rules_of(tenant, blocks), now));
         let waiting = waiting.sum();
         show(&self.options.metrics.outstanding_blocks, waiting);
         waiting
@@ -383,20 +383,14 @@ impl Compactor {
         let listed = splits::of_result(&self.options.blocks, &view, job, inputs, &section.split_traces).await?;
         let level = job.inputs.iter().map(|input| input.level).max().unwrap_or(0);
         let record = record_of_section(section, (self.options.new_block_id)(), object, listed);
-        Ok(record.map(|record| BlockRecord {
-            level: level.saturating_add(1),
+        Ok(record.map(|mut record| {
+            record.level = level.saturating_add(1);
             // The summary counts removed spans too, and ranges and retention have to find it by their times.
-            min_unix_nanos: job
-                .inputs
-                .iter()
-                .map(|input| input.min_unix_nanos)
-                .fold(record.min_unix_nanos, u64::min),
-            max_unix_nanos: job
-                .inputs
-                .iter()
-                .map(|input| input.max_unix_nanos)
-                .fold(record.max_unix_nanos, u64::max),
-            ..record
+            for input in &job.inputs {
+                record.min_unix_nanos = record.min_unix_nanos.min(input.min_unix_nanos);
+                record.max_unix_nanos = record.max_unix_nanos.max(input.max_unix_nanos);
+            }
+            record
         }))
     }
 

@@ -85,15 +85,6 @@ pub enum Window {
     Ahead,
 }
 
-/// The compaction backlog.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Outstanding {
-    /// Blocks that are due for a merge.
-    pub blocks: u64,
-    /// Bytes of their row groups.
-    pub bytes: u64,
-}
-
 impl Rules {
     pub fn new(settings: &CompactionSettings) -> Self {
         let window = settings.window.duration().as_nanos();
@@ -169,40 +160,32 @@ pub fn choose<'a>(
     rules: &Rules,
     now_unix_nanos: u64,
 ) -> Option<Job> {
-    let windows = windows(blocks, rules);
-    let (closed, open): (Vec<_>, Vec<_>) = windows
-        .into_iter()
-        .partition(|(window, _)| rules.is_closed(*window, now_unix_nanos));
-    let mut jobs = closed
-        .into_iter()
-        .map(|(_, blocks)| jobs_of_closed(blocks, rules))
-        .chain(open.into_iter().map(|(_, blocks)| jobs_of_open(blocks, rules)))
-        .flatten();
-    let mut inputs: Vec<_> = jobs.next()?.into_iter().map(|sized| Arc::clone(sized.record)).collect();
+    let first = due_jobs(blocks, rules, now_unix_nanos).next()?;
+    let mut inputs: Vec<_> = first.into_iter().map(|sized| Arc::clone(sized.record)).collect();
     inputs.sort_by_key(|record| record.id);
     let tenant = inputs.first()?.tenant.clone();
     Some(Job { tenant, inputs })
 }
 
-/// The backlog of one tenant.
+/// The backlog of one tenant: how many of its blocks are due for a merge.
 pub fn outstanding<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
     now_unix_nanos: u64,
-) -> Outstanding {
-    let mut sum = Outstanding::default();
-    for (window, blocks) in windows(blocks, rules) {
-        let jobs = if rules.is_closed(window, now_unix_nanos) {
-            jobs_of_closed(blocks, rules)
-        } else {
-            jobs_of_open(blocks, rules)
-        };
-        for sized in jobs.into_iter().flatten() {
-            sum.blocks += 1;
-            sum.bytes += sized.record.bytes;
-        }
-    }
-    sum
+) -> u64 {
+    due_jobs(blocks, rules, now_unix_nanos).flatten().count() as u64
+}
+
+/// The inputs of each merge that is due, closed windows first.
+fn due_jobs<'a>(
+    blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
+    rules: &Rules,
+    now_unix_nanos: u64,
+) -> impl Iterator<Item = Vec<Sized<'a>>> {
+    let windows = windows(blocks, rules).into_iter();
+    let (closed, open): (Vec<_>, Vec<_>) = windows.partition(|(window, _)| rules.is_closed(*window, now_unix_nanos));
+    let closed = closed.into_iter().flat_map(|(_, blocks)| jobs_of_closed(blocks, rules));
+    closed.chain(open.into_iter().flat_map(|(_, blocks)| jobs_of_open(blocks, rules)))
 }
 
 /// A block that is not full.

@@ -66,10 +66,10 @@ fn an_open_window_waits_for_eight_of_a_size() {
     let mut blocks: Vec<_> = (0..7).map(|n| record(n, 100_000, SECOND)).collect();
     blocks.push(record(7, 5_000, SECOND));
     assert_eq!(ids(choose(&blocks, &rules(), OPEN)), []);
-    assert_eq!(outstanding(&blocks, &rules(), OPEN), Outstanding::default());
+    assert_eq!(outstanding(&blocks, &rules(), OPEN), 0);
     blocks.push(record(8, 90_000, SECOND));
     assert_eq!(ids(choose(&blocks, &rules(), OPEN)), [0, 1, 2, 3, 4, 5, 6, 8]);
-    assert_eq!(outstanding(&blocks, &rules(), OPEN).blocks, 8);
+    assert_eq!(outstanding(&blocks, &rules(), OPEN), 8);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn the_oldest_closed_window_comes_first() {
         record(3, 10, HOUR),
     ];
     assert_eq!(ids(choose(&blocks, &rules(), CLOSED + 2 * HOUR)), [2, 3]);
-    assert_eq!(outstanding(&blocks, &rules(), CLOSED + 2 * HOUR).blocks, 4);
+    assert_eq!(outstanding(&blocks, &rules(), CLOSED + 2 * HOUR), 4);
 }
 
 /// Merges until nothing is left to do. Answers the blocks and how many spans were written.
@@ -206,7 +206,7 @@ fn settle(mut blocks: Vec<Arc<BlockRecord>>, rules: &Rules, now: u64) -> (Vec<Ar
     let mut written = 0;
     let mut id = (1 << 64) + u128::from(now);
     while let Some(job) = choose(&blocks, rules, now) {
-        assert!(outstanding(&blocks, rules, now).blocks >= job.inputs.len() as u64);
+        assert!(outstanding(&blocks, rules, now) >= job.inputs.len() as u64);
         check(&blocks, &job, rules);
         let before = blocks.len();
         id += 1;
@@ -216,7 +216,7 @@ fn settle(mut blocks: Vec<Arc<BlockRecord>>, rules: &Rules, now: u64) -> (Vec<Ar
         blocks.push(result);
         assert!(blocks.len() < before, "every merge leaves fewer blocks");
     }
-    assert_eq!(outstanding(&blocks, rules, now), Outstanding::default());
+    assert_eq!(outstanding(&blocks, rules, now), 0);
     (blocks, written)
 }
 
