@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_limits_are_reloaded_and_invalid_ones_ignored() {
+    fn limits_change_and_what_is_wrong_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn http2_headers_are_unfinished_until_their_last_frame() {
+    fn heads_of_http2_are_half_until_they_end() {
         let whole = [frame(3, 4, 0), frame(2, HEADERS, END_HEADERS), frame(5, DATA, 1)].concat();
         let cases: [(Vec<u8>, bool); 9] = [
             (vec![], false),

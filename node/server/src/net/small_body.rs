@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn posted_bodies_at_and_beyond_the_size_limit() {
+    async fn questions_in_a_body_at_the_limit_and_one_beside_it() {
         for (length, expected) in [
             (POSTED_BYTES_MAX - 1, Ok(POSTED_BYTES_MAX - 1)),
             (POSTED_BYTES_MAX, Ok(POSTED_BYTES_MAX)),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_posted_body_has_a_time_limit() {
+    async fn a_question_in_a_body_comes_in_time() {
         let milli = Duration::from_millis(1);
         for (after, expected) in [
             (POSTED_TIME_MAX - milli, Ok(1)),

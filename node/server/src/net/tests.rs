@@ -162,7 +162,7 @@ async fn a_client_with_a_certificate_that_ignores_shutdown_is_disconnected() {
 
 /// A client that is answered before its body was read may keep sending for a while.
 #[tokio::test(start_paused = true)]
-async fn lingering_close_reads_from_a_sending_client_for_a_limited_time() {
+async fn a_client_that_still_sends_is_listened_to_for_a_while() {
     let head = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n";
     for (pause, times, survives) in [(4, 1, true), (6, 1, false), (1, 29, true), (1, 32, false)] {
         let mut client = connected();

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_probe_object_is_healthy() {
+    async fn a_store_without_the_object_is_well() {
         let (notices, key) = (Notices::default(), ObjectPath::from("a/owner.json"));
         let mut silent = 1;
         set_notice(&notices, READS, Step::Read, &key, &refusal("down"));

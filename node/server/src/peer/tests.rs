@@ -280,7 +280,7 @@ async fn requests_are_answered_and_the_caller_is_known() {
 }
 
 #[tokio::test]
-async fn requests_at_and_beyond_the_size_limit() {
+async fn a_question_as_long_as_allowed_passes_and_a_longer_one_does_not() {
     let nodes = trio(|_| Security::Plaintext).await;
     for (bytes, passes) in [
         (ASK_BYTES_MAX - 9, true),
@@ -318,7 +318,7 @@ async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place()
 }
 
 #[tokio::test]
-async fn a_program_below_the_feature_level_is_refused() {
+async fn a_program_too_old_for_what_is_switched_on_is_turned_away() {
     let nodes = trio(|_| Security::Plaintext).await;
     nodes[1].transport.set_feature_level(2);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();

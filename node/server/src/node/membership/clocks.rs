@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn after_long_downtime_the_rings_time_advances_with_a_majority() {
+    fn after_a_long_rest_time_goes_on_once_a_majority_says_so() {
         let later = NOW + 100 * HOUR;
         assert_eq!(stamp(later, &[], 1), later, "alone");
         assert_eq!(stamp(later, &[], 3), NOW, "nobody else is known yet");

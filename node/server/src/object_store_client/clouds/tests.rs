@@ -86,7 +86,7 @@ async fn settings_beat_the_environment_and_it_beats_the_default() {
 
 /// The client takes the bucket from the host alone: once the first folder of the prefix was taken for it.
 #[tokio::test]
-async fn the_bucket_is_addressed_by_host_or_by_path() {
+async fn the_bucket_stands_where_the_store_looks_for_it() {
     for (bucket, more, expected) in [
         ("b", "", "https://s3.us-east-1.amazonaws.com/b/k"),
         (

@@ -35,7 +35,7 @@ fn waiting(queue: &Queue) -> Vec<(u64, bool)> {
 }
 
 #[test]
-fn a_full_queue_drops_old_rounds_first() {
+fn what_waits_is_bounded_and_thins_out_from_its_old_end() {
     let mut queue = Queue::new(Version::V1);
     let one = batch(0, false, 1_000).bytes();
     queue.bytes_max = 10 * one;
