@@ -56,6 +56,7 @@ use crate::access::tenant::Tenancy;
 use crate::api::ports::{Ports, Purpose};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{HeldMemory, Querier};
+use crate::context::NodeContext;
 use crate::net::Received;
 use crate::net::client_identity::Client;
 use crate::net::grpc;
@@ -110,8 +111,7 @@ pub struct Api {
     /// Encodes large answers, so that they do not delay ingest.
     pub(crate) encoding_pool: CpuPool,
     pub(crate) gate: query_queue::QueryQueue,
-    /// None in tests of other things.
-    span_counters: Option<Arc<SpanCounters>>,
+    span_counters: Arc<SpanCounters>,
 }
 
 impl std::fmt::Debug for Api {
@@ -123,45 +123,24 @@ impl std::fmt::Debug for Api {
 }
 
 impl Api {
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "each is a separate component, and there is one caller"
-    )]
-    pub fn new(
-        settings: Arc<NodeSettings>,
-        limits: Arc<ArcSwap<LimitSettings>>,
-        tenancy: Arc<Tenancy>,
-        access: Arc<Access>,
-        querier: Arc<dyn Querier>,
-        clock: Arc<dyn Clock>,
-        metrics: Arc<Metrics>,
-        notices: Arc<Notices>,
-        readiness: Arc<Readiness>,
-        cpu: CpuPool,
-    ) -> Self {
-        let gate = query_queue::QueryQueue::new(settings.query.concurrent_max);
+    /// `cpu` is the pool for query work, which has a lower priority than the context's.
+    pub fn new(context: &NodeContext, querier: Arc<dyn Querier>, readiness: Arc<Readiness>, cpu: CpuPool) -> Self {
         let half = std::thread::available_parallelism().map_or(1, |count| count.get().div_ceil(2));
         Self {
             querier,
-            tenancy,
-            access,
-            settings,
-            limits,
-            clock,
-            metrics,
-            notices,
+            tenancy: Arc::clone(&context.tenancy),
+            access: Arc::clone(&context.access),
+            settings: Arc::clone(&context.settings),
+            limits: Arc::clone(&context.limits),
+            clock: Arc::clone(&context.clock),
+            metrics: Arc::clone(&context.metrics),
+            notices: Arc::clone(&context.notices),
             readiness,
             encoding_pool: cpu.apart(half),
             cpu,
-            gate,
-            span_counters: None,
+            gate: query_queue::QueryQueue::new(context.settings.query.concurrent_max),
+            span_counters: Arc::clone(&context.span_counters),
         }
-    }
-
-    /// Adds the counters that `/metrics/spans` shows.
-    pub fn with_span_counters(mut self, counters: Arc<SpanCounters>) -> Self {
-        self.span_counters = Some(counters);
-        self
     }
 }
 
@@ -337,9 +316,7 @@ impl Api {
             Route::StatusTenants => status::tenants(&*self.querier, query)?.into(),
             Route::StatusConfig => status::config(&self.settings, query)?.into(),
             Route::StatusRuntimeConfig => {
-                let counters = self.span_counters.as_ref();
-                let span_metrics = counters.map(|counters| counters.settings()).unwrap_or_default();
-                status::runtime_config(&self.limits.load(), &span_metrics, query)?.into()
+                status::runtime_config(&self.limits.load(), &self.span_counters.settings(), query)?.into()
             }
             Route::StatusServices => status::services(&self.readiness).into(),
             Route::StatusEndpoints => status::endpoints().into(),

@@ -158,29 +158,9 @@ impl App {
             close,
         } = backend;
         let grace = context.settings.listen.shutdown_grace.duration();
-        let receiver = Arc::new(Receiver::new(
-            &context.settings,
-            Arc::clone(&context.limits),
-            Arc::clone(&context.tenancy),
-            Arc::clone(&context.access),
-            ingest,
-            Arc::clone(&context.clock),
-            Arc::clone(&context.metrics),
-            context.cpu.clone(),
-        ));
-        let api = Api::new(
-            Arc::clone(&context.settings),
-            Arc::clone(&context.limits),
-            Arc::clone(&context.tenancy),
-            Arc::clone(&context.access),
-            querier,
-            Arc::clone(&context.clock),
-            Arc::clone(&context.metrics),
-            Arc::clone(&context.notices),
-            Arc::clone(&readiness),
-            CpuPool::on(context.computing.clone(), cores()),
-        );
-        let api = Arc::new(api.with_span_counters(Arc::clone(&context.span_counters)));
+        let receiver = Arc::new(Receiver::new(&context, ingest));
+        let query_pool = CpuPool::on(context.computing.clone(), cores());
+        let api = Arc::new(Api::new(&context, querier, Arc::clone(&readiness), query_pool));
         let tasks = TaskTracker::new();
         optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
         let Listeners {

@@ -4,7 +4,6 @@
 
 use std::sync::{Arc, LazyLock};
 
-use arc_swap::ArcSwap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -15,26 +14,25 @@ use model::{ManualClock, TenantId};
 use settings::{Limits, NodeSettings};
 use wire::inflate::Encoding;
 
-use crate::access::Access;
 use crate::access::credential::shown;
 use crate::access::jwks::KeySet;
 use crate::access::jwt::UnverifiedJwt;
 use crate::access::tenant::{TENANT_HEADER, Tenancy};
+use crate::api::Api;
 use crate::api::params::{
     Params, Rules, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
 };
 use crate::api::route::route;
 use crate::api::streaming::request;
-use crate::api::{Api, Readiness};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
 use crate::backend::querier::{
     CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, SearchAnswer, SearchQuery, TagsAnswer,
     TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
+use crate::context::NodeContext;
 use crate::net::grpc::framing;
 use crate::process::cpu::CpuPool;
-use crate::telemetry::metrics::Metrics;
 
 const NOW: u64 = 1_700_000_000_000_000_000;
 
@@ -260,21 +258,8 @@ impl Querier for Nobody {
 static API: LazyLock<Api> = LazyLock::new(|| {
     let mut settings = NodeSettings::default();
     settings.query.mcp_enabled = true;
-    let clock = Arc::new(ManualClock::at(NOW));
-    let metrics = Metrics::new();
-    let access = Access::new(&settings, clock.clone(), metrics.clone(), Arc::default());
-    Api::new(
-        Arc::new(settings.clone()),
-        Arc::new(ArcSwap::from_pointee(settings.limits.clone())),
-        Arc::new(Tenancy::new(&settings)),
-        Arc::new(access),
-        Arc::new(Nobody),
-        clock,
-        metrics,
-        Arc::default(),
-        Arc::new(Readiness::default()),
-        CpuPool::new(1),
-    )
+    let context = NodeContext::new(settings, Arc::new(ManualClock::at(NOW)));
+    Api::new(&context, Arc::new(Nobody), Arc::default(), CpuPool::new(1))
 });
 
 /// A message to `/api/mcp`. It is answered with a message that is JSON, or not at all if it is a notification.

@@ -27,8 +27,7 @@ use bytes::Bytes;
 use compat::Converted;
 use http::HeaderMap;
 use model::{Clock, TenantId};
-use settings::memory::Budgets;
-use settings::{ByteSize, LimitSettings, NodeSettings, Role};
+use settings::{ByteSize, LimitSettings, Role};
 use wire::inflate::{Encoding, InflateLimits, inflate};
 
 use crate::access::tenant::Tenancy;
@@ -36,12 +35,12 @@ use crate::access::{Access, AccessRequest};
 use crate::api::ports::Ports;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::ingest::{Ingest, IngestOutcome};
+use crate::context::NodeContext;
 use crate::net::admission::{InFlight, Permit, RateLimiter};
 use crate::net::body::BodyLimits;
 use crate::net::client_identity::Client;
 use crate::net::otlp_response::BodyFormat;
 use crate::process::cpu::CpuPool;
-use crate::process::memory;
 use crate::telemetry::metrics::Metrics;
 
 /// Bodies up to this size are inflated where they are; larger ones cost more than a trip to the CPU pool (about
@@ -74,40 +73,28 @@ impl std::fmt::Debug for Receiver {
 }
 
 impl Receiver {
-    /// The addresses in `settings` are those that were bound: a client on the wrong port is told the right one.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "each is another part of the node, and the one caller names them all"
-    )]
-    pub fn new(
-        settings: &NodeSettings,
-        limits: Arc<ArcSwap<LimitSettings>>,
-        tenancy: Arc<Tenancy>,
-        access: Arc<Access>,
-        ingest: Arc<dyn Ingest>,
-        clock: Arc<dyn Clock>,
-        metrics: Arc<Metrics>,
-        cpu: CpuPool,
-    ) -> Self {
+    /// The addresses in the settings are those that were bound: a client on the wrong port is told the right one.
+    pub fn new(context: &NodeContext, ingest: Arc<dyn Ingest>) -> Self {
+        let listen = &context.settings.listen;
         let inflate_limits = InflateLimits {
-            bytes_max: settings.listen.request_bytes_max.as_usize(),
-            ratio_max: usize::try_from(settings.listen.inflate_ratio_max).unwrap_or(usize::MAX),
+            bytes_max: listen.request_bytes_max.as_usize(),
+            ratio_max: usize::try_from(listen.inflate_ratio_max).unwrap_or(usize::MAX),
             ..InflateLimits::default()
         };
         Self {
             ingest,
-            tenancy,
-            access,
-            limits,
-            in_flight: InFlight::new(Budgets::of(settings, memory::available()).in_flight.bytes()),
+            tenancy: Arc::clone(&context.tenancy),
+            access: Arc::clone(&context.access),
+            limits: Arc::clone(&context.limits),
+            in_flight: InFlight::new(context.budgets.in_flight.bytes()),
             rates: RateLimiter::default(),
-            body_limits: BodyLimits::from(&settings.listen),
+            body_limits: BodyLimits::from(listen),
             inflate_limits,
-            cors: cors::Cors::new(&settings.listen.allowed_origins),
-            ports: Ports::new(&settings.listen),
-            clock,
-            metrics,
-            cpu,
+            cors: cors::Cors::new(&listen.allowed_origins),
+            ports: Ports::new(listen),
+            clock: Arc::clone(&context.clock),
+            metrics: Arc::clone(&context.metrics),
+            cpu: context.cpu.clone(),
         }
     }
 

@@ -24,7 +24,7 @@ impl Api {
             );
             ApiError::new(Kind::NotFound, message)
         };
-        let counters = Arc::clone(self.span_counters.as_ref().ok_or_else(nothing)?);
+        let counters = Arc::clone(&self.span_counters);
         let of = tenant.clone();
         let write = move || {
             let series = counters.collect_of(&of)?;

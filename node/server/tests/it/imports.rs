@@ -38,10 +38,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("api", &["access", "context", "net", "span_metrics"]),
     // A query that is sent to a receiver's port is recognised by the API's routes.
-    ("receiver", &["access", "api", "net"]),
+    ("receiver", &["access", "api", "context", "net"]),
     ("app", &["access", "api", "context", "net", "receiver", "span_metrics"]),
     ("commands", &["access", "context", "net", "node", "object_store_client"]),
-    ("fuzzing", &["access", "api", "net"]),
+    ("fuzzing", &["access", "api", "context", "net"]),
 ];
 
 /// The index in [`LAYERS`] of the innermost module that contains `path`.

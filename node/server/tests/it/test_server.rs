@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arc_swap::ArcSwap;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request};
@@ -12,7 +11,6 @@ use http_body_util::{BodyExt as _, Full};
 use model::{ManualClock, TenantId};
 use parking_lot::Mutex;
 use server::access::Access;
-use server::access::tenant::Tenancy;
 use server::api::{Api, Readiness};
 use server::api_error::ApiError;
 use server::backend::ingest::{Ingest, IngestOutcome};
@@ -21,6 +19,7 @@ use server::backend::querier::{
     CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
     TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
+use server::context::NodeContext;
 use server::net::tls::ClientTls;
 use server::net::{ConnectionLimits, Listener, serve};
 use server::process::cpu::CpuPool;
@@ -205,38 +204,26 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
     let (grpc_address, http_address, api_address) = (grpc.address(), http.address(), query.address());
     let listen = &mut settings.listen;
     (listen.otlp_grpc, listen.otlp_http, listen.http) = (grpc_address, http_address, api_address);
-    let metrics = Metrics::new();
     let recorder = Arc::new(Recorder::default());
     let clock = Arc::new(ManualClock::at(1_700_000_000_000_000_000));
-    let live_limits = Arc::new(ArcSwap::from_pointee(settings.limits.clone()));
-    let tenancy = Arc::new(Tenancy::new(&settings));
-    let notices = Arc::<Notices>::default();
-    let access = Arc::new(Access::new(&settings, clock.clone(), metrics.clone(), notices.clone()));
-    let cpu = CpuPool::new(1);
-    let receiver = Arc::new(Receiver::new(
-        &settings,
-        live_limits.clone(),
-        tenancy.clone(),
-        access.clone(),
-        recorder.clone(),
-        clock.clone(),
-        metrics.clone(),
-        cpu.clone(),
-    ));
+    let mut context = NodeContext::new(settings, clock.clone());
+    context.cpu = CpuPool::new(1);
+    let receiver = Arc::new(Receiver::new(&context, recorder.clone()));
     let script = Arc::new(Script::default());
     let readiness = Arc::new(Readiness::default());
     let api = Arc::new(Api::new(
-        Arc::new(settings.clone()),
-        live_limits,
-        tenancy,
-        access.clone(),
+        &context,
         script.clone(),
-        clock.clone(),
-        metrics.clone(),
-        notices.clone(),
         readiness.clone(),
-        cpu,
+        context.cpu.clone(),
     ));
+    let NodeContext {
+        settings,
+        access,
+        metrics,
+        notices,
+        ..
+    } = context;
     let limits = ConnectionLimits::new(&settings.listen, metrics.refused_connections.clone());
     let stop = CancellationToken::new();
     let tasks = TaskTracker::new();
