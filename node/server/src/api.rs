@@ -69,7 +69,7 @@ use crate::telemetry::notice::Notices;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use explain::wants_explanation;
 use params::Shape;
-use queries::{FoundTrace, TraceApi, field_v2};
+use queries::{TraceApi, field_v2};
 use route::Route;
 
 /// Answers that hold more than this are encoded on a separate thread pool.
@@ -247,22 +247,6 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
     response
 }
 
-/// A status other than 200 without being an error: v1 says 404 with an empty body.
-#[derive(Debug)]
-struct Answer {
-    status: StatusCode,
-    encoded: EncodedAnswer,
-}
-
-impl From<EncodedAnswer> for Answer {
-    fn from(encoded: EncodedAnswer) -> Self {
-        Self {
-            status: StatusCode::OK,
-            encoded,
-        }
-    }
-}
-
 impl Api {
     /// Authorizes a request before its body is read. Empty `roles` allow every caller.
     async fn enter(&self, roles: &[Role], head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
@@ -296,97 +280,86 @@ impl Api {
         Some(Ports::new(&self.settings.listen).refuse(Purpose::Queries, wanted))
     }
 
-    async fn answer(&self, route: Route, headers: &HeaderMap, query: Option<&str>) -> Result<Answer, ApiError> {
+    async fn answer(&self, route: Route, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
         let form = ResponseFormat::of(headers);
         Ok(match route {
-            Route::Echo => status::text("echo").into(),
-            Route::BuildInfo => status::build_info().into(),
-            Route::PageSettings => self.ui_settings(headers)?.into(),
-            Route::IngestStatus => self.ingest_status(headers)?.into(),
-            Route::Page => self.ui_document()?.into(),
-            Route::PageFile(revision, name) => self.ui_file(&revision, &name)?.into(),
-            Route::Ready => status::ready(&self.readiness)?.into(),
-            Route::Metrics => status::metrics(&self.metrics).into(),
-            Route::SpanMetrics => self.span_metrics(headers).await?.into(),
-            Route::QueryScrape => self.scrape(headers, query).await?.into(),
-            Route::Status => status::overview(self).into(),
-            Route::StatusVersion => status::version(self.access.knows(headers).await).into(),
-            Route::StatusAccess => status::text(&self.access.page()).into(),
-            Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())).into(),
-            Route::StatusTenants => status::tenants(&*self.querier, query)?.into(),
-            Route::StatusConfig => status::config(&self.settings, query)?.into(),
+            Route::Echo => status::text("echo"),
+            Route::BuildInfo => status::build_info(),
+            Route::PageSettings => self.ui_settings(headers)?,
+            Route::IngestStatus => self.ingest_status(headers)?,
+            Route::Page => self.ui_document()?,
+            Route::PageFile(revision, name) => self.ui_file(&revision, &name)?,
+            Route::Ready => status::ready(&self.readiness)?,
+            Route::Metrics => status::metrics(&self.metrics),
+            Route::SpanMetrics => self.span_metrics(headers).await?,
+            Route::QueryScrape => self.scrape(headers, query).await?,
+            Route::Status => status::overview(self),
+            Route::StatusVersion => status::version(self.access.knows(headers).await),
+            Route::StatusAccess => status::text(&self.access.page()),
+            Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())),
+            Route::StatusTenants => status::tenants(&*self.querier, query)?,
+            Route::StatusConfig => status::config(&self.settings, query)?,
             Route::StatusRuntimeConfig => {
-                status::runtime_config(&self.limits.load(), &self.span_counters.settings(), query)?.into()
+                status::runtime_config(&self.limits.load(), &self.span_counters.settings(), query)?
             }
-            Route::StatusServices => status::services(&self.readiness).into(),
-            Route::StatusEndpoints => status::endpoints().into(),
-            Route::StatusOverrides(tenant) => status::overrides(&self.limits.load(), tenant.as_deref())?.into(),
+            Route::StatusServices => status::services(&self.readiness),
+            Route::StatusEndpoints => status::endpoints(),
+            Route::StatusOverrides(tenant) => status::overrides(&self.limits.load(), tenant.as_deref())?,
             Route::TraceV1(id) => {
-                let FoundTrace { answer, bytes_max, .. } =
-                    self.trace_by_id(TraceApi::First, &id, headers, query).await?;
-                if answer.is_cut {
-                    return Err(ApiError::new(Kind::AnswerTooLarge, full::too_large(bytes_max)));
-                }
-                let status = if answer.trace.is_empty() {
-                    StatusCode::NOT_FOUND
-                } else {
-                    StatusCode::OK
-                };
-                let encoded = if answer.trace.is_empty() {
-                    answer::no_trace(&answer.stats.missing)
-                } else {
-                    answer::trace_v1(&answer, form)?
-                };
-                Answer { status, encoded }
+                let found = self.trace_by_id(TraceApi::First, &id, headers, query).await?;
+                answer::trace_v1(&found, form)?
             }
             Route::TraceV2(id) => {
                 let found = self.trace_by_id(TraceApi::Second, &id, headers, query).await?;
-                answer::trace_v2(&found, form)?.into()
+                answer::trace_v2(&found, form)?
             }
-            Route::Search => self.search(headers, query, form).await?.into(),
-            Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?.into(),
-            Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?.into(),
+            Route::Search => self.search(headers, query, form).await?,
+            Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?,
+            Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?,
             Route::Compare => self.compare(headers, &params::Params::parse(query)?, &[]).await?,
             Route::TraceDiff | Route::Mcp | Route::RetentionTrial => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             Route::Tags => {
                 let (answer, scope) = self.tags(headers, query).await?;
-                answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, form)?.into()
+                answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, form)?
             }
             Route::TagsV2 => {
                 let (answer, scope) = self.tags(headers, query).await?;
-                answer::tags_v2(&answer, !matches!(scope, params::TagScope::Only(_)), form)?.into()
+                answer::tags_v2(&answer, !matches!(scope, params::TagScope::Only(_)), form)?
             }
             Route::TagValues(name) => {
                 let answer = self.tag_values_v1(&name, headers, query).await?;
                 let weight = answer.values.bytes();
                 self.run_encoder(weight, move || answer::values_v1(&answer, form))
                     .await?
-                    .into()
             }
             Route::TagValuesV2(name) => {
                 let answer = self.tag_values_v2(&name, headers, query).await?;
                 let weight = answer.values.bytes();
                 self.run_encoder(weight, move || answer::values_v2(&answer, form))
                     .await?
-                    .into()
             }
         })
     }
 
-    async fn answer_posted(&self, route: Route, head: &request::Parts, body: Received) -> Result<Answer, ApiError> {
+    async fn answer_posted(
+        &self,
+        route: Route,
+        head: &request::Parts,
+        body: Received,
+    ) -> Result<EncodedAnswer, ApiError> {
         if route == Route::Mcp {
             self.check_mcp_origin(&head.uri, &head.headers)?;
         }
         let body = read_posted(body).await?;
         match route {
-            Route::TraceDiff => Ok(self.trace_diff(&head.headers, &body).await?.into()),
+            Route::TraceDiff => self.trace_diff(&head.headers, &body).await,
             Route::Compare => {
                 let params = params::Params::parse(head.uri.query())?;
                 self.compare(&head.headers, &params, &body).await
             }
-            Route::RetentionTrial => Ok(self.try_rules(&head.headers, &body).await?.into()),
+            Route::RetentionTrial => self.try_rules(&head.headers, &body).await,
             _ => self.mcp(&head.headers, &body).await,
         }
     }
@@ -469,15 +442,12 @@ impl Api {
     }
 
     /// Bounds the answer, compresses it if the client wants and it is worth it.
-    fn encode(&self, answer: Answer, wants_gzip: bool) -> Response<ApiBody> {
-        let Answer {
+    fn encode(&self, answer: EncodedAnswer, wants_gzip: bool) -> Response<ApiBody> {
+        let EncodedAnswer {
             status,
-            encoded:
-                EncodedAnswer {
-                    body,
-                    mut headers,
-                    held,
-                },
+            body,
+            mut headers,
+            held,
         } = answer;
         let bytes_max = self.settings.query.response_bytes_max;
         if body.len() as u64 > bytes_max.bytes() && !status::is_open_metrics(&headers) {

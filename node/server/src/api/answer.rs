@@ -12,7 +12,7 @@ pub(crate) mod service;
 use std::collections::BTreeMap;
 
 use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use model::{Scope, TraceId};
 use prost::Message as _;
 use query::answer::{SpanMatch, SpansetMatch, TraceMatch};
@@ -32,7 +32,7 @@ use super::full;
 use super::params::cursor_text;
 use super::queries::FoundTrace;
 use crate::api_error::{ApiError, Kind};
-use crate::backend::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
+use crate::backend::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, ValuesAnswer};
 
 /// Says why an answer is not complete, in the answers whose bodies have no place for it.
 pub(crate) const PARTIAL_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial");
@@ -77,13 +77,29 @@ impl ResponseFormat {
     }
 }
 
-/// A body and the headers that go with it.
+/// A response before it is bounded and compressed.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedAnswer {
+    /// 200 by default. Errors are [`ApiError`]s, not answers.
+    pub(crate) status: StatusCode,
     pub(crate) body: Vec<u8>,
     pub(crate) headers: HeaderMap,
-    /// Counted for it until it is sent.
+    /// The memory that stays charged to the query until the body is sent.
     pub(crate) held: HeldMemory,
+}
+
+impl EncodedAnswer {
+    pub(super) fn new(body: impl Into<Vec<u8>>, content_type: &'static str) -> Self {
+        Self {
+            body: body.into(),
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn json(body: impl Into<Vec<u8>>) -> Self {
+        Self::new(body, JSON)
+    }
 }
 
 fn encode_body(
@@ -125,20 +141,9 @@ fn within(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, 
 }
 
 fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[String]) -> EncodedAnswer {
-    let mut encoded = no_trace(missing);
+    let mut encoded = EncodedAnswer::new(body, content_type);
+    encoded.headers.extend(partial(missing));
     encoded
-        .headers
-        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    encoded.body = body;
-    encoded
-}
-
-/// The response for a trace that was not found; it still names the data that could not be read.
-pub(super) fn no_trace(missing: &[String]) -> EncodedAnswer {
-    EncodedAnswer {
-        headers: partial(missing),
-        ..EncodedAnswer::default()
-    }
 }
 
 /// The headers, or gRPC trailers, that mark an answer as partial.
@@ -165,7 +170,19 @@ fn partial_header(missing: &[String]) -> HeaderValue {
 }
 
 /// `tempopb.Trace` alone, with `batches` on top in JSON.
-pub(crate) fn trace_v1(answer: &TraceAnswer, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+pub(super) fn trace_v1(found: &FoundTrace, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+    let answer = &found.answer;
+    if answer.is_cut {
+        return Err(ApiError::new(Kind::AnswerTooLarge, full::too_large(found.bytes_max)));
+    }
+    if answer.trace.is_empty() {
+        // Tempo's 404 has no body; the header still names the data that could not be read.
+        return Ok(EncodedAnswer {
+            status: StatusCode::NOT_FOUND,
+            headers: partial(&answer.stats.missing),
+            ..EncodedAnswer::default()
+        });
+    }
     let mut encoded = encode_body(&table::TRACE_V1, answer.trace.to_vec(), form, &answer.stats.missing)?;
     encoded.held = answer.held.clone();
     Ok(encoded)

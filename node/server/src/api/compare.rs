@@ -3,18 +3,22 @@
 //! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated errors.
 //! Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
 
-use ::http::header::CONTENT_TYPE;
 use ::http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::answer::EncodedAnswer;
 use super::params::{Params, parse_compare, refuse};
-use super::{Answer, Api, status};
+use super::{Api, status};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{CompareQuery, budget_limits};
 
 impl Api {
     /// `body`: empty, or that of a webhook of Flagger.
-    pub(super) async fn compare(&self, headers: &HeaderMap, params: &Params, body: &[u8]) -> Result<Answer, ApiError> {
+    pub(super) async fn compare(
+        &self,
+        headers: &HeaderMap,
+        params: &Params,
+        body: &[u8],
+    ) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let canary = (!body.is_empty()).then(|| serde_json::from_slice(body)).transpose();
         let canary =
@@ -44,18 +48,10 @@ impl Api {
             encoded
                 .headers
                 .insert("x-content-type-options", HeaderValue::from_static("nosniff"));
-            return Ok(Answer {
-                status: StatusCode::CONFLICT,
-                encoded,
-            });
+            encoded.status = StatusCode::CONFLICT;
+            return Ok(encoded);
         }
         let body = serde_json::to_vec(&answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        Ok(EncodedAnswer {
-            body,
-            headers,
-            ..EncodedAnswer::default()
-        }
-        .into())
+        Ok(EncodedAnswer::json(body))
     }
 }

@@ -25,8 +25,6 @@ use crate::net::Received;
 use crate::net::grpc;
 use crate::net::small_body::{read_message, read_posted};
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum System {
     Zipkin,
@@ -81,10 +79,7 @@ pub(crate) fn serve<'a>(
         };
         let mut response = match result {
             result if is_call => grpc_response(result),
-            Ok(mut encoded) => {
-                encoded.headers.insert(CONTENT_TYPE, JSON);
-                api.encode(encoded.into(), compression::wants_gzip(&head.headers))
-            }
+            Ok(encoded) => api.encode(encoded, compression::wants_gzip(&head.headers)),
             Err(refusal) if system == System::Zipkin => failure(&refusal),
             Err(refusal) => jaeger_failure(head.uri.path(), &refusal),
         };
@@ -193,6 +188,8 @@ fn jaeger_failure(path: &str, refusal: &ApiError) -> Response<ApiBody> {
         http_v1::error
     };
     *response.body_mut() = full(error(response.status().as_u16(), &refusal.message));
-    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

@@ -1,7 +1,6 @@
 //! Two traces side by side: reads the query, fetches both, and hands them to [`crate::api::tracediff`].
 
-use ::http::header::CONTENT_TYPE;
-use ::http::{HeaderMap, HeaderValue};
+use ::http::HeaderMap;
 use model::TraceId;
 use prost::Message as _;
 use query::source::TimeRange;
@@ -87,13 +86,7 @@ impl Api {
                 document(&decode(base)?, &decode(compared)?, format).map_err(|error| unreadable(&error))
             })
             .await??;
-        let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(EncodedAnswer {
-            body,
-            headers,
-            ..EncodedAnswer::default()
-        })
+        Ok(EncodedAnswer::json(body))
     }
 
     /// A trace of which nothing is missing.

@@ -9,13 +9,12 @@
 pub(super) mod origin;
 mod tools;
 
-use ::http::header::CONTENT_TYPE;
-use ::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use ::http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 
+use super::Api;
 use super::answer::EncodedAnswer;
 use super::params::shown;
-use super::{Answer, Api};
 use crate::api_error::{ApiError, Kind};
 
 /// The versions of the protocol that are spoken, newest first.
@@ -84,7 +83,7 @@ impl Api {
     }
 
     /// Answers one message.
-    pub(super) async fn mcp(&self, headers: &HeaderMap, body: &[u8]) -> Result<Answer, ApiError> {
+    pub(super) async fn mcp(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
         if !self.settings.query.mcp_enabled {
             return Err(ApiError::new(Kind::NotFound, "404 page not found"));
         }
@@ -98,9 +97,9 @@ impl Api {
         };
         let Some(id) = id else {
             // A notification wants no answer.
-            return Ok(Answer {
+            return Ok(EncodedAnswer {
                 status: StatusCode::ACCEPTED,
-                encoded: EncodedAnswer::default(),
+                ..EncodedAnswer::default()
             });
         };
         let params = &message["params"];
@@ -120,7 +119,7 @@ impl Api {
 
     /// A message and its answer, for the fuzzer.
     pub(crate) async fn mcp_bytes(&self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
-        Ok(self.mcp(&HeaderMap::new(), message).await?.encoded.body)
+        Ok(self.mcp(&HeaderMap::new(), message).await?.body)
     }
 
     async fn call_tool(&self, headers: &HeaderMap, params: &Value) -> Result<Value, Failure> {
@@ -141,23 +140,14 @@ pub(super) fn foreign_page() -> ApiError {
     ApiError::new(Kind::Forbidden, message)
 }
 
-fn reply(id: Value, result: Result<Value, Failure>) -> Answer {
+fn reply(id: Value, result: Result<Value, Failure>) -> EncodedAnswer {
     let body = match result {
         Ok(result) => json!({"jsonrpc": "2.0", "id": id, "result": result}),
         Err(Failure(code, message)) => {
             json!({"jsonrpc": "2.0", "id": id, "error": {"code": code, "message": message}})
         }
     };
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Answer {
-        status: StatusCode::OK,
-        encoded: EncodedAnswer {
-            body: body.to_string().into_bytes(),
-            headers,
-            ..EncodedAnswer::default()
-        },
-    }
+    EncodedAnswer::json(body.to_string())
 }
 
 fn initialize(params: &Value) -> Value {

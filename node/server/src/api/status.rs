@@ -1,7 +1,7 @@
 //! Health and status endpoints: the readiness probe, metrics, status pages.
 
+use http::HeaderMap;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue};
 use serde_json::json;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
@@ -15,23 +15,13 @@ use crate::backend::querier::Querier;
 use crate::process::memory;
 use crate::telemetry::metrics::Metrics;
 
-fn page(body: impl Into<Vec<u8>>, content_type: &'static str) -> EncodedAnswer {
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    EncodedAnswer {
-        body: body.into(),
-        headers,
-        ..EncodedAnswer::default()
-    }
-}
-
 /// A status page as JSON.
 pub(super) fn json_page(body: &serde_json::Value) -> EncodedAnswer {
-    page(body.to_string(), "application/json")
+    EncodedAnswer::json(body.to_string())
 }
 
 pub(super) fn text(body: &str) -> EncodedAnswer {
-    page(body, "text/plain; charset=utf-8")
+    EncodedAnswer::new(body, "text/plain; charset=utf-8")
 }
 
 /// The version of Tempo whose API is spoken here, see CONFORMANCE.md.
@@ -75,7 +65,7 @@ pub(super) fn metrics(metrics: &Metrics) -> EncodedAnswer {
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 pub(super) fn open_metrics(text: String) -> EncodedAnswer {
-    page(text, OPEN_METRICS)
+    EncodedAnswer::new(text, OPEN_METRICS)
 }
 
 /// Whether it is a page for scrapers. Those have bounds of their own: a scraper that is refused loses every series.

@@ -1,8 +1,8 @@
 //! The page for browsers: the document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`.
 //! The crate `ui` has the files.
 
-use ::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use ::http::{HeaderMap, HeaderName, HeaderValue};
+use ::http::header::CACHE_CONTROL;
+use ::http::{HeaderMap, HeaderValue};
 
 use super::Api;
 use super::answer::EncodedAnswer;
@@ -50,15 +50,10 @@ impl Api {
 }
 
 fn encode(file: ui::File, caching: HeaderValue) -> EncodedAnswer {
-    let mut headers = HeaderMap::new();
-    for (name, value) in ui::HEADERS {
-        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    let mut encoded = EncodedAnswer::new(file.bytes, file.content_type);
+    for &(name, value) in ui::HEADERS {
+        encoded.headers.insert(name, HeaderValue::from_static(value));
     }
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(file.content_type));
-    headers.insert(CACHE_CONTROL, caching);
-    EncodedAnswer {
-        body: file.bytes.into_owned(),
-        headers,
-        ..EncodedAnswer::default()
-    }
+    encoded.headers.insert(CACHE_CONTROL, caching);
+    encoded
 }

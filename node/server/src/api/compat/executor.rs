@@ -45,10 +45,7 @@ pub(super) async fn run(
     missing: &mut Vec<String>,
 ) -> Result<EncodedAnswer, ApiError> {
     if let Plan::Ready(body) = plan {
-        return Ok(EncodedAnswer {
-            body,
-            ..EncodedAnswer::default()
-        });
+        return Ok(EncodedAnswer::json(body));
     }
     let caller = api.caller(headers)?;
     let time_max = caller.limits.query_time_max.duration();
@@ -59,11 +56,11 @@ pub(super) async fn run(
         held: None,
     };
     let body = tokio::time::timeout(time_max, Box::pin(executor.run(plan))).await;
+    let body =
+        body.map_err(|_| ApiError::new(Kind::TimedOut, format!("query exceeds query_time_max: {time_max:?}")))??;
     Ok(EncodedAnswer {
-        body: body
-            .map_err(|_| ApiError::new(Kind::TimedOut, format!("query exceeds query_time_max: {time_max:?}")))??,
-        headers: HeaderMap::new(),
         held: executor.held.unwrap_or_default(),
+        ..EncodedAnswer::json(body)
     })
 }
 

@@ -189,7 +189,7 @@ impl Api {
                     .iter()
                     .filter_map(|(name, ..)| Some((*name, arguments.get(name)?)));
                 let params = Params::from_pairs(given.collect());
-                text(self.compare(headers, &params, &[]).await?.encoded.body, &[])
+                text(self.compare(headers, &params, &[]).await?.body, &[])
             }
             "get-attribute-names" => self.tool_names(headers, &arguments).await,
             "get-attribute-values" => self.tool_values(headers, &arguments).await,
