@@ -7,6 +7,7 @@ use ::http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::answer::EncodedAnswer;
 use super::params::{Params, parse_compare, refuse};
+use super::queries::Timeout;
 use super::{Api, status};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{CompareQuery, budget_limits};
@@ -32,12 +33,10 @@ impl Api {
             thresholds: params.thresholds,
             requests_max: self.settings.query.compare_requests_max as usize,
         };
-        let time = self.time(
-            "query.metrics_timeout",
-            self.settings.query.metrics_timeout,
-            &caller.limits,
-        );
-        let answer = match self.run_queued(&caller, time, self.querier.compare(query)).await {
+        let answer = match self
+            .run_queued(&caller, Timeout::Metrics, self.querier.compare(query))
+            .await
+        {
             Err(error) if error.kind == Kind::Unavailable => {
                 comparison::answer::Answer::incomplete(vec![error.message.to_string()])
             }

@@ -1,8 +1,6 @@
 //! From parameters to a query, and from its answer back: tenants, plans, queueing and deadlines.
 
-use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::HeaderMap;
 use model::TraceId;
@@ -10,7 +8,7 @@ use prost::Message as _;
 use query::field::{Field, Name, scope_from_word};
 use query::metrics::MetricsPlan;
 use query::{SearchPlan, SearchRequest};
-use settings::{Limits, Period};
+use settings::Limits;
 use wire::tempopb::Trace;
 
 use super::Api;
@@ -55,9 +53,13 @@ pub(super) struct Caller {
     pub(super) audience: Audience,
 }
 
-/// How long a query may take, and which limit says so.
+/// Which of the settings' timeouts applies to a query.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TimeMax(&'static str, Duration);
+pub(super) enum Timeout {
+    Trace,
+    Search,
+    Metrics,
+}
 
 impl From<query::Error> for ApiError {
     fn from(error: query::Error) -> Self {
@@ -156,8 +158,9 @@ impl Api {
             bytes_max: caller.limits.trace_bytes_max.bytes(),
             pick: params.pick,
         };
-        let time = self.time("query.trace_timeout", self.settings.query.trace_timeout, &caller.limits);
-        let mut answer = self.run_queued(caller, time, self.querier.trace_by_id(query)).await?;
+        let mut answer = self
+            .run_queued(caller, Timeout::Trace, self.querier.trace_by_id(query))
+            .await?;
         answer.trace = service::named(answer.trace)
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
         Ok(answer)
@@ -197,12 +200,7 @@ impl Api {
             limits: budget_limits(&caller.limits),
             plan,
         };
-        let time = self.time(
-            "query.search_timeout",
-            self.settings.query.search_timeout,
-            &caller.limits,
-        );
-        self.run_queued(caller, time, self.querier.search(query, watching))
+        self.run_queued(caller, Timeout::Search, self.querier.search(query, watching))
             .await
     }
 
@@ -236,13 +234,8 @@ impl Api {
             limits,
             plan,
         };
-        let time = self.time(
-            "query.metrics_timeout",
-            self.settings.query.metrics_timeout,
-            &caller.limits,
-        );
         let answer = self
-            .run_queued(caller, time, self.querier.metrics(query, watching))
+            .run_queued(caller, Timeout::Metrics, self.querier.metrics(query, watching))
             .await?;
         caller.audience.adapt(answer, series_max)
     }
@@ -280,12 +273,8 @@ impl Api {
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        let time = self.time(
-            "query.search_timeout",
-            self.settings.query.search_timeout,
-            &caller.limits,
-        );
-        self.run_queued(caller, time, self.querier.tags(query, watching)).await
+        self.run_queued(caller, Timeout::Search, self.querier.tags(query, watching))
+            .await
     }
 
     /// The first API names attributes without a scope, and a few intrinsics by names of their own.
@@ -345,35 +334,29 @@ impl Api {
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        let time = self.time(
-            "query.search_timeout",
-            self.settings.query.search_timeout,
-            &caller.limits,
-        );
-        self.run_queued(caller, time, self.querier.tag_values(query, watching))
+        self.run_queued(caller, Timeout::Search, self.querier.tag_values(query, watching))
             .await
     }
 
-    /// The shorter of the query kind's and the tenant's timeouts, with the name of that limit.
-    pub(super) fn time(&self, name: &'static str, given: Period, limits: &Limits) -> TimeMax {
-        let (given, tenant) = (given.duration(), limits.query_time_max.duration());
-        if tenant < given {
-            TimeMax("query_time_max", tenant)
-        } else {
-            TimeMax(name, given)
-        }
-    }
-
-    /// Waits for a permit and then for the answer; the timeout covers both.
+    /// Waits for a permit and then for the answer. `timeout` covers both, or the tenant's `query_time_max` if that is shorter.
     pub(super) async fn run_queued<T>(
         &self,
         caller: &Caller,
-        TimeMax(name, time): TimeMax,
+        timeout: Timeout,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let Some(tenant) = caller.tenants.first() else {
             return Err(ApiError::new(Kind::Internal, "the query names no tenant"));
         };
+        let query = &self.settings.query;
+        let (mut name, mut time) = match timeout {
+            Timeout::Trace => ("query.trace_timeout", query.trace_timeout.duration()),
+            Timeout::Search => ("query.search_timeout", query.search_timeout.duration()),
+            Timeout::Metrics => ("query.metrics_timeout", query.metrics_timeout.duration()),
+        };
+        if caller.limits.query_time_max.duration() < time {
+            (name, time) = ("query_time_max", caller.limits.query_time_max.duration());
+        }
         let served = async {
             let (at_once, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
             let _turn = self.gate.enter(tenant, at_once, queued).await?;

@@ -6,6 +6,7 @@ use settings::retention_rules::RetentionRules;
 
 use super::answer::EncodedAnswer;
 use super::params::refuse;
+use super::queries::Timeout;
 use super::{Api, status};
 use crate::api_error::ApiError;
 use crate::context::reload::check_rules;
@@ -25,13 +26,8 @@ impl Api {
             (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
         let checked = settings.validate().and_then(|()| check_rules(&settings));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
-        let time = self.time(
-            "query.metrics_timeout",
-            self.settings.query.metrics_timeout,
-            &caller.limits,
-        );
         let trial = self
-            .run_queued(&caller, time, self.querier.try_rules(tenant.clone(), rules))
+            .run_queued(&caller, Timeout::Metrics, self.querier.try_rules(tenant.clone(), rules))
             .await?;
         Ok(status::text(&trial.to_string()))
     }
