@@ -46,6 +46,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Frame;
 use model::Clock;
 use query::answer::TraceMatch;
+use query::field::Field;
 use query::metrics::Series;
 use settings::{LimitSettings, NodeSettings, Role};
 use tower::Service as _;
@@ -55,7 +56,7 @@ use crate::access::Access;
 use crate::access::tenant::Tenancy;
 use crate::api::ports::{Ports, Purpose};
 use crate::api_error::{ApiError, Kind};
-use crate::backend::querier::{HeldMemory, Querier};
+use crate::backend::querier::{HeldMemory, Querier, ValuesAnswer};
 use crate::context::NodeContext;
 use crate::net::Received;
 use crate::net::client_identity::Client;
@@ -68,8 +69,8 @@ use crate::telemetry::metrics::{Metrics, RequestLabels};
 use crate::telemetry::notice::Notices;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use explain::wants_explanation;
-use params::Shape;
-use queries::{TraceApi, field_v2};
+use params::{Params, Shape};
+use queries::{TraceApi, field_v1, field_v2};
 use route::Route;
 
 /// Answers that hold more than this are encoded on a separate thread pool.
@@ -176,7 +177,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
             .unwrap_or_else(|| ApiError::new(Kind::NotFound, route::absence(path).unwrap_or("404 page not found")))),
         Some(route) if route.is_posted() && method != "POST" => Err(ApiError::new(Kind::WrongMethod, "use POST")),
         Some(_) if method == "other" => Err(ApiError::new(Kind::WrongMethod, "use GET")),
-        Some(route) => match api.enter(route.roles(), &mut head, &body.client()).await {
+        Some(route) => match api.enter("http", route.roles(), &mut head, &body.client()).await {
             Err(refusal) => Err(refusal),
             Ok(()) if route.is_posted() || (route == Route::Compare && method == "POST") => {
                 api.answer_posted(route, &head, body).await
@@ -208,7 +209,7 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
     let (mut head, body) = request.into_parts();
     let entered = match api.misdirected(Purpose::of_call(head.uri.path())) {
         None => match streaming::request::role(head.uri.path()) {
-            Ok(role) => api.enter(&[role], &mut head, &body.client()).await,
+            Ok(role) => api.enter("http", &[role], &mut head, &body.client()).await,
             Err(refusal) => Err(refusal),
         },
         Some(refusal) => Err(refusal),
@@ -248,13 +249,8 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
 }
 
 impl Api {
-    /// Authorizes a request before its body is read. Empty `roles` allow every caller.
-    async fn enter(&self, roles: &[Role], head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
-        self.enter_at("http", roles, head, client).await
-    }
-
-    /// As [`Api::enter`], with the name of the port for the log.
-    async fn enter_at(
+    /// Authorizes a request before its body is read. Empty `roles` allow every caller; `port` is for the log.
+    async fn enter(
         &self,
         port: &'static str,
         roles: &[Role],
@@ -316,7 +312,7 @@ impl Api {
             Route::Search => self.search(headers, query, form).await?,
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?,
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?,
-            Route::Compare => self.compare(headers, &params::Params::parse(query)?, &[]).await?,
+            Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
             Route::TraceDiff | Route::Mcp | Route::RetentionTrial => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
@@ -328,18 +324,8 @@ impl Api {
                 let (answer, scope) = self.tags(headers, query).await?;
                 answer::tags_v2(&answer, !matches!(scope, params::TagScope::Only(_)), form)?
             }
-            Route::TagValues(name) => {
-                let answer = self.tag_values_v1(&name, headers, query).await?;
-                let weight = answer.values.bytes();
-                self.run_encoder(weight, move || answer::values_v1(&answer, form))
-                    .await?
-            }
-            Route::TagValuesV2(name) => {
-                let answer = self.tag_values_v2(&name, headers, query).await?;
-                let weight = answer.values.bytes();
-                self.run_encoder(weight, move || answer::values_v2(&answer, form))
-                    .await?
-            }
+            Route::TagValues(name) => self.values(field_v1(&name), headers, query, answer::values_v1).await?,
+            Route::TagValuesV2(name) => self.values(field_v2(&name)?, headers, query, answer::values_v2).await?,
         })
     }
 
@@ -356,7 +342,7 @@ impl Api {
         match route {
             Route::TraceDiff => self.trace_diff(&head.headers, &body).await,
             Route::Compare => {
-                let params = params::Params::parse(head.uri.query())?;
+                let params = Params::parse(head.uri.query())?;
                 self.compare(&head.headers, &params, &body).await
             }
             Route::RetentionTrial => self.try_rules(&head.headers, &body).await,
@@ -370,9 +356,9 @@ impl Api {
         query: Option<&str>,
         form: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
-        let (caller, params) = self.parse_search(headers, query)?;
-        let plan = self.plan_search(&params)?;
-        let is_explained = wants_explanation(query)?;
+        let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
+        let plan = params::parse_search(&pairs, &self.rules(&caller.limits))?.plan()?;
+        let is_explained = wants_explanation(&pairs)?;
         let begun = Instant::now();
         let answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
         if is_explained {
@@ -392,9 +378,10 @@ impl Api {
         query: Option<&str>,
         form: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
-        let (caller, params) = self.parse_metrics(shape, headers, query)?;
-        let plan = self.plan_metrics(&params)?;
-        let is_explained = wants_explanation(query)?;
+        let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
+        let params = params::parse_metrics(&pairs, shape, &self.rules(&caller.limits))?;
+        let plan = params.plan()?;
+        let is_explained = wants_explanation(&pairs)?;
         let begun = Instant::now();
         let series_max = params.series_max;
         let answer = self.run_metrics(&caller, Arc::clone(&plan), series_max, None).await?;
@@ -409,6 +396,20 @@ impl Api {
             Shape::Instant => answer::series::instant(&answer, series_max, form, bytes_max),
         })
         .await
+    }
+
+    async fn values(
+        &self,
+        field: Field,
+        headers: &HeaderMap,
+        query: Option<&str>,
+        encode: fn(&ValuesAnswer, ResponseFormat) -> Result<EncodedAnswer, ApiError>,
+    ) -> Result<EncodedAnswer, ApiError> {
+        let (caller, form) = (self.caller(headers)?, ResponseFormat::of(headers));
+        let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let answer = self.run_values(&caller, field, params, None).await?;
+        self.run_encoder(answer.values.bytes(), move || encode(&answer, form))
+            .await
     }
 
     /// Runs an encoder, on the encoding pool if the answer is large: that takes hundreds of milliseconds, during which

@@ -94,7 +94,7 @@ pub(crate) fn serve<'a>(
 }
 
 async fn plan_call(api: &Api, port: &'static str, head: &mut request::Parts, body: Received) -> Result<Plan, ApiError> {
-    api.enter_at(port, &[Role::Read], head, &body.client()).await?;
+    api.enter(port, &[Role::Read], head, &body.client()).await?;
     let message = read_message(&head.headers, body).await?;
     Ok(jaeger_grpc::plan(head.uri.path(), &message, api.clock.unix_nanos())?)
 }
@@ -129,7 +129,7 @@ async fn plan_request(
             json!({"status": "UP", "zipkin": {"status": "UP"}}).to_string().into(),
         ));
     }
-    api.enter_at(port, &[Role::Read], head, &body.client()).await?;
+    api.enter(port, &[Role::Read], head, &body.client()).await?;
     let is_get = matches!(head.method, Method::GET | Method::HEAD);
     Ok(match (system, &segments[..]) {
         (System::Jaeger, ["api", "transform"]) if head.method == Method::POST => {

@@ -15,8 +15,8 @@ use super::status;
 use crate::api_error::ApiError;
 use crate::backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 
-pub(super) fn wants_explanation(query: Option<&str>) -> Result<bool, ApiError> {
-    Ok(flag(&Params::parse(query)?, "explain")?.unwrap_or(false))
+pub(super) fn wants_explanation(params: &Params) -> Result<bool, ApiError> {
+    Ok(flag(params, "explain")?.unwrap_or(false))
 }
 
 pub(super) fn search(plan: &SearchPlan, answer: &SearchAnswer, took: Duration) -> EncodedAnswer {
@@ -30,8 +30,7 @@ pub(super) fn metrics(plan: &MetricsPlan, answer: &MetricsAnswer, took: Duration
     page(plan.explain(), &found, &answer.stats, took)
 }
 
-fn page(plan: String, found: &str, stats: &ScanStats, took: Duration) -> EncodedAnswer {
-    let mut out = plan;
+fn page(mut out: String, found: &str, stats: &ScanStats, took: Duration) -> EncodedAnswer {
     let ScanStats {
         inspected,
         bytes,

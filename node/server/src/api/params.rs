@@ -13,9 +13,12 @@ mod metrics;
 mod pick;
 mod time;
 
+use std::sync::Arc;
+
 use model::TraceId;
 use query::answer::Place;
 use query::source::TimeRange;
+use query::{SearchPlan, SearchRequest};
 use settings::Limits;
 use settings::query::QuerySettings;
 
@@ -23,7 +26,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::TraceSources;
 
 pub(crate) use compare::parse_compare;
-pub(crate) use metrics::{MetricsParams, Shape, flag, parse_metrics, parse_scrape, window_of};
+pub(crate) use metrics::{Shape, flag, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
@@ -52,6 +55,19 @@ pub(crate) struct SearchParams {
     pub(crate) spans_per_spanset: u32,
     /// Where the page before this one ended.
     pub(crate) after: Option<Place>,
+}
+
+impl SearchParams {
+    pub(crate) fn plan(&self) -> Result<Arc<SearchPlan>, ApiError> {
+        let request = SearchRequest {
+            window: self.window,
+            limit: self.limit as usize,
+            spans_per_spanset: self.spans_per_spanset as usize,
+            after: self.after,
+        };
+        let plan = query::parse(&self.query).and_then(|query| SearchPlan::new(&query, request));
+        plan.map(Arc::new).map_err(invalid_query)
+    }
 }
 
 /// A checked trace lookup.
@@ -109,6 +125,10 @@ pub(crate) struct Rules<'a> {
 
 pub(crate) fn refuse(message: impl Into<String>) -> ApiError {
     ApiError::new(Kind::Rejected, message.into())
+}
+
+fn invalid_query(error: impl std::fmt::Display) -> ApiError {
+    refuse(format!("invalid TraceQL query: {error}"))
 }
 
 impl Params {

@@ -5,18 +5,15 @@ use std::sync::Arc;
 use http::HeaderMap;
 use model::TraceId;
 use prost::Message as _;
+use query::SearchPlan;
 use query::field::{Field, Name, scope_from_word};
 use query::metrics::MetricsPlan;
-use query::{SearchPlan, SearchRequest};
 use settings::Limits;
 use wire::tempopb::Trace;
 
 use super::Api;
 use super::answer::{fixed_values, service};
-use super::params::{
-    self, MetricsParams, NAMES_UNLIMITED, Params, Rules, SearchParams, Shape, TagScope, TagsParams, TraceParams,
-    ValuesParams, refuse,
-};
+use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
 use super::partial::Audience;
 use super::{consistency, full};
 use crate::api::pruning::{Pruned, Pruning};
@@ -166,28 +163,6 @@ impl Api {
         Ok(answer)
     }
 
-    pub(super) fn parse_search(
-        &self,
-        headers: &HeaderMap,
-        query: Option<&str>,
-    ) -> Result<(Caller, SearchParams), ApiError> {
-        let caller = self.caller(headers)?;
-        let params = params::parse_search(&Params::parse(query)?, &self.rules(&caller.limits))?;
-        Ok((caller, params))
-    }
-
-    pub(super) fn plan_search(&self, params: &SearchParams) -> Result<Arc<SearchPlan>, ApiError> {
-        let request = SearchRequest {
-            window: params.window,
-            limit: params.limit as usize,
-            spans_per_spanset: params.spans_per_spanset as usize,
-            after: params.after,
-        };
-        let plan = query::parse(&params.query).and_then(|query| SearchPlan::new(&query, request));
-        let plan = plan.map_err(|error| refuse(format!("invalid TraceQL query: {error}")))?;
-        Ok(Arc::new(plan))
-    }
-
     pub(super) async fn run_search(
         &self,
         caller: &Caller,
@@ -202,21 +177,6 @@ impl Api {
         };
         self.run_queued(caller, Timeout::Search, self.querier.search(query, watching))
             .await
-    }
-
-    pub(super) fn parse_metrics(
-        &self,
-        shape: Shape,
-        headers: &HeaderMap,
-        query: Option<&str>,
-    ) -> Result<(Caller, MetricsParams), ApiError> {
-        let caller = self.caller(headers)?;
-        let params = params::parse_metrics(&Params::parse(query)?, shape, &self.rules(&caller.limits))?;
-        Ok((caller, params))
-    }
-
-    pub(super) fn plan_metrics(&self, params: &MetricsParams) -> Result<Arc<MetricsPlan>, ApiError> {
-        params.plan().map(Arc::new)
     }
 
     pub(super) async fn run_metrics(
@@ -275,36 +235,6 @@ impl Api {
         };
         self.run_queued(caller, Timeout::Search, self.querier.tags(query, watching))
             .await
-    }
-
-    /// The first API names attributes without a scope, and a few intrinsics by names of their own.
-    pub(super) async fn tag_values_v1(
-        &self,
-        name: &str,
-        headers: &HeaderMap,
-        query: Option<&str>,
-    ) -> Result<ValuesAnswer, ApiError> {
-        self.tag_values(field_v1(name), headers, query).await
-    }
-
-    pub(super) async fn tag_values_v2(
-        &self,
-        name: &str,
-        headers: &HeaderMap,
-        query: Option<&str>,
-    ) -> Result<ValuesAnswer, ApiError> {
-        self.tag_values(field_v2(name)?, headers, query).await
-    }
-
-    async fn tag_values(
-        &self,
-        field: Field,
-        headers: &HeaderMap,
-        query: Option<&str>,
-    ) -> Result<ValuesAnswer, ApiError> {
-        let caller = self.caller(headers)?;
-        let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller.limits))?;
-        self.run_values(&caller, field, params, None).await
     }
 
     pub(super) async fn run_values(
@@ -376,6 +306,7 @@ impl Api {
     }
 }
 
+/// The first API names attributes without a scope, and a few intrinsics by names of their own.
 pub(super) fn field_v1(name: &str) -> Field {
     let intrinsic = match name {
         "root.name" => Some("rootName"),
@@ -400,14 +331,9 @@ pub(super) fn field_v2(name: &str) -> Result<Field, ApiError> {
         {
             return Ok(Field::attribute(scope_from_word(word), key));
         }
-        let name: String = name.chars().take(64).collect();
+        let name = params::shown(name);
         Err(refuse(format!(
             "tag name is not valid intrinsic or scoped attribute: {name}: {error}"
         )))
     })
-}
-
-/// Number of a limit that means "all" when zero, as gRPC requests have it.
-pub(super) fn count_or_all(count: u32) -> usize {
-    if count == 0 { NAMES_UNLIMITED } else { count as usize }
 }

@@ -23,7 +23,7 @@ impl Api {
         caller.audience = Audience::AlertRule;
         let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller.limits))?;
         let answer = self
-            .run_metrics(&caller, self.plan_metrics(&params)?, params.series_max, None)
+            .run_metrics(&caller, params.plan()?, params.series_max, None)
             .await?;
         let weight = answer.series.iter().map(Series::held_bytes).sum();
         let held = answer.held.clone();

@@ -23,7 +23,7 @@ use wire::tempopb::streaming_querier_server::StreamingQuerier;
 
 use self::differences::{Difference, Names, RangeSeries, Traces, Values};
 use super::params::{self, Params, Shape, TagScope};
-use super::queries::{count_or_all, field_v1, field_v2};
+use super::queries::{field_v1, field_v2};
 use super::{Api, ids, params::refuse};
 use crate::api_error::ApiError;
 use crate::backend::progress::{OnProgress, Progress};
@@ -168,8 +168,7 @@ impl StreamingQuerier for Streaming {
     async fn search(&self, request: Request<tempopb::SearchRequest>) -> Result<Response<Self::SearchStream>, Status> {
         let caller = self.api.caller(&headers(&request))?;
         let params = search_params(request.into_inner());
-        let params = params::parse_search(&params, &self.api.rules(&caller.limits))?;
-        let plan = self.api.plan_search(&params)?;
+        let plan = params::parse_search(&params, &self.api.rules(&caller.limits))?.plan()?;
         let difference = Traces::new(ids(&caller.limits));
         let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
         let watching = Some(Arc::clone(&preview));
@@ -265,7 +264,7 @@ impl Streaming {
     ) -> Result<(Asking<MetricsAnswer>, RangeSeries), ApiError> {
         let caller = self.api.caller(headers)?;
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller.limits))?;
-        let plan = self.api.plan_metrics(&params)?;
+        let plan = params.plan()?;
         let difference = RangeSeries::new(plan.intervals(), params.series_max);
         let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
         let watching = Some(Arc::clone(&preview));
@@ -300,8 +299,8 @@ impl Streaming {
         }
         let mut pairs = window(request.start, request.end);
         pairs.push(("q", request.query));
-        let mut params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
-        params.values_max = count_or_all(request.max_tag_values);
+        pairs.push(("limit", request.max_tag_values.to_string()));
+        let params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
         let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
         let watching: OnProgress<_> = Some(Arc::clone(&preview));
         let work = Box::pin(async move { api.run_values(&caller, field, params, watching).await });

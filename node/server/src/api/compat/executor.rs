@@ -226,9 +226,7 @@ impl Executor<'_> {
         ]);
         let shape = step_nanos.map_or(Shape::Instant, |_| Shape::Range);
         let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
-        let answer = api
-            .run_metrics(caller, api.plan_metrics(&params)?, params.series_max, None)
-            .await?;
+        let answer = api.run_metrics(caller, params.plan()?, params.series_max, None).await?;
         self.note(answer.stats.missing);
         self.note(
             answer
@@ -254,7 +252,7 @@ impl Executor<'_> {
         ];
         let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(&caller.limits))?;
         params.window = search.window;
-        let answer = api.run_search(caller, api.plan_search(&params)?, None).await?;
+        let answer = api.run_search(caller, params.plan()?, None).await?;
         self.note(answer.stats.missing);
         self.held = Some(answer.held);
         let found = answer.traces.iter().map(|trace| {

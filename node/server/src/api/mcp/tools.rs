@@ -221,8 +221,7 @@ impl Api {
             &rules,
         )?;
         let pairs = Params::from_pairs(vec![("q", query), ("start", window.0), ("end", window.1)]);
-        let params = params::parse_search(&pairs, &rules)?;
-        let plan = self.plan_search(&params)?;
+        let plan = params::parse_search(&pairs, &rules)?.plan()?;
         let found = self.run_search(&caller, plan, None).await?;
         text(
             to_json(&answer::search_message(&found, ids(&caller.limits))),
@@ -241,7 +240,7 @@ impl Api {
         pairs.extend(arguments.get("end").map(|end| ("end", end)));
         let caller = self.caller(headers)?;
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller.limits))?;
-        let plan = self.plan_metrics(&params)?;
+        let plan = params.plan()?;
         let series_max = params.series_max;
         let found = self.run_metrics(&caller, plan, series_max, None).await?;
         text(

@@ -1,12 +1,13 @@
 //! Parameters of metrics queries.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::cells::INTERVAL_NANOS;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, refuse, shown};
+use super::{NANOS, Params, Rules, check_length, invalid_query, refuse, shown};
 use crate::api_error::ApiError;
 
 /// Range of a metrics query that names none, as in Tempo.
@@ -87,20 +88,21 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
         is_long_range,
     };
     if is_long_range {
-        check_long_range(&params.plan()?, end - start, rules)?;
+        check_long_range(&*params.plan()?, end - start, rules)?;
     }
     Ok(params)
 }
 
 impl MetricsParams {
-    pub(crate) fn plan(&self) -> Result<MetricsPlan, ApiError> {
+    pub(crate) fn plan(&self) -> Result<Arc<MetricsPlan>, ApiError> {
         let plan = query::parse(&self.query).and_then(|query| MetricsPlan::new(&query, self.request));
-        let plan = plan.map_err(|error| refuse(format!("invalid TraceQL query: {error}")))?;
-        Ok(if self.is_long_range {
+        let plan = plan.map_err(invalid_query)?;
+        let plan = if self.is_long_range {
             plan.into_long_range()
         } else {
             plan
-        })
+        };
+        Ok(Arc::new(plan))
     }
 }
 

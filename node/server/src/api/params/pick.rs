@@ -3,7 +3,7 @@
 use query::{Levels, SpanPick};
 
 use super::metrics::flag;
-use super::{Params, Rules, check_length, refuse};
+use super::{Params, Rules, check_length, invalid_query, refuse};
 use crate::api::pruning::Pruning;
 use crate::api_error::ApiError;
 
@@ -18,7 +18,7 @@ pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<Sp
         return Ok(None);
     }
     check_length(query, rules)?;
-    let query = query::parse(query).map_err(|error| refuse(format!("invalid TraceQL query: {error}")))?;
+    let query = query::parse(query).map_err(invalid_query)?;
     let pick = SpanPick::new(&query, above, below).map_err(|error| refuse(error.to_string()))?;
     Ok(Some(pick))
 }
