@@ -40,7 +40,7 @@ use std::time::Instant;
 use ::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, VARY};
 use ::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, request};
 use arc_swap::ArcSwap;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Frame;
@@ -61,8 +61,7 @@ use crate::context::NodeContext;
 use crate::net::Received;
 use crate::net::client_identity::Client;
 use crate::net::grpc;
-use crate::net::grpc::framing::PREFIX_BYTES;
-use crate::net::small_body::read_posted;
+use crate::net::small_body::{read_message, read_posted};
 use crate::process::cpu::CpuPool;
 use crate::span_metrics::counters::SpanCounters;
 use crate::telemetry::metrics::{Metrics, RequestLabels};
@@ -190,9 +189,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Ok(answer) => api.encode(answer, wants_gzip),
         Err(refusal) => failure(&refusal),
     };
-    if let Some(mark) = consistency::mark(&head.headers) {
-        response.headers_mut().insert(consistency::HEADER, mark);
-    }
+    response.headers_mut().extend(consistency::mark(&head.headers));
     let labels = RequestLabels {
         route: pattern,
         method,
@@ -207,29 +204,14 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
 
 async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
     let (mut head, body) = request.into_parts();
-    let entered = match api.misdirected(Purpose::of_call(head.uri.path())) {
-        None => match streaming::request::role(head.uri.path()) {
-            Ok(role) => api.enter("http", &[role], &mut head, &body.client()).await,
-            Err(refusal) => Err(refusal),
-        },
-        Some(refusal) => Err(refusal),
-    };
-    let read = match entered {
-        Ok(()) => streaming::request::read(head.uri.path(), &head.headers, body).await,
-        Err(refusal) => Err(refusal),
-    };
-    let message = match read {
+    let message = match read_call(&api, &mut head, body).await {
         Ok(message) => message,
         Err(refusal) => return grpc::failure(&refusal).map(|body| body.map_err(|never| match never {}).boxed_unsync()),
     };
-    // The service gets it as it is.
+    // The message is decompressed by now.
     head.headers.remove("grpc-encoding");
-    let mut body = BytesMut::with_capacity(PREFIX_BYTES + message.len());
-    body.put_u8(0);
-    body.put_u32(u32::try_from(message.len()).expect("POSTED_BYTES_MAX fits"));
-    body.put(message);
     let mark = consistency::mark(&head.headers);
-    let request = Request::from_parts(head, Full::new(body.freeze()));
+    let request = Request::from_parts(head, Full::new(Bytes::from(::compat::jaeger::grpc::frame(&message))));
     let trailers = streaming::Trailers::default();
     let mut service = StreamingQuerierServer::new(streaming::Streaming::new(api, Arc::clone(&trailers)));
     let with_trailers = move |mut frame: Frame<Bytes>| {
@@ -238,14 +220,22 @@ async fn serve_grpc(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
         }
         frame
     };
-    let mut response = match service.call(request).await {
-        Ok(response) => response.map(|body| body.map_frame(with_trailers).map_err(Into::into).boxed_unsync()),
-        Err(never) => match never {},
-    };
-    if let Some(mark) = mark {
-        response.headers_mut().insert(consistency::HEADER, mark);
-    }
+    let Ok(response) = service.call(request).await;
+    let mut response = response.map(|body| body.map_frame(with_trailers).map_err(Into::into).boxed_unsync());
+    response.headers_mut().extend(mark);
     response
+}
+
+/// Authorizes a gRPC call and reads its message, decompressed and without its prefix.
+async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Result<Bytes, ApiError> {
+    if let Some(refusal) = api.misdirected(Purpose::of_call(head.uri.path())) {
+        return Err(refusal);
+    }
+    streaming::request::method(head.uri.path())?;
+    api.enter("http", &[Role::Read], head, &body.client()).await?;
+    let message = read_message(&head.headers, body).await?;
+    streaming::request::check(head.uri.path(), &message)?;
+    Ok(message)
 }
 
 impl Api {

@@ -84,9 +84,7 @@ pub(crate) fn serve<'a>(
             Err(refusal) => jaeger_failure(head.uri.path(), &refusal),
         };
         response.headers_mut().extend(answer::partial(&missing));
-        if let Some(mark) = consistency::mark(&head.headers) {
-            response.headers_mut().insert(consistency::HEADER, mark);
-        }
+        response.headers_mut().extend(consistency::mark(&head.headers));
         let method = if head.method == Method::POST { "POST" } else { "GET" };
         crate::net::observe_request(&api.metrics, system.prefix(), method, &response, begun);
         response

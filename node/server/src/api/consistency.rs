@@ -11,7 +11,7 @@ use super::params::refuse;
 use crate::api_error::ApiError;
 use crate::backend::querier::Consistency;
 
-pub(super) const HEADER: HeaderName = HeaderName::from_static("x-vivace-consistency");
+const HEADER: HeaderName = HeaderName::from_static("x-vivace-consistency");
 
 const WORDS: [(&str, Consistency); 3] = [
     ("strict", Consistency::Strict),
@@ -35,8 +35,8 @@ pub(super) fn of(headers: &HeaderMap) -> Result<Consistency, ApiError> {
 }
 
 /// The response header for the requested level; `None` for strict.
-pub(super) fn mark(headers: &HeaderMap) -> Option<HeaderValue> {
+pub(super) fn mark(headers: &HeaderMap) -> Option<(HeaderName, HeaderValue)> {
     let asked = of(headers).ok().filter(|asked| *asked != Consistency::Strict)?;
     let (word, _) = WORDS.iter().find(|(_, consistency)| *consistency == asked)?;
-    Some(HeaderValue::from_static(word))
+    Some((HEADER, HeaderValue::from_static(word)))
 }

@@ -22,9 +22,9 @@ use wire::tempopb;
 use wire::tempopb::streaming_querier_server::StreamingQuerier;
 
 use self::differences::{Difference, Names, RangeSeries, Traces, Values};
-use super::params::{self, Params, Shape, TagScope};
+use super::params::{self, Params, Shape, TagScope, refuse};
 use super::queries::{field_v1, field_v2};
-use super::{Api, ids, params::refuse};
+use super::{Api, answer, ids};
 use crate::api_error::ApiError;
 use crate::backend::progress::{OnProgress, Progress};
 use crate::backend::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
@@ -70,22 +70,21 @@ fn window(start: u32, end: u32) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Zero is a field that was not set.
-fn number(number: u64) -> String {
-    if number == 0 { String::new() } else { number.to_string() }
+/// A numeric field as a parameter; empty for zero, which is a field that was not set.
+fn number(number: impl Into<u64>, unit: &str) -> String {
+    match number.into() {
+        0 => String::new(),
+        number => format!("{number}{unit}"),
+    }
 }
 
 /// A search as its query string.
 fn search_params(request: tempopb::SearchRequest) -> Params {
     let mut pairs = window(request.start, request.end);
-    let millis = |millis: u32| match millis {
-        0 => String::new(),
-        millis => format!("{millis}ms"),
-    };
-    pairs.push(("minDuration", millis(request.min_duration_ms)));
-    pairs.push(("maxDuration", millis(request.max_duration_ms)));
-    pairs.push(("limit", number(request.limit.into())));
-    pairs.push(("spss", number(request.spans_per_span_set.into())));
+    pairs.push(("minDuration", number(request.min_duration_ms, "ms")));
+    pairs.push(("maxDuration", number(request.max_duration_ms, "ms")));
+    pairs.push(("limit", number(request.limit, "")));
+    pairs.push(("spss", number(request.spans_per_span_set, "")));
     if request.query.is_empty() {
         return Params::from_pairs(pairs).with_tags(request.tags.into_iter().collect());
     }
@@ -96,7 +95,7 @@ fn search_params(request: tempopb::SearchRequest) -> Params {
 /// A running query.
 type Work<A> = BoxFuture<'static, Result<A, ApiError>>;
 /// A running query and its previews.
-type Asking<A> = (Work<A>, Arc<Progress<A>>);
+type Running<A> = (Work<A>, Arc<Progress<A>>);
 
 /// A call under way.
 struct Call<A, D: Difference<A>> {
@@ -109,7 +108,7 @@ struct Call<A, D: Difference<A>> {
 }
 
 /// Makes a stream of `work`, whose previews come through `preview`.
-fn respond<A, D>((work, preview): Asking<A>, difference: D, trailers: &Trailers) -> Response<Stream<D::Message>>
+fn respond<A, D>((work, preview): Running<A>, difference: D, trailers: &Trailers) -> Response<Stream<D::Message>>
 where
     A: Send + 'static,
     D: Difference<A> + Send + 'static,
@@ -170,31 +169,26 @@ impl StreamingQuerier for Streaming {
         let params = search_params(request.into_inner());
         let plan = params::parse_search(&params, &self.api.rules(&caller.limits))?.plan()?;
         let difference = Traces::new(ids(&caller.limits));
-        let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
-        let watching = Some(Arc::clone(&preview));
-        let work: Work<_> = Box::pin(async move { api.run_search(&caller, plan, watching).await });
-        Ok(respond((work, preview), difference, &self.trailers))
+        let running = self.start(|api, watching| async move { api.run_search(&caller, plan, watching).await });
+        Ok(respond(running, difference, &self.trailers))
     }
 
     async fn search_tags(
         &self,
         request: Request<tempopb::SearchTagsRequest>,
     ) -> Result<Response<Self::SearchTagsStream>, Status> {
-        let (asking, scope) = self.tags(request)?;
-        Ok(respond(
-            asking,
-            Names::first(scope == TagScope::Intrinsic),
-            &self.trailers,
-        ))
+        let (running, scope) = self.tags(request)?;
+        let difference = Names::new(answer::tags_v1_message, scope == TagScope::Intrinsic);
+        Ok(respond(running, difference, &self.trailers))
     }
 
     async fn search_tags_v2(
         &self,
         request: Request<tempopb::SearchTagsRequest>,
     ) -> Result<Response<Self::SearchTagsV2Stream>, Status> {
-        let (asking, scope) = self.tags(request)?;
-        let difference = Names::second(!matches!(scope, TagScope::Only(_)));
-        Ok(respond(asking, difference, &self.trailers))
+        let (running, scope) = self.tags(request)?;
+        let difference = Names::new(answer::tags_v2_message, !matches!(scope, TagScope::Only(_)));
+        Ok(respond(running, difference, &self.trailers))
     }
 
     async fn search_tag_values(
@@ -202,7 +196,8 @@ impl StreamingQuerier for Streaming {
         request: Request<tempopb::SearchTagValuesRequest>,
     ) -> Result<Response<Self::SearchTagValuesStream>, Status> {
         let field = field_v1(&request.get_ref().tag_name);
-        Ok(respond(self.values(field, request)?, Values::first(), &self.trailers))
+        let difference = Values::new(answer::values_v1_message);
+        Ok(respond(self.values(field, request)?, difference, &self.trailers))
     }
 
     async fn search_tag_values_v2(
@@ -210,7 +205,8 @@ impl StreamingQuerier for Streaming {
         request: Request<tempopb::SearchTagValuesRequest>,
     ) -> Result<Response<Self::SearchTagValuesV2Stream>, Status> {
         let field = field_v2(&request.get_ref().tag_name)?;
-        Ok(respond(self.values(field, request)?, Values::second(), &self.trailers))
+        let difference = Values::new(answer::values_v2_message);
+        Ok(respond(self.values(field, request)?, difference, &self.trailers))
     }
 
     async fn metrics_query_range(
@@ -220,14 +216,14 @@ impl StreamingQuerier for Streaming {
         let headers = headers(&request);
         let request = request.into_inner();
         let mut pairs = instants(request.query, request.start, request.end);
-        pairs.push(("step", nanos(request.step)));
-        pairs.push(("exemplars", number(request.exemplars.into())));
-        pairs.push(("maxSeries", number(request.max_series.into())));
+        pairs.push(("step", number(request.step, "ns")));
+        pairs.push(("exemplars", number(request.exemplars, "")));
+        pairs.push(("maxSeries", number(request.max_series, "")));
         if request.instant == Some(true) {
             pairs.push(("instant", "true".to_owned()));
         }
-        let (asking, difference) = self.metrics(Shape::Range, &headers, pairs)?;
-        Ok(respond(asking, difference, &self.trailers))
+        let (running, difference) = self.metrics(Shape::Range, &headers, pairs)?;
+        Ok(respond(running, difference, &self.trailers))
     }
 
     async fn metrics_query_instant(
@@ -237,8 +233,8 @@ impl StreamingQuerier for Streaming {
         let headers = headers(&request);
         let request = request.into_inner();
         let pairs = instants(request.query, request.start, request.end);
-        let (asking, difference) = self.metrics(Shape::Instant, &headers, pairs)?;
-        Ok(respond(asking, differences::Instant(difference), &self.trailers))
+        let (running, difference) = self.metrics(Shape::Instant, &headers, pairs)?;
+        Ok(respond(running, differences::Instant(difference), &self.trailers))
     }
 }
 
@@ -247,32 +243,35 @@ fn instants(query: String, start: u64, end: u64) -> Vec<(&'static str, String)> 
     vec![("q", query), ("start", instant(start)), ("end", instant(end))]
 }
 
-fn nanos(nanos: u64) -> String {
-    if nanos == 0 {
-        String::new()
-    } else {
-        format!("{nanos}ns")
-    }
-}
-
 impl Streaming {
+    /// Pairs a query with the channel of its previews. The query runs when its stream is polled.
+    fn start<A, F>(&self, run: impl FnOnce(Arc<Api>, OnProgress<A>) -> F) -> Running<A>
+    where
+        F: Future<Output = Result<A, ApiError>> + Send + 'static,
+    {
+        let preview = Arc::<Progress<A>>::default();
+        (
+            Box::pin(run(Arc::clone(&self.api), Some(Arc::clone(&preview)))),
+            preview,
+        )
+    }
+
     fn metrics(
         &self,
         shape: Shape,
         headers: &HeaderMap,
         pairs: Vec<(&'static str, String)>,
-    ) -> Result<(Asking<MetricsAnswer>, RangeSeries), ApiError> {
+    ) -> Result<(Running<MetricsAnswer>, RangeSeries), ApiError> {
         let caller = self.api.caller(headers)?;
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller.limits))?;
         let plan = params.plan()?;
         let difference = RangeSeries::new(plan.intervals(), params.series_max);
-        let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
-        let watching = Some(Arc::clone(&preview));
-        let work = Box::pin(async move { api.run_metrics(&caller, plan, params.series_max, watching).await });
-        Ok(((work, preview), difference))
+        let running = self
+            .start(|api, watching| async move { api.run_metrics(&caller, plan, params.series_max, watching).await });
+        Ok((running, difference))
     }
 
-    fn tags(&self, request: Request<tempopb::SearchTagsRequest>) -> Result<(Asking<TagsAnswer>, TagScope), Status> {
+    fn tags(&self, request: Request<tempopb::SearchTagsRequest>) -> Result<(Running<TagsAnswer>, TagScope), Status> {
         let caller = self.api.caller(&headers(&request))?;
         let request = request.into_inner();
         let mut pairs = window(request.start, request.end);
@@ -281,17 +280,15 @@ impl Streaming {
         pairs.push(("limit", request.max_tags_per_scope.to_string()));
         let params = params::parse_tags(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
         let scope = params.scope;
-        let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
-        let watching: OnProgress<_> = Some(Arc::clone(&preview));
-        let work = Box::pin(async move { api.run_tags(&caller, params, watching).await });
-        Ok(((work, preview), scope))
+        let running = self.start(|api, watching| async move { api.run_tags(&caller, params, watching).await });
+        Ok((running, scope))
     }
 
     fn values(
         &self,
         field: query::field::Field,
         request: Request<tempopb::SearchTagValuesRequest>,
-    ) -> Result<Asking<ValuesAnswer>, Status> {
+    ) -> Result<Running<ValuesAnswer>, Status> {
         let caller = self.api.caller(&headers(&request))?;
         let request = request.into_inner();
         if request.tag_name.is_empty() {
@@ -301,9 +298,6 @@ impl Streaming {
         pairs.push(("q", request.query));
         pairs.push(("limit", request.max_tag_values.to_string()));
         let params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
-        let (api, preview) = (Arc::clone(&self.api), Arc::<Progress<_>>::default());
-        let watching: OnProgress<_> = Some(Arc::clone(&preview));
-        let work = Box::pin(async move { api.run_values(&caller, field, params, watching).await });
-        Ok((work, preview))
+        Ok(self.start(|api, watching| async move { api.run_values(&caller, field, params, watching).await }))
     }
 }

@@ -21,7 +21,9 @@ pub(super) trait Difference<A> {
     /// The messages for a preview.
     fn next(&mut self, so_far: A) -> Vec<Self::Message>;
     /// The messages for the final answer.
-    fn last(&mut self, answer: A) -> Vec<Self::Message>;
+    fn last(&mut self, answer: A) -> Vec<Self::Message> {
+        self.next(answer)
+    }
     /// The trailers: the headers that the same answer has over HTTP.
     fn trailers(&self, answer: &A) -> HeaderMap;
 }
@@ -69,10 +71,6 @@ impl Difference<SearchAnswer> for Traces {
         let mut traces = answer::trace_messages(news, self.ids);
         answer::columns::settle(&mut traces);
         pieces(traces).into_iter().map(message).collect()
-    }
-
-    fn last(&mut self, answer: SearchAnswer) -> Vec<Self::Message> {
-        self.next(answer)
     }
 
     fn trailers(&self, answer: &SearchAnswer) -> HeaderMap {
@@ -173,37 +171,23 @@ impl Difference<MetricsAnswer> for Instant {
     }
 }
 
-/// Attribute names, encoded by `S`.
-pub(super) struct Names<S> {
+/// Attribute names, in messages of type `M`.
+pub(super) struct Names<M> {
     said: HashSet<(Scope, String)>,
-    encoder: S,
+    /// Its second argument says whether to add the intrinsics.
+    encoder: fn(&TagsAnswer, bool) -> M,
     with_intrinsics: bool,
 }
 
-/// An answer as a message; with the intrinsics or without.
-type EncodeNames<M> = fn(&TagsAnswer, bool) -> M;
-
-impl Names<EncodeNames<tempopb::SearchTagsResponse>> {
-    pub(super) fn first(with_intrinsics: bool) -> Self {
+impl<M> Names<M> {
+    pub(super) fn new(encoder: fn(&TagsAnswer, bool) -> M, with_intrinsics: bool) -> Self {
         Self {
             said: HashSet::new(),
-            encoder: answer::tags_v1_message,
+            encoder,
             with_intrinsics,
         }
     }
-}
 
-impl Names<EncodeNames<tempopb::SearchTagsV2Response>> {
-    pub(super) fn second(with_intrinsics: bool) -> Self {
-        Self {
-            said: HashSet::new(),
-            encoder: answer::tags_v2_message,
-            with_intrinsics,
-        }
-    }
-}
-
-impl<S> Names<S> {
     fn news(&mut self, mut answer: TagsAnswer) -> TagsAnswer {
         for (scope, names) in &mut answer.scopes {
             names.retain(|name| self.said.insert((*scope, name.clone())));
@@ -212,7 +196,7 @@ impl<S> Names<S> {
     }
 }
 
-impl<M> Difference<TagsAnswer> for Names<EncodeNames<M>> {
+impl<M> Difference<TagsAnswer> for Names<M> {
     type Message = M;
 
     fn next(&mut self, so_far: TagsAnswer) -> Vec<M> {
@@ -230,33 +214,22 @@ impl<M> Difference<TagsAnswer> for Names<EncodeNames<M>> {
     }
 }
 
-/// Values of a field.
-pub(super) struct Values<S> {
+/// Values of a field, in messages of type `M`.
+pub(super) struct Values<M> {
     said: HashSet<(&'static str, Vec<u8>)>,
-    encoder: S,
+    encoder: fn(&ValuesAnswer) -> M,
 }
 
-type EncodeValues<M> = fn(&ValuesAnswer) -> M;
-
-impl Values<EncodeValues<tempopb::SearchTagValuesResponse>> {
-    pub(super) fn first() -> Self {
+impl<M> Values<M> {
+    pub(super) fn new(encoder: fn(&ValuesAnswer) -> M) -> Self {
         Self {
             said: HashSet::new(),
-            encoder: answer::values_v1_message,
+            encoder,
         }
     }
 }
 
-impl Values<EncodeValues<tempopb::SearchTagValuesV2Response>> {
-    pub(super) fn second() -> Self {
-        Self {
-            said: HashSet::new(),
-            encoder: answer::values_v2_message,
-        }
-    }
-}
-
-impl<M> Difference<ValuesAnswer> for Values<EncodeValues<M>> {
+impl<M> Difference<ValuesAnswer> for Values<M> {
     type Message = M;
 
     fn next(&mut self, mut so_far: ValuesAnswer) -> Vec<M> {
@@ -265,10 +238,6 @@ impl<M> Difference<ValuesAnswer> for Values<EncodeValues<M>> {
             .values
             .retain(|kind, text| self.said.insert((kind, text.to_vec())));
         vec![(self.encoder)(&so_far)]
-    }
-
-    fn last(&mut self, answer: ValuesAnswer) -> Vec<M> {
-        self.next(answer)
     }
 
     fn trailers(&self, answer: &ValuesAnswer) -> HeaderMap {

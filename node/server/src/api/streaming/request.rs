@@ -1,47 +1,24 @@
 //! The one message of a call, checked before the call begins.
 //!
 //! The generated service answers bytes that are no message with INTERNAL, which reads like a fault of ours, and waits for
-//! them as long as it takes. So the message is read here, within the bounds of every other query in a body, and handed
-//! on whole and inflated.
+//! them as long as it takes. So the message is read first, within the bounds of every other query in a body, checked
+//! here, and passed on whole and decompressed.
 
-use http::HeaderMap;
-use hyper::body::{Body, Bytes};
 use prost::{DecodeError, Message};
-use settings::Role;
 use wire::tempopb;
 
 use crate::api::params::Params;
 use crate::api_error::{ApiError, Kind};
-use crate::net::small_body::read_message;
 
 const SERVICE: &str = "/tempopb.StreamingQuerier/";
 /// How much of the name of an unknown method is echoed; several times the longest that there is.
 const NAMED_CHARS_MAX: usize = 128;
 
-/// The role that a method requires.
-///
-/// Errors: there is no such method.
-pub(in crate::api) fn role(path: &str) -> Result<Role, ApiError> {
-    method(path).map(|_| Role::Read)
-}
-
-/// Reads the message of a call, as it is before compression, without its prefix.
-pub(in crate::api) async fn read<B>(path: &str, headers: &HeaderMap, body: B) -> Result<Bytes, ApiError>
-where
-    B: Body<Data = Bytes> + Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    method(path)?;
-    let message = read_message(headers, body).await?;
-    check(path, &message)?;
-    Ok(message)
-}
-
 /// How a method looks at the bytes of its message.
 type Decode = fn(&[u8]) -> Result<(), DecodeError>;
 
 /// The method at `path`. The generated service says of others that they are unimplemented, and no more.
-fn method(path: &str) -> Result<Decode, ApiError> {
+pub(in crate::api) fn method(path: &str) -> Result<Decode, ApiError> {
     let method = path.strip_prefix(SERVICE).unwrap_or_default();
     Ok(match method {
         "Search" => decode::<tempopb::SearchRequest>,

@@ -13,7 +13,7 @@ fn values(values: &[Static]) -> ValuesAnswer {
 
 #[test]
 fn a_value_is_said_once() {
-    let mut said = Values::second();
+    let mut said = Values::new(answer::values_v2_message);
     let mut say = |answer| -> Vec<String> {
         let message = said.next(answer).remove(0);
         message
@@ -37,7 +37,7 @@ fn a_name_is_said_once_per_scope_and_intrinsics_at_the_end() {
         ],
         ..TagsAnswer::default()
     };
-    let mut said = Names::second(true);
+    let mut said = Names::new(answer::tags_v2_message, true);
     let scopes = |messages: Vec<tempopb::SearchTagsV2Response>| -> Vec<String> {
         let scopes = messages.into_iter().flat_map(|message| message.scopes);
         scopes
@@ -50,6 +50,6 @@ fn a_name_is_said_once_per_scope_and_intrinsics_at_the_end() {
     assert_eq!(scopes(said.next(names(&["a"]))), ["span a", "resource a"]);
     assert_eq!(scopes(said.next(names(&["a", "b"]))), ["span b"]);
     assert_eq!(scopes(said.last(names(&["a", "b", "c"]))), ["span c", "intrinsic"]);
-    let mut first = Names::first(false);
+    let mut first = Names::new(answer::tags_v1_message, false);
     assert_eq!(first.next(names(&["a"]))[0].tag_names, ["a"]);
 }
