@@ -44,55 +44,66 @@ pub(crate) enum Route {
     StatusErasure,
 }
 
+/// Every route, with empty parameters.
+static ROUTES: [Route; 34] = [
+    Route::Page,
+    Route::PageFile(String::new(), String::new()),
+    Route::Echo,
+    Route::BuildInfo,
+    Route::IngestStatus,
+    Route::PageSettings,
+    Route::TraceV1(String::new()),
+    Route::TraceV2(String::new()),
+    Route::Search,
+    Route::Tags,
+    Route::TagsV2,
+    Route::TagValues(String::new()),
+    Route::TagValuesV2(String::new()),
+    Route::MetricsRange,
+    Route::MetricsInstant,
+    Route::Compare,
+    Route::TraceDiff,
+    Route::Mcp,
+    Route::RetentionTrial,
+    Route::Ready,
+    Route::Metrics,
+    Route::SpanMetrics,
+    Route::QueryScrape,
+    Route::Status,
+    Route::StatusVersion,
+    Route::StatusConfig,
+    Route::StatusRuntimeConfig,
+    Route::StatusServices,
+    Route::StatusEndpoints,
+    Route::StatusOverrides(None),
+    Route::StatusOverrides(Some(String::new())),
+    Route::StatusAccess,
+    Route::StatusTenants,
+    Route::StatusErasure,
+];
+
 /// The route of a path as it came in the request line. `None`: nothing is there.
 pub(crate) fn route(path: &str) -> Option<Route> {
     let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
+    // A pattern with braces has parameters, and does not stand for itself.
+    let is_fixed_path = |route: &&Route| route.pattern() == path && !path.contains('{');
+    if let Some(route) = ROUTES.iter().find(is_fixed_path) {
+        return Some(route.clone());
+    }
     let tag = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("/values").and_then(tag_name);
-    Some(match path {
-        "/" => Route::Page,
-        "/api/echo" => Route::Echo,
-        "/api/status/buildinfo" => Route::BuildInfo,
-        "/api/status/ingest" => Route::IngestStatus,
-        "/api/status/ui" => Route::PageSettings,
-        "/api/search" => Route::Search,
-        "/api/search/tags" => Route::Tags,
-        "/api/v2/search/tags" => Route::TagsV2,
-        "/api/metrics/query_range" => Route::MetricsRange,
-        "/api/metrics/query" => Route::MetricsInstant,
-        "/api/compare" => Route::Compare,
-        "/api/v2/traces/diff" => Route::TraceDiff,
-        "/api/mcp" => Route::Mcp,
-        "/api/retention/try" => Route::RetentionTrial,
-        "/ready" => Route::Ready,
-        "/metrics" => Route::Metrics,
-        "/metrics/spans" => Route::SpanMetrics,
-        "/metrics/query" => Route::QueryScrape,
-        "/status" => Route::Status,
-        "/status/version" => Route::StatusVersion,
-        "/status/config" => Route::StatusConfig,
-        "/status/runtime_config" => Route::StatusRuntimeConfig,
-        "/status/services" => Route::StatusServices,
-        "/status/endpoints" => Route::StatusEndpoints,
-        "/status/overrides" => Route::StatusOverrides(None),
-        "/status/access" => Route::StatusAccess,
-        "/status/tenants" => Route::StatusTenants,
-        "/status/erasure" => Route::StatusErasure,
-        _ => {
-            if let Some(id) = path.strip_prefix("/api/v2/traces/") {
-                Route::TraceV2(one_segment(id)?)
-            } else if let Some(id) = path.strip_prefix("/api/traces/") {
-                Route::TraceV1(one_segment(id)?)
-            } else if let Some(name) = tag("/api/v2/search/tag/") {
-                Route::TagValuesV2(name)
-            } else if let Some(name) = tag("/api/search/tag/") {
-                Route::TagValues(name)
-            } else if let Some(file) = path.strip_prefix("/ui/") {
-                let (revision, name) = file.split_once('/')?;
-                Route::PageFile(one_segment(revision)?, percent_decode(name)?)
-            } else {
-                Route::StatusOverrides(Some(one_segment(path.strip_prefix("/status/overrides/")?)?))
-            }
-        }
+    Some(if let Some(id) = path.strip_prefix("/api/v2/traces/") {
+        Route::TraceV2(one_segment(id)?)
+    } else if let Some(id) = path.strip_prefix("/api/traces/") {
+        Route::TraceV1(one_segment(id)?)
+    } else if let Some(name) = tag("/api/v2/search/tag/") {
+        Route::TagValuesV2(name)
+    } else if let Some(name) = tag("/api/search/tag/") {
+        Route::TagValues(name)
+    } else if let Some(file) = path.strip_prefix("/ui/") {
+        let (revision, name) = file.split_once('/')?;
+        Route::PageFile(one_segment(revision)?, percent_decode(name)?)
+    } else {
+        Route::StatusOverrides(Some(one_segment(path.strip_prefix("/status/overrides/")?)?))
     })
 }
 
@@ -232,46 +243,7 @@ impl Route {
 
     /// Every pattern there is, for the page that lists them.
     pub(crate) fn patterns() -> Vec<&'static str> {
-        let name = String::new;
-        [
-            Self::Page,
-            Self::PageFile(name(), name()),
-            Self::Echo,
-            Self::BuildInfo,
-            Self::IngestStatus,
-            Self::PageSettings,
-            Self::TraceV1(name()),
-            Self::TraceV2(name()),
-            Self::Search,
-            Self::Tags,
-            Self::TagsV2,
-            Self::TagValues(name()),
-            Self::TagValuesV2(name()),
-            Self::MetricsRange,
-            Self::MetricsInstant,
-            Self::Compare,
-            Self::TraceDiff,
-            Self::Mcp,
-            Self::RetentionTrial,
-            Self::Ready,
-            Self::Metrics,
-            Self::SpanMetrics,
-            Self::QueryScrape,
-            Self::Status,
-            Self::StatusVersion,
-            Self::StatusConfig,
-            Self::StatusRuntimeConfig,
-            Self::StatusServices,
-            Self::StatusEndpoints,
-            Self::StatusOverrides(None),
-            Self::StatusOverrides(Some(name())),
-            Self::StatusAccess,
-            Self::StatusTenants,
-            Self::StatusErasure,
-        ]
-        .iter()
-        .map(Self::pattern)
-        .collect()
+        ROUTES.iter().map(Self::pattern).collect()
     }
 }
 
