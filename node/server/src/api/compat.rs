@@ -18,7 +18,7 @@ use settings::Role;
 use settings::query::QuerySettings;
 
 use super::answer::EncodedAnswer;
-use super::params::{decode, percent_decode, refuse};
+use super::params::{decode, nanos, percent_decode, refuse};
 use super::{Api, ApiBody, answer, compression, consistency, failure, full, status};
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
@@ -146,7 +146,7 @@ async fn plan_request(
         (System::Zipkin, _) => {
             let off = || ApiError::new(Kind::NotFound, "Zipkin's query API is off: set `query: {zipkin: {}}`");
             let zipkin = settings.zipkin.as_ref().ok_or_else(off)?;
-            compat::zipkin::api::plan(&request, executor::nanos(zipkin.lookback), &zipkin.autocomplete_keys)?
+            compat::zipkin::api::plan(&request, nanos(zipkin.lookback), &zipkin.autocomplete_keys)?
         }
     })
 }

@@ -19,8 +19,8 @@ use model::TraceId;
 use query::answer::Place;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use settings::Limits;
 use settings::query::QuerySettings;
+use settings::{Limits, Period};
 
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::TraceSources;
@@ -189,6 +189,11 @@ impl Params {
         self.get(name).map(parse).transpose()
     }
 
+    /// A count for which zero, like absence, asks for the default.
+    fn positive(&self, name: &'static str) -> Result<Option<u32>, ApiError> {
+        Ok(self.number::<u32>(name)?.filter(|count| *count > 0))
+    }
+
     fn duration_nanos(&self, name: &'static str) -> Result<Option<u64>, ApiError> {
         let parse = |text: &str| {
             let nanos = query::value::parse_duration(text).and_then(|nanos| u64::try_from(nanos).ok());
@@ -269,6 +274,15 @@ impl Params {
     }
 }
 
+/// A period in nanoseconds, saturating.
+pub(super) fn nanos(period: Period) -> u64 {
+    period.duration().as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+fn duration_text(nanos: u64) -> String {
+    query::value::duration_text(i64::try_from(nanos).unwrap_or(i64::MAX))
+}
+
 /// Truncates client input for an error message.
 pub(super) fn shown(text: &str) -> String {
     text.chars().take(64).collect()
@@ -339,9 +353,9 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
     };
     let window = match params.window(rules.now_unix_nanos)? {
         Some(window) => {
-            let range_max = rules.limits.search_range_max.duration().as_nanos();
-            if u128::from(window.end_unix_nanos - window.start_unix_nanos) > range_max {
-                let text = query::value::duration_text(i64::try_from(range_max).unwrap_or(i64::MAX));
+            let range_max = nanos(rules.limits.search_range_max);
+            if window.end_unix_nanos - window.start_unix_nanos > range_max {
+                let text = duration_text(range_max);
                 return Err(refuse(format!(
                     "range specified by start and end exceeds {text} (search_range_max). received {}",
                     params.received_window()
@@ -380,9 +394,8 @@ fn parse_cursor(text: &str) -> Result<Place, ApiError> {
 
 /// From the recent window on; open at the end, because clocks of senders run ahead.
 fn recent(rules: &Rules<'_>) -> TimeRange {
-    let recent = u64::try_from(rules.query.recent_window.duration().as_nanos()).unwrap_or(u64::MAX);
     TimeRange {
-        start_unix_nanos: rules.now_unix_nanos.saturating_sub(recent),
+        start_unix_nanos: rules.now_unix_nanos.saturating_sub(nanos(rules.query.recent_window)),
         end_unix_nanos: u64::MAX,
     }
 }
@@ -407,15 +420,12 @@ pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParam
             None => return Err(refuse(format!("invalid scope: {}", shown(word)))),
         },
     };
-    let query = params.get("q").unwrap_or_default().to_owned();
-    check_length(&query, rules)?;
-    let window = params.window(rules.now_unix_nanos)?;
-    let names_max = limit_or_all(params)?.min(rules.limits.tag_names_max as usize);
+    let common = parse_values(params, rules)?;
     Ok(TagsParams {
         scope,
-        query,
-        window,
-        names_max,
+        query: common.query,
+        window: common.window,
+        names_max: common.values_max.min(rules.limits.tag_names_max as usize),
     })
 }
 
@@ -423,19 +433,15 @@ pub(crate) fn parse_values(params: &Params, rules: &Rules<'_>) -> Result<ValuesP
     let query = params.get("q").unwrap_or_default().to_owned();
     check_length(&query, rules)?;
     let window = params.window(rules.now_unix_nanos)?;
+    // Grafana and tempo-cli send it; we have nothing that goes stale, so it is checked and then of no effect.
+    params.number::<u32>("maxStaleValues")?;
+    let values_max = params
+        .positive("limit")?
+        .map_or(NAMES_UNLIMITED, |limit| limit as usize);
     Ok(ValuesParams {
         query,
         window,
-        values_max: limit_or_all(params)?,
-    })
-}
-
-fn limit_or_all(params: &Params) -> Result<usize, ApiError> {
-    // Grafana and tempo-cli send it; we have nothing that goes stale, so it is checked and then of no effect.
-    params.number::<u32>("maxStaleValues")?;
-    Ok(match params.number::<u32>("limit")? {
-        None | Some(0) => NAMES_UNLIMITED,
-        Some(limit) => limit as usize,
+        values_max,
     })
 }
 
@@ -498,7 +504,7 @@ fn legacy_query(
 }
 
 fn tag_filter(key: &str, value: &str) -> String {
-    let pattern = format!("(?i).*{}.*", regex_escape(value));
+    let pattern = format!("(?i).*{}.*", regex_syntax::escape(value));
     match key {
         "name" => format!("{{ name =~ {} }}", quoted(&pattern)),
         "root.name" => format!("{{ rootName =~ {} }}", quoted(&pattern)),
@@ -525,16 +531,6 @@ fn name(text: &str) -> String {
 /// A string; it ends at its line's end.
 fn quoted(text: &str) -> String {
     name(text).replace('\n', "\\n")
-}
-
-fn regex_escape(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
-        if r"\.+*?()|[]{}^$#&-~".contains(c) {
-            out.push('\\');
-        }
-        out.push(c);
-        out
-    })
 }
 
 /// `key=value key2="quoted value" key3`; a key alone has an empty value.

@@ -14,7 +14,9 @@ use query::value::Static;
 use settings::Period;
 
 use crate::api::answer::{self, EncodedAnswer};
-use crate::api::params::{self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, refuse, text_of_nanos};
+use crate::api::params::{
+    self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, nanos, refuse, text_of_nanos,
+};
 use crate::api::queries::Caller;
 use crate::api::{Api, full};
 use crate::api_error::{ApiError, Kind};
@@ -73,10 +75,6 @@ pub(super) async fn encode(
         compat::Error::TooLarge { .. } => answer::too_large(api.settings.query.response_bytes_max),
         error => error.into(),
     })
-}
-
-pub(super) fn nanos(period: Period) -> u64 {
-    period.duration().as_nanos().try_into().unwrap_or(u64::MAX)
 }
 
 impl Executor<'_> {

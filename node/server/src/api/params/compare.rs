@@ -11,7 +11,7 @@ use query::{SearchPlan, SearchRequest};
 use serde::Deserialize;
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, refuse, shown};
+use super::{NANOS, Params, Rules, check_length, nanos, refuse, shown};
 use crate::api_error::ApiError;
 use crate::backend::querier::Compared;
 
@@ -40,15 +40,10 @@ pub(crate) fn parse_compare(
     canary: Option<Canary>,
     rules: &Rules<'_>,
 ) -> Result<CompareParams, ApiError> {
-    let known = [
-        &OF_BOTH[..],
-        if params.get("q").is_some() {
-            &[]
-        } else {
-            &OF_ROLLOUTS[..]
-        },
-    ]
-    .concat();
+    let mut known = OF_BOTH.to_vec();
+    if params.get("q").is_none() {
+        known.extend(OF_ROLLOUTS);
+    }
     if let Some((name, _)) = params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         return Err(refuse(format!(
             "invalid {}: the parameters are {}",
@@ -113,7 +108,7 @@ fn question(
 
 fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
     let range_max = rules.limits.metrics_range_max;
-    let nanos_max = u64::try_from(range_max.duration().as_nanos()).unwrap_or(u64::MAX);
+    let nanos_max = nanos(range_max);
     let since = params.duration_nanos("since")?.unwrap_or(SINCE_NANOS.min(nanos_max));
     let end_unix_nanos = instant(params, "end")?.unwrap_or(rules.now_unix_nanos);
     let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));

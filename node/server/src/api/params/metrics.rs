@@ -1,17 +1,16 @@
 //! Parameters of metrics queries.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::cells::INTERVAL_NANOS;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, invalid_query, refuse, shown};
+use super::{NANOS, Params, Rules, check_length, duration_text, invalid_query, nanos, refuse, shown};
 use crate::api_error::ApiError;
 
 /// Range of a metrics query that names none, as in Tempo.
-const SINCE: Duration = Duration::from_secs(3600);
+const SINCE_NANOS: u64 = 3600 * NANOS;
 /// Time for spans to arrive before a scrape counts them.
 const SCRAPE_DELAY_NANOS: u64 = 60 * NANOS;
 /// The page repeats the name for each series.
@@ -45,7 +44,7 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     if end <= start {
         return Err(refuse("http parameter start must be before end"));
     }
-    let is_long_range = u128::from(end - start) > rules.limits.metrics_range_max.duration().as_nanos();
+    let is_long_range = end - start > nanos(rules.limits.metrics_range_max);
     let is_instant = flag(params, "instant")?.unwrap_or(false) || shape == Shape::Instant;
     let step = step(params)?;
     let intervals = if is_instant {
@@ -64,20 +63,15 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
         }
         Intervals::range(start, end, step)
     };
+    let capped = |name, max: u32| params.positive(name).map(|count| count.unwrap_or(max).min(max));
     let exemplars_max = rules.limits.exemplars_max;
     let exemplars = match params.get("exemplars") {
         None | Some("true") => exemplars_max,
         Some("false") => 0,
         // Zero is how clients say nothing; `false` and the hint `exemplars=false` say none.
-        Some(_) => match params.number::<u32>("exemplars")? {
-            None | Some(0) => exemplars_max,
-            Some(count) => count.min(exemplars_max),
-        },
+        Some(_) => capped("exemplars", exemplars_max)?,
     };
-    let series_max = match params.number::<u32>("maxSeries")? {
-        None | Some(0) => rules.limits.metrics_series_max,
-        Some(count) => count.min(rules.limits.metrics_series_max),
-    };
+    let series_max = capped("maxSeries", rules.limits.metrics_series_max)?;
     let params = MetricsParams {
         query,
         request: MetricsRequest {
@@ -116,11 +110,11 @@ fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> 
     } else {
         return Ok(());
     };
-    let text = |nanos: u128| query::value::duration_text(i64::try_from(nanos).unwrap_or(i64::MAX));
+
     Err(refuse(format!(
         "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
-        text(range_nanos.into()),
-        text(rules.limits.metrics_range_max.duration().as_nanos())
+        duration_text(range_nanos),
+        duration_text(nanos(rules.limits.metrics_range_max))
     )))
 }
 
@@ -147,9 +141,7 @@ pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String
 /// `start` and `end`, each with a default: the end is now, the start `since` before the end.
 fn bounds(params: &Params, rules: &Rules<'_>) -> Result<(u64, u64), ApiError> {
     let now = rules.now_unix_nanos;
-    let since = params
-        .duration_nanos("since")?
-        .unwrap_or(u64::try_from(SINCE.as_nanos()).unwrap_or(u64::MAX));
+    let since = params.duration_nanos("since")?.unwrap_or(SINCE_NANOS);
     let end = instant(params, "end")?.unwrap_or(now);
     let start = instant(params, "start")?.unwrap_or(end.min(now).saturating_sub(since));
     Ok((start, end))
