@@ -10,6 +10,7 @@ use std::time::Duration;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use hyper::ext::ReasonPhrase;
+use tonic::Code;
 
 /// How the client should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -59,20 +60,6 @@ pub struct ApiError {
     pub retry_after: Option<Duration>,
     /// Values of `WWW-Authenticate`.
     pub challenges: &'static [&'static str],
-}
-
-/// gRPC status codes that we send.
-pub(crate) mod grpc_code {
-    pub(crate) const CANCELLED: i32 = 1;
-    pub(crate) const INVALID_ARGUMENT: i32 = 3;
-    pub(crate) const DEADLINE_EXCEEDED: i32 = 4;
-    pub(crate) const NOT_FOUND: i32 = 5;
-    pub(crate) const PERMISSION_DENIED: i32 = 7;
-    pub(crate) const RESOURCE_EXHAUSTED: i32 = 8;
-    pub(crate) const UNIMPLEMENTED: i32 = 12;
-    pub(crate) const INTERNAL: i32 = 13;
-    pub(crate) const UNAVAILABLE: i32 = 14;
-    pub(crate) const UNAUTHENTICATED: i32 = 16;
 }
 
 impl Kind {
@@ -134,20 +121,20 @@ impl Kind {
     /// gRPC status. RESOURCE_EXHAUSTED is retried by OTLP clients only when it carries RetryInfo, so a body that is too
     /// large may share it with a full queue.
     pub fn grpc_code(self) -> i32 {
-        use grpc_code::*;
-        match self {
-            Self::Rejected => INVALID_ARGUMENT,
-            Self::Unauthenticated => UNAUTHENTICATED,
-            Self::Forbidden => PERMISSION_DENIED,
-            Self::NotFound => NOT_FOUND,
-            Self::WrongMethod | Self::Misdirected | Self::UnknownEncoding => UNIMPLEMENTED,
-            Self::TooSlow | Self::TimedOut => DEADLINE_EXCEEDED,
-            Self::TooLarge | Self::AnswerTooLarge | Self::Throttled => RESOURCE_EXHAUSTED,
-            Self::Unavailable => UNAVAILABLE,
-            Self::Cancelled => CANCELLED,
+        let code = match self {
+            Self::Rejected => Code::InvalidArgument,
+            Self::Unauthenticated => Code::Unauthenticated,
+            Self::Forbidden => Code::PermissionDenied,
+            Self::NotFound => Code::NotFound,
+            Self::WrongMethod | Self::Misdirected | Self::UnknownEncoding => Code::Unimplemented,
+            Self::TooSlow | Self::TimedOut => Code::DeadlineExceeded,
+            Self::TooLarge | Self::AnswerTooLarge | Self::Throttled => Code::ResourceExhausted,
+            Self::Unavailable => Code::Unavailable,
+            Self::Cancelled => Code::Cancelled,
             // As gRPC wants it, though the fault is not ours; metrics tell the two apart.
-            Self::Internal | Self::Protocol => INTERNAL,
-        }
+            Self::Internal | Self::Protocol => Code::Internal,
+        };
+        code as i32
     }
 
     /// Metric label; kept stable.

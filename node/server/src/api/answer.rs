@@ -564,19 +564,16 @@ pub(crate) fn fixed_values(which: Intrinsic) -> Option<ValueList> {
     use query::value::{SpanKind, Status};
     match which {
         Intrinsic::Status => Some(
-            ["error", "ok", "unset"]
-                .into_iter()
-                .filter_map(Status::from_word)
+            [Status::Error, Status::Ok, Status::Unset]
                 .map(Static::Status)
-                .collect(),
-        ),
-        Intrinsic::Kind => Some(
-            ["client", "consumer", "internal", "producer", "server", "unspecified"]
                 .into_iter()
-                .filter_map(SpanKind::from_word)
-                .map(Static::Kind)
                 .collect(),
         ),
+        Intrinsic::Kind => {
+            let mut kinds = SpanKind::ALL;
+            kinds.sort_by_key(|kind| kind.word());
+            Some(kinds.into_iter().map(Static::Kind).collect())
+        }
         Intrinsic::Name
         | Intrinsic::StatusMessage
         | Intrinsic::RootName

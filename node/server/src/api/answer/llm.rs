@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use query::field::scope_word;
+use query::value::SpanKind;
 use serde_json::{Map, Value, json};
 use wire::tempopb::common::v1::any_value::Value as Any;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
@@ -62,15 +63,10 @@ fn span_object(span: &Span, service: &str, trace_start: u64) -> Value {
     }
     out.insert("service".into(), service.into());
     out.insert("name".into(), span.name.as_str().into());
-    let kind = match span.kind {
-        1 => Some("internal"),
-        2 => Some("server"),
-        3 => Some("client"),
-        4 => Some("producer"),
-        5 => Some("consumer"),
-        _ => None,
-    };
-    out.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
+    let kind = SpanKind::from_code(span.kind.into());
+    if kind != SpanKind::Unspecified {
+        out.insert("kind".into(), kind.word().into());
+    }
     out.insert(
         "startMs".into(),
         millis(span.start_time_unix_nano.saturating_sub(trace_start)).into(),

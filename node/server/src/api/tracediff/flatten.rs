@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use query::value::{SpanKind, Status};
 use serde::Serialize;
 use serde_json::Value;
 use wire::tempopb::Trace;
@@ -169,14 +170,7 @@ fn identity((service, span): (&str, &Span)) -> Identity {
     Identity {
         service: service.to_owned(),
         name: span.name.clone(),
-        kind: match span.kind {
-            1 => "internal",
-            2 => "server",
-            3 => "client",
-            4 => "producer",
-            5 => "consumer",
-            _ => "unspecified",
-        },
+        kind: SpanKind::from_code(span.kind.into()).word(),
     }
 }
 
@@ -189,11 +183,7 @@ fn flat_span(of: (&str, &Span), parent: Option<Identity>, path: Vec<usize>) -> F
         start: span.start_time_unix_nano,
         end: span.end_time_unix_nano,
         duration_nanos: duration(span),
-        status: match span.status.as_ref().map_or(0, |status| status.code) {
-            1 => "ok",
-            2 => "error",
-            _ => "unset",
-        },
+        status: Status::from_code(span.status.as_ref().map_or(0, |status| status.code).into()).word(),
         attributes: span
             .attributes
             .iter()
