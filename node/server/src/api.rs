@@ -64,7 +64,7 @@ use crate::net::grpc;
 use crate::net::small_body::{read_message, read_posted};
 use crate::process::cpu::CpuPool;
 use crate::span_metrics::counters::SpanCounters;
-use crate::telemetry::metrics::{Metrics, RequestLabels};
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::notice::Notices;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use explain::wants_explanation;
@@ -190,15 +190,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Err(refusal) => failure(&refusal),
     };
     response.headers_mut().extend(consistency::mark(&head.headers));
-    let labels = RequestLabels {
-        route: pattern,
-        method,
-        status_code: response.status().as_u16(),
-    };
-    api.metrics
-        .request_duration
-        .get_or_create(&labels)
-        .observe(begun.elapsed().as_secs_f64());
+    crate::net::observe_request(&api.metrics, pattern, method, &response, begun);
     response
 }
 

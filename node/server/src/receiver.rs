@@ -25,7 +25,8 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use compat::Converted;
-use http::HeaderMap;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use model::{Clock, TenantId};
 use settings::{ByteSize, LimitSettings, Role};
 use wire::inflate::{Encoding, InflateLimits, inflate};
@@ -46,6 +47,9 @@ use crate::telemetry::metrics::Metrics;
 /// Bodies up to this size are inflated where they are; larger ones cost more than a trip to the CPU pool (about
 /// 0.5 ms of gzip on one core).
 const INLINE_BYTES_MAX: usize = 128 << 10;
+
+const JSON: &str = "application/json";
+const TEXT: &str = "text/plain; charset=utf-8";
 
 /// State shared by both transports. One per node.
 pub struct Receiver {
@@ -248,6 +252,14 @@ impl Receiver {
         };
         message.map_err(refuse)
     }
+}
+
+fn respond<B: From<Bytes>>(status: StatusCode, content_type: &'static str, body: String) -> Response<B> {
+    let mut response = Response::new(Bytes::from(body).into());
+    *response.status_mut() = status;
+    let content_type = HeaderValue::from_static(content_type);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
 }
 
 /// As [`ApiError::from`], with the names of the settings, which `wire` does not know.

@@ -5,7 +5,6 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
 use compat::{Converted, Converter};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
@@ -15,7 +14,7 @@ use settings::receivers::Port;
 use wire::inflate::{Encoding, inflate};
 
 use super::cors::Cors;
-use super::{INLINE_BYTES_MAX, Receiver, refuse};
+use super::{INLINE_BYTES_MAX, Receiver, TEXT, refuse, respond};
 use crate::api::ports::Purpose;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
@@ -67,7 +66,7 @@ impl Receiver {
         };
         let answer = match result.await {
             Ok(()) if is_call => grpc::reply(&[]),
-            Ok(()) => text(StatusCode::ACCEPTED, String::new()),
+            Ok(()) => respond(StatusCode::ACCEPTED, TEXT, String::new()),
             Err(refusal) => {
                 self.note_refused(tenant.as_ref(), &refusal);
                 failure(&refusal, is_call)
@@ -97,10 +96,8 @@ impl Receiver {
         if body.is_empty() {
             return Ok(());
         }
-        let (is_small, limits) = (
-            encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX,
-            self.inflate_limits,
-        );
+        let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX;
+        let limits = self.inflate_limits;
         let work = move || -> Result<Converted, ApiError> {
             match &*inflate(encoding, body, &limits).map_err(refuse)? {
                 [] => Ok(Converted::default()),
@@ -139,21 +136,12 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     essence.unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-pub(super) fn text(status: StatusCode, body: String) -> Response<Reply> {
-    let mut answer = Response::new(Bytes::from(body).into());
-    *answer.status_mut() = status;
-    answer
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    answer
-}
-
 /// One line of text, or a gRPC status.
 pub(super) fn failure(refusal: &ApiError, is_call: bool) -> Response<Reply> {
     if is_call {
         return grpc::failure(refusal);
     }
-    let mut answer = text(refusal.kind.otlp_http_status(), format!("{}\n", refusal.message));
+    let mut answer = respond(refusal.kind.otlp_http_status(), TEXT, format!("{}\n", refusal.message));
     refusal.write_headers(answer.headers_mut());
     if refusal.kind == Kind::WrongMethod {
         answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));

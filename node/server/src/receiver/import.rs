@@ -1,12 +1,12 @@
 //! `POST /v1/import` on the OTLP/HTTP port: uncompressed OTLP protobuf in, a [`Receipt`] as JSON out.
 
 use bytes::Bytes;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use http::{HeaderValue, Method, Request, Response};
+use http::header::CONTENT_ENCODING;
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use migrate::receipt::Receipt;
 
-use super::Receiver;
+use super::{JSON, Receiver, respond};
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
 use crate::net::body::collect;
@@ -14,13 +14,7 @@ use crate::net::otlp_response::{BodyFormat, failure, form};
 
 pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Full<Bytes>> {
     match import(receiver, request).await {
-        Ok(receipt) => {
-            let mut response = Response::new(Full::from(serde_json::json!(receipt).to_string()));
-            response
-                .headers_mut()
-                .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            response
-        }
+        Ok(receipt) => respond(StatusCode::OK, JSON, serde_json::json!(receipt).to_string()),
         Err(error) => failure(&error, BodyFormat::Json),
     }
 }

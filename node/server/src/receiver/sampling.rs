@@ -10,14 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use compat::jaeger::sampling::Strategies;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use settings::Role;
 use settings::receivers::{Port, SamplingSettings};
 use tokio_util::sync::CancellationToken;
 
-use super::Receiver;
-use super::converted::{failure, text};
+use super::converted::failure;
+use super::{JSON, Receiver, respond};
 use crate::api::compat::parameters;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
@@ -103,11 +102,7 @@ impl Sampling {
                 "'service' parameter must be provided once",
             ));
         };
-        let mut answer = text(StatusCode::OK, self.strategies().to_json(&service));
-        answer
-            .headers_mut()
-            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(answer)
+        Ok(respond(StatusCode::OK, JSON, self.strategies().to_json(&service)))
     }
 }
 

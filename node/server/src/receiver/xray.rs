@@ -5,16 +5,15 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
 use compat::xray::{self, Sampling};
-use http::header::{CONTENT_TYPE, ORIGIN};
+use http::header::ORIGIN;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use model::TenantId;
 use serde_json::{Value, json};
 use settings::receivers::{Port, XraySettings};
 use wire::inflate::inflate;
 
-use super::{Receiver, refuse};
+use super::{JSON, Receiver, refuse, respond};
 use crate::access::tenant::TENANT_HEADER;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
@@ -56,7 +55,7 @@ pub(crate) async fn serve(
         Some(_) => Ok(json!({})),
     };
     let response = match result {
-        Ok(body) => respond(StatusCode::OK, &body),
+        Ok(body) => respond(StatusCode::OK, JSON, body.to_string()),
         Err(error) => {
             receiver.note_refused(tenant.as_ref(), &error);
             failure(&error)
@@ -80,11 +79,9 @@ async fn put_segments(
     let (encoding, limits) = (super::otlp_http::encoding(request.headers())?, receiver.inflate_limits);
     let mut permit = receiver.in_flight.permit();
     let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
-    let convert = move || {
-        Ok::<_, ApiError>(xray::from_request(
-            &inflate(encoding, body, &limits).map_err(refuse)?,
-            limits.bytes_max,
-        )?)
+    let convert = move || -> Result<_, ApiError> {
+        let body = inflate(encoding, body, &limits).map_err(refuse)?;
+        Ok(xray::from_request(&body, limits.bytes_max)?)
     };
     let (converted, mut unprocessed) = receiver.cpu.run(convert).await??;
     let outcome = receiver
@@ -105,19 +102,10 @@ fn failure(error: &ApiError) -> Response<Reply> {
         500.. => "ServiceUnavailable",
         _ => "InvalidRequestException",
     };
-    let mut response = respond(status, &json!({"message": error.message}));
+    let mut response = respond(status, JSON, json!({"message": error.message}).to_string());
     error.write_headers(response.headers_mut());
     response
         .headers_mut()
         .insert("x-amzn-errortype", HeaderValue::from_static(name));
-    response
-}
-
-fn respond(status: StatusCode, body: &Value) -> Response<Reply> {
-    let mut response = Response::new(Bytes::from(body.to_string()).into());
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
