@@ -171,12 +171,6 @@ impl ApiError {
         }
     }
 
-    /// Adds the `WWW-Authenticate` challenges.
-    pub(crate) fn with_challenges(mut self, challenges: &'static [&'static str]) -> Self {
-        self.challenges = challenges;
-        self
-    }
-
     /// The error for a reached limit: names the cause, the setting and the remedy.
     pub(crate) fn over_limit(
         kind: Kind,
@@ -189,10 +183,8 @@ impl ApiError {
 
     pub fn throttled(message: impl Into<Cow<'static, str>>, retry_after: Duration) -> Self {
         Self {
-            kind: Kind::Throttled,
-            message: message.into(),
             retry_after: Some(retry_after),
-            challenges: &[],
+            ..Self::new(Kind::Throttled, message)
         }
     }
 

@@ -3,7 +3,6 @@
 //! The texts prevent enumeration: an unknown credential, a revoked one and a malformed one have the same, and so do a
 //! tenant that exists and one that does not.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -15,6 +14,8 @@ use crate::net::grpc::is_call;
 
 const MISSING_TEXT: &str =
     r#"no credential: send "Authorization: Bearer TOKEN", or basic auth with the token as password"#;
+const INVALID_TEXT: &str = "credential is not valid here: ask this store's administrator for a new one";
+const UNNAMED_TEXT: &str = "credential is for several tenants: name one in X-Scope-OrgID";
 const UNJUDGED_TEXT: &str = "credentials cannot be checked at the moment: try again";
 const STREAMING_HINT: &str = ". Grafana forwards no identity while streaming is on";
 const MISSING: [&str; 2] = [r#"Bearer realm="vivace""#, r#"Basic realm="vivace", charset="UTF-8""#];
@@ -85,56 +86,31 @@ impl Denial {
 
     /// The error response for the client.
     pub(super) fn refusal(self, asked: AccessRequest<'_>) -> ApiError {
-        let (kind, message, challenges): (_, Cow<'static, str>, _) = match self {
+        let challenges: &[_] = match self {
+            Self::Missing => &MISSING,
+            Self::Invalid(_) | Self::Unfit(_) | Self::Several | Self::Ended(_) => &INVALID,
+            Self::Role(_) | Self::Tenant => &INSUFFICIENT,
+            Self::Unnamed | Self::Unjudged(_) | Self::Header(_) => &[],
+        };
+        let refusal = match self {
             Self::Missing => {
                 let is_streamed = asked.roles.contains(&Role::Read) && is_call(asked.headers);
                 let hint = if is_streamed { STREAMING_HINT } else { "" };
-                (
-                    Kind::Unauthenticated,
-                    format!("{MISSING_TEXT}{hint}").into(),
-                    &MISSING[..],
-                )
+                ApiError::new(Kind::Unauthenticated, format!("{MISSING_TEXT}{hint}"))
             }
-            Self::Invalid(_) | Self::Unfit(_) => (
-                Kind::Unauthenticated,
-                "credential is not valid here: ask this store's administrator for a new one".into(),
-                &INVALID[..],
-            ),
-            Self::Several => (
-                Kind::Unauthenticated,
-                "several different Authorization headers".into(),
-                &INVALID[..],
-            ),
-            Self::Ended(end) => (
-                Kind::Unauthenticated,
-                format!("credential ended at {end}").into(),
-                &INVALID[..],
-            ),
-            Self::Role(role) => {
-                let what = match role {
-                    Role::Write => "credential may not write",
-                    Role::Read => "credential may not read",
-                    Role::Metrics => "credential may not see metrics",
-                    Role::Admin => "credential may not administer",
-                };
-                (Kind::Forbidden, what.into(), &INSUFFICIENT[..])
-            }
-            Self::Tenant => (
-                Kind::Forbidden,
-                "credential is not for that tenant".into(),
-                &INSUFFICIENT[..],
-            ),
-            Self::Unnamed => (
-                Kind::Rejected,
-                "credential is for several tenants: name one in X-Scope-OrgID".into(),
-                &[][..],
-            ),
-            Self::Unjudged(_) => {
-                return ApiError {
-                    retry_after: Some(RETRY_AFTER),
-                    ..ApiError::new(Kind::Unavailable, UNJUDGED_TEXT)
-                };
-            }
+            Self::Invalid(_) | Self::Unfit(_) => ApiError::new(Kind::Unauthenticated, INVALID_TEXT),
+            Self::Several => ApiError::new(Kind::Unauthenticated, "several different Authorization headers"),
+            Self::Ended(end) => ApiError::new(Kind::Unauthenticated, format!("credential ended at {end}")),
+            Self::Role(Role::Write) => ApiError::new(Kind::Forbidden, "credential may not write"),
+            Self::Role(Role::Read) => ApiError::new(Kind::Forbidden, "credential may not read"),
+            Self::Role(Role::Metrics) => ApiError::new(Kind::Forbidden, "credential may not see metrics"),
+            Self::Role(Role::Admin) => ApiError::new(Kind::Forbidden, "credential may not administer"),
+            Self::Tenant => ApiError::new(Kind::Forbidden, "credential is not for that tenant"),
+            Self::Unnamed => ApiError::new(Kind::Rejected, UNNAMED_TEXT),
+            Self::Unjudged(_) => ApiError {
+                retry_after: Some(RETRY_AFTER),
+                ..ApiError::new(Kind::Unavailable, UNJUDGED_TEXT)
+            },
             Self::Header(refusal) => return refusal,
         };
         // A browser would open its login prompt for a page's fetch requests. Over plain HTTP to another machine
@@ -146,7 +122,7 @@ impl Denial {
         } else {
             challenges
         };
-        ApiError::new(kind, message).with_challenges(challenges)
+        ApiError { challenges, ..refusal }
     }
 }
 
