@@ -3,6 +3,8 @@
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
 
+use super::connect::ConnectArgs;
+
 /// Percent-encodes a path segment or a parameter's value.
 pub(super) fn escape(tag: &str) -> String {
     tag.bytes().fold(String::new(), |mut out, byte| {
@@ -19,8 +21,8 @@ pub(super) fn escape(tag: &str) -> String {
 pub(super) struct ApiClient {
     pub(super) client: reqwest::Client,
     pub(super) url: String,
-    pub(super) tenant: Option<String>,
-    pub(super) authorization: Option<HeaderValue>,
+    tenant: Option<String>,
+    authorization: Option<HeaderValue>,
 }
 
 pub(super) struct Fetched {
@@ -29,6 +31,15 @@ pub(super) struct Fetched {
 }
 
 impl ApiClient {
+    pub(super) fn new(url: &str, tenant: Option<String>, connect: &ConnectArgs) -> anyhow::Result<Self> {
+        Ok(Self {
+            client: connect.client(reqwest::Client::builder().gzip(true))?,
+            url: url.trim_end_matches('/').to_owned(),
+            tenant,
+            authorization: connect.authorization()?,
+        })
+    }
+
     pub(super) async fn get(&self, path: &str, parameters: &[(&str, String)], accept: &str) -> anyhow::Result<Fetched> {
         let query: Vec<String> = parameters
             .iter()
@@ -55,15 +66,10 @@ impl ApiClient {
         let missing = missing.and_then(|value| value.to_str().ok()).map(str::to_owned);
         let body = response.bytes().await?;
         if !status.is_success() {
-            let text = String::from_utf8_lossy(&body);
-            anyhow::bail!(
-                "{}",
-                if text.is_empty() {
-                    status.to_string()
-                } else {
-                    text.into_owned()
-                }
-            );
+            match String::from_utf8_lossy(&body) {
+                text if text.is_empty() => anyhow::bail!("{status}"),
+                text => anyhow::bail!("{text}"),
+            }
         }
         Ok(Fetched { body, missing })
     }

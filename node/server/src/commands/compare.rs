@@ -71,12 +71,7 @@ pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
 }
 
 async fn run(args: &CompareArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> {
-    let node = ApiClient {
-        client: args.connect.client(reqwest::Client::builder().gzip(true))?,
-        url: args.url.trim_end_matches('/').to_owned(),
-        tenant: args.tenant.clone(),
-        authorization: args.connect.authorization()?,
-    };
+    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
     let answer = wait_for_verdict(&node, args).await?;
     match args.output {
         Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&answer)?)?,

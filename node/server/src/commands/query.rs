@@ -13,14 +13,14 @@ use std::io::IsTerminal as _;
 
 use clap::{Args, ValueEnum};
 use model::TraceId;
-use prost::Message as _;
+use prost::Message;
 use query::answer::Order;
 use query::ast::{Body, Hint};
 use query::value::Static;
 use settings::Period;
 use wire::tempopb;
 
-use super::api_client::{ApiClient, escape};
+use super::api_client::{ApiClient, Fetched, escape};
 use crate::commands::connect::ConnectArgs;
 
 #[derive(Debug, Clone, Args)]
@@ -157,72 +157,60 @@ fn slowest_first(text: &str) -> String {
 /// Errors: the node's error message, or why it is unreachable.
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let operation = Operation::of(&args.words, args.instant)?;
-    let node = ApiClient {
-        client: args.connect.client(reqwest::Client::builder().gzip(true))?,
-        url: args.url.trim_end_matches('/').to_owned(),
-        tenant: args.tenant.clone(),
-        authorization: args.connect.authorization()?,
-    };
-    if args.output == Output::Json || matches!(operation, Operation::Explain(..)) {
-        let (path, parameters) = request(&operation, &args);
-        let body = node.get(&path, &parameters, "application/json").await?.body;
-        let text = match serde_json::from_slice::<serde_json::Value>(&body) {
-            Ok(json) => format!("{json:#}\n"),
-            Err(_) => String::from_utf8_lossy(&body).into_owned(),
-        };
-        out.write_all(text.as_bytes())?;
-        return Ok(());
-    }
-    let screen = Screen::here();
+    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
     let (path, parameters) = request(&operation, &args);
-    let text = match &operation {
+    // Instant queries are never answered in protobuf.
+    let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
+    let accept = if is_json {
+        "application/json"
+    } else {
+        "application/protobuf"
+    };
+    let answer = node.get(&path, &parameters, accept).await?;
+    let text = match args.output {
+        Output::Json => indented(&answer.body),
+        Output::Text => print(&operation, answer, Screen::here())?,
+    };
+    Ok(out.write_all(text.as_bytes())?)
+}
+
+/// JSON with indentation; other text as it is.
+fn indented(body: &[u8]) -> String {
+    match serde_json::from_slice::<serde_json::Value>(body) {
+        Ok(json) => format!("{json:#}\n"),
+        Err(_) => String::from_utf8_lossy(body).into_owned(),
+    }
+}
+
+fn print(operation: &Operation, answer: Fetched, screen: Screen) -> anyhow::Result<String> {
+    let Fetched { body, missing } = answer;
+    let unless_empty = |message: String| (!message.is_empty()).then_some(message);
+    Ok(match operation {
         Operation::Trace(id) => {
-            let answer = node.get(&path, &parameters, PROTOBUF).await?;
-            let found = tempopb::TraceByIdResponse::decode(answer.body)?;
+            let found = tempopb::TraceByIdResponse::decode(body)?;
             let trace = found.trace.filter(|trace| !trace.resource_spans.is_empty());
             let mut trace = trace.ok_or_else(|| match found.message.as_str() {
                 "" => anyhow::anyhow!("there is no trace {id}"),
                 missing => anyhow::anyhow!("there is no trace {id} in what could be read; incomplete: {missing}"),
             })?;
-            let notes = (!found.message.is_empty()).then_some(found.message);
-            // Earlier versions leave them as they were sent.
+            // Nodes of earlier versions return shared span ids as they were sent.
             wire::assemble::separate_shared_ids(&mut trace);
-            with_notes(tree::print(&trace, screen), notes)
+            with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
-        Operation::Search(_) => {
-            let answer = node.get(&path, &parameters, PROTOBUF).await?;
-            let found = tempopb::SearchResponse::decode(answer.body)?;
-            with_notes(table::print_search(&found, screen), answer.missing)
-        }
+        Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?, screen), missing),
         Operation::Range(_) => {
-            let answer = node.get(&path, &parameters, PROTOBUF).await?;
-            let found = tempopb::QueryRangeResponse::decode(answer.body)?;
-            let notes = (!found.message.is_empty()).then(|| found.message.clone());
-            with_notes(chart::print(&found, screen), notes)
+            let found = tempopb::QueryRangeResponse::decode(body)?;
+            with_notes(chart::print(&found, screen), unless_empty(found.message))
         }
         Operation::Instant(_) => {
-            let answer = node.get(&path, &parameters, "application/json").await?;
-            let found: tempopb::QueryInstantResponse = tempopb::from_json(&answer.body)?;
-            let notes = (!found.message.is_empty()).then(|| found.message.clone());
-            with_notes(chart::print_instant(&found, screen), notes)
+            let found: tempopb::QueryInstantResponse = tempopb::from_json(&body)?;
+            with_notes(chart::print_instant(&found, screen), unless_empty(found.message))
         }
-        Operation::Tags(_) => {
-            let answer = node.get(&path, &parameters, PROTOBUF).await?;
-            let found = tempopb::SearchTagsV2Response::decode(answer.body)?;
-            with_notes(table::print_tags(&found), answer.missing)
-        }
-        Operation::Values(_) => {
-            let answer = node.get(&path, &parameters, PROTOBUF).await?;
-            let found = tempopb::SearchTagValuesV2Response::decode(answer.body)?;
-            with_notes(table::print_values(&found), answer.missing)
-        }
-        Operation::Explain(..) => String::new(),
-    };
-    out.write_all(text.as_bytes())?;
-    Ok(())
+        Operation::Tags(_) => with_notes(table::print_tags(&Message::decode(body)?), missing),
+        Operation::Values(_) => with_notes(table::print_values(&Message::decode(body)?), missing),
+        Operation::Explain(..) => indented(&body),
+    })
 }
-
-const PROTOBUF: &str = "application/protobuf";
 
 fn with_notes(mut text: String, notes: Option<String>) -> String {
     if let Some(notes) = notes {
@@ -243,15 +231,12 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
         .step
         .map(|step| ("step", step.duration().as_secs_f64().to_string()));
     let search = |query: &str| {
-        let query = (
-            "q",
-            if args.slowest {
-                slowest_first(query)
-            } else {
-                query.to_owned()
-            },
-        );
-        with(vec![query, limit.clone(), ("spss", args.spss.to_string())])
+        let query = if args.slowest {
+            slowest_first(query)
+        } else {
+            query.to_owned()
+        };
+        with(vec![("q", query), limit.clone(), ("spss", args.spss.to_string())])
     };
     let measure = |query: &str| with(std::iter::once(("q", query.to_owned())).chain(step.clone()).collect());
     match operation {

@@ -50,12 +50,7 @@ pub async fn command(args: RetentionArgs, out: &mut dyn std::io::Write) -> anyho
             connect,
         } => {
             let rules = RetentionRules::read(&file, tenant.as_deref().unwrap_or(SINGLE_TENANT))?;
-            let node = ApiClient {
-                client: connect.client(reqwest::Client::builder())?,
-                url: url.trim_end_matches('/').to_owned(),
-                tenant,
-                authorization: connect.authorization()?,
-            };
+            let node = ApiClient::new(&url, tenant, &connect)?;
             let request = node.client.post(format!("{}/api/retention/try", node.url)).json(&rules);
             out.write_all(&node.send(request).await?.body)?;
         }
