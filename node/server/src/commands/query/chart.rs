@@ -7,7 +7,7 @@ use wire::tempopb::common::v1::KeyValue;
 use wire::tempopb::{QueryInstantResponse, QueryRangeResponse, TimeSeries};
 
 use super::table::pairs;
-use super::tree::{fit, width};
+use super::tree::{fit, widest};
 use super::{Screen, time};
 
 const LABELS_MAX: usize = 50;
@@ -24,12 +24,7 @@ pub(super) fn print(found: &QueryRangeResponse, screen: Screen) -> String {
         return "no series\n".to_owned();
     };
     let labels: Vec<String> = found.series.iter().map(|series| name(&series.labels)).collect();
-    let labels_width = labels
-        .iter()
-        .map(|text| width(text))
-        .max()
-        .unwrap_or(0)
-        .clamp(6, LABELS_MAX);
+    let labels_width = widest(&labels).clamp(6, LABELS_MAX);
     let numbers_width = 3 * 12;
     let columns = screen
         .width
@@ -70,12 +65,7 @@ pub(super) fn print_instant(found: &QueryInstantResponse, screen: Screen) -> Str
         return "no series\n".to_owned();
     }
     let labels: Vec<String> = found.series.iter().map(|series| name(&series.labels)).collect();
-    let labels_width = labels
-        .iter()
-        .map(|text| width(text))
-        .max()
-        .unwrap_or(0)
-        .clamp(6, screen.width.saturating_sub(VALUE_WIDTH).max(LABELS_MAX));
+    let labels_width = widest(&labels).clamp(6, screen.width.saturating_sub(VALUE_WIDTH).max(LABELS_MAX));
     let mut out = String::new();
     let _ = writeln!(out, "{}{:>VALUE_WIDTH$}", fit("SERIES", labels_width), "VALUE");
     for (series, label) in found.series.iter().zip(&labels) {
@@ -110,14 +100,11 @@ fn curve(series: &TimeSeries, first: i64, last: i64, columns: usize) -> String {
     // Fewer samples than columns leave gaps between them, which a curve does not have.
     let mut before = None;
     let step = |value: f64| STEPS[(((value - low) / range * 7.0).round() as usize).min(7)];
-    let drawn: Vec<char> = largest
-        .iter()
-        .map(|value| {
-            before = value.or(before);
-            before.map_or(' ', step)
-        })
-        .collect();
-    drawn.into_iter().collect()
+    let draw = |value: &Option<f64>| {
+        before = value.or(before);
+        before.map_or(' ', step)
+    };
+    largest.iter().map(draw).collect()
 }
 
 /// Four digits or so.

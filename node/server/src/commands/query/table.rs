@@ -7,7 +7,7 @@ use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
 
-use super::tree::{clip, fit, width};
+use super::tree::{clip, fit, widest};
 use super::{Screen, counted, time};
 
 /// Columns of one cell at most, but for the last.
@@ -20,8 +20,8 @@ fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
         .iter()
         .enumerate()
         .map(|(at, heading)| {
-            let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| width(cell));
-            cells.chain([width(heading)]).max().unwrap_or(0).min(CELL_MAX)
+            let cells = rows.iter().filter_map(|row| row.get(at).map(String::as_str));
+            widest(cells.chain([*heading])).min(CELL_MAX)
         })
         .collect();
     let before: usize = widths[..last].iter().map(|width| width + 2).sum();

@@ -43,9 +43,7 @@ pub(super) fn print(trace: &Trace, screen: Screen) -> String {
     let end = spans
         .iter()
         .map(|(_, span)| span.end_time_unix_nano)
-        .max()
-        .unwrap_or(start)
-        .max(start);
+        .fold(start, u64::max);
     let lines = lines(&spans);
     let services: HashSet<&str> = spans.iter().map(|(service, _)| *service).collect();
     let id: String = spans.first().map_or(String::new(), |(_, span)| {
@@ -59,20 +57,10 @@ pub(super) fn print(trace: &Trace, screen: Screen) -> String {
         time::instant(start)
     );
     let names: Vec<String> = lines.iter().map(name).collect();
-    let service_width = lines
-        .iter()
-        .map(|line| width(line.service))
-        .max()
-        .unwrap_or(0)
-        .clamp(7, 24);
-    let name_width = names
-        .iter()
-        .map(|name| width(name))
-        .max()
-        .unwrap_or(0)
-        .min(NAME_MAX + 2 * DEPTH_MAX);
+    let service_width = widest(lines.iter().map(|line| line.service)).clamp(7, 24);
+    let name_width = widest(&names).min(NAME_MAX + 2 * DEPTH_MAX);
     let took: Vec<String> = lines.iter().map(|line| time::duration(length(line.span))).collect();
-    let took_width = took.iter().map(|took| width(took)).max().unwrap_or(0);
+    let took_width = widest(&took);
     let used = service_width + name_width + took_width + 6;
     let bar_width = screen.width.saturating_sub(used).clamp(BAR_MIN, BAR_MAX);
     for ((line, name), took) in lines.iter().zip(&names).zip(&took) {
@@ -183,8 +171,12 @@ fn bar(span: &Span, start: u64, end: u64, columns: usize) -> String {
 }
 
 /// Counts characters, which equals display columns for typical names.
-pub(super) fn width(text: &str) -> usize {
+fn width(text: &str) -> usize {
     text.chars().count()
+}
+
+pub(super) fn widest(texts: impl IntoIterator<Item = impl AsRef<str>>) -> usize {
+    texts.into_iter().map(|text| width(text.as_ref())).max().unwrap_or(0)
 }
 
 /// At most `columns` characters of one line, with an ellipsis where something was cut.
@@ -200,7 +192,5 @@ pub(super) fn clip(text: &str, columns: usize) -> String {
 
 /// Exactly `columns` characters.
 pub(super) fn fit(text: &str, columns: usize) -> String {
-    let text = clip(text, columns);
-    let missing = columns - width(&text);
-    text + &" ".repeat(missing)
+    format!("{:columns$}", clip(text, columns))
 }
