@@ -109,18 +109,14 @@ const DRY_SPANS: u64 = 5_000_000;
 impl LoadArgs {
     /// Errors: an endpoint that has no address, or numbers that make no sense.
     pub fn plan(&self) -> anyhow::Result<Plan> {
-        let default = match self.protocol {
-            Protocol::Grpc => "127.0.0.1:4317",
-            Protocol::Http => "127.0.0.1:4318",
+        let (default, protocol) = match self.protocol {
+            Protocol::Grpc => ("127.0.0.1:4317", "h2"),
+            Protocol::Http => ("127.0.0.1:4318", "http/1.1"),
         };
         let endpoint = self.endpoint.as_deref().unwrap_or(default);
         let encrypted = endpoint.strip_prefix("https://");
         let name = encrypted.unwrap_or(endpoint.trim_start_matches("http://"));
         let name = name.trim_end_matches('/');
-        let protocol = match self.protocol {
-            Protocol::Grpc => "h2",
-            Protocol::Http => "http/1.1",
-        };
         let host = name.rsplit_once(':').map_or(name, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let encryption = encrypted.map(|_| self.connect.encryption(host, protocol)).transpose()?;

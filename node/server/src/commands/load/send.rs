@@ -218,13 +218,11 @@ impl Link {
         };
         let sent = async {
             let mut channel = self.channel.lock().await;
-            if channel.as_ref().is_none_or(Channel::is_closed) {
-                *channel = Some(self.open().await?);
-            }
-            let Some(open) = channel.as_mut() else {
-                anyhow::bail!("no connection")
+            let open = match channel.take().filter(|open| !open.is_closed()) {
+                Some(open) => open,
+                None => self.open().await?,
             };
-            match open {
+            match channel.insert(open) {
                 // HTTP/1.1 has one request in flight: the lock is held until its answer is here.
                 Channel::Http1(sender) => {
                     sender.ready().await?;
@@ -352,19 +350,15 @@ async fn read_grpc(response: Response<Incoming>) -> anyhow::Result<Answer> {
     let retry_info = text("grpc-status-details-bin")
         .and_then(|details| retry_delay(&STANDARD_PAD_INDIFFERENT.decode(details).ok()?));
     // The codes that the OTLP specification names as retryable; RESOURCE_EXHAUSTED only when it says when.
-    Ok(match code {
-        8 if retry_info.is_some() => Answer::Again {
+    let is_throttled = code == 8 && retry_info.is_some();
+    if is_throttled || matches!(code, 1 | 4 | 10 | 11 | 14 | 15) {
+        return Ok(Answer::Again {
             after: retry_info,
-            is_throttled: true,
+            is_throttled,
             why,
-        },
-        1 | 4 | 10 | 11 | 14 | 15 => Answer::Again {
-            after: retry_info,
-            is_throttled: false,
-            why,
-        },
-        _ => Answer::Never { why },
-    })
+        });
+    }
+    Ok(Answer::Never { why })
 }
 
 fn rejected(message: &[u8]) -> u64 {
