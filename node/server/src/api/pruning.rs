@@ -7,6 +7,7 @@
 //! answers do. Here the same trace is always folded to the same bytes: groups stand in the order of their first spans,
 //! and a summary's id comes from the ids of its spans.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
@@ -16,7 +17,7 @@ use twox_hash::XxHash64;
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, ArrayValue, KeyValue};
-use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use wire::tempopb::trace::v1::Span;
 
 #[cfg(test)]
 mod tests;
@@ -75,6 +76,7 @@ impl Pruning {
         parent_levels: Option<i64>,
     ) -> Result<Self, String> {
         let patterns = group_by.unwrap_or_default().split(',').map(str::trim);
+        let invalid = |error: globset::Error| format!("invalid span_pruning_group_by: {}", error.kind());
         let mut alike = GlobSetBuilder::new();
         for (count, pattern) in patterns.filter(|pattern| !pattern.is_empty()).enumerate() {
             if count == PATTERNS_MAX {
@@ -82,11 +84,9 @@ impl Pruning {
                     "invalid span_pruning_group_by: more than {PATTERNS_MAX} patterns"
                 ));
             }
-            alike.add(Glob::new(pattern).map_err(|error| format!("invalid span_pruning_group_by: {}", error.kind()))?);
+            alike.add(Glob::new(pattern).map_err(invalid)?);
         }
-        let alike = alike
-            .build()
-            .map_err(|error| format!("invalid span_pruning_group_by: {}", error.kind()))?;
+        let alike = alike.build().map_err(invalid)?;
         let spans_min = match spans_min {
             None => SPANS_MIN,
             Some(count @ 2..) => usize::try_from(count).unwrap_or(usize::MAX),
@@ -269,15 +269,10 @@ fn take(
             group_of[*at] = Some(groups.len());
         }
         level.extend_from_slice(&members);
-        let longer = |longest: usize, at: usize| {
-            if duration(spans[at]) > duration(spans[longest]) {
-                at
-            } else {
-                longest
-            }
-        };
+        // Of equally long spans, the first.
+        let longest = members.iter().copied().min_by_key(|at| Reverse(duration(spans[*at])));
         groups.push(Group {
-            longest: members.iter().copied().reduce(longer).unwrap_or_default(),
+            longest: longest.unwrap_or_default(),
             spans: members,
             id: Vec::new(),
             parent: Vec::new(),
@@ -309,38 +304,28 @@ fn new_id(group: &Group, spans: &[&Span], ids: &mut HashSet<Vec<u8>>) -> Vec<u8>
 /// Replaces each group's spans with its summary.
 fn fold(trace: &mut Trace, groups: &[Group]) {
     let folded: HashSet<usize> = groups.iter().flat_map(|group| &group.spans).copied().collect();
-    let summaries: HashMap<usize, Span> = {
+    let mut summaries: HashMap<usize, Span> = {
         let spans: Vec<&Span> = spans(trace).collect();
         groups
             .iter()
             .map(|group| (group.longest, summary(group, &spans)))
             .collect()
     };
-    let mut summaries = summaries;
     let mut at = 0;
-    for scope in trace
-        .resource_spans
-        .iter_mut()
-        .flat_map(|resource| &mut resource.scope_spans)
-    {
-        let spans = std::mem::take(&mut scope.spans);
-        for span in spans {
-            if let Some(summary) = summaries.remove(&at) {
-                scope.spans.push(summary);
-            } else if !folded.contains(&at) {
-                scope.spans.push(span);
+    trace.resource_spans.retain_mut(|resource| {
+        for scope in &mut resource.scope_spans {
+            for span in std::mem::take(&mut scope.spans) {
+                if let Some(summary) = summaries.remove(&at) {
+                    scope.spans.push(summary);
+                } else if !folded.contains(&at) {
+                    scope.spans.push(span);
+                }
+                at += 1;
             }
-            at += 1;
         }
-    }
-    for resource in &mut trace.resource_spans {
-        resource
-            .scope_spans
-            .retain(|scope: &ScopeSpans| !scope.spans.is_empty());
-    }
-    trace
-        .resource_spans
-        .retain(|resource: &ResourceSpans| !resource.scope_spans.is_empty());
+        resource.scope_spans.retain(|scope| !scope.spans.is_empty());
+        !resource.scope_spans.is_empty()
+    });
 }
 
 fn summary(group: &Group, spans: &[&Span]) -> Span {

@@ -16,7 +16,7 @@ mod summary;
 use serde::Serialize;
 use wire::tempopb::Trace;
 
-use patch::compare;
+use patch::{Patch, compare};
 use summary::Summary;
 
 /// Largest patch that goes with a summary.
@@ -49,7 +49,7 @@ struct Composed {
     version: &'static str,
     summary: Summary,
     #[serde(skip_serializing_if = "Option::is_none")]
-    patch: Option<Box<serde_json::value::RawValue>>,
+    patch: Option<Patch>,
     #[serde(skip_serializing_if = "Option::is_none")]
     patch_omitted: Option<Omitted>,
 }
@@ -69,23 +69,16 @@ pub(crate) fn document(base: &Trace, compared: &Trace, format: Format) -> serde_
         Format::Patch => serde_json::to_vec(&patch),
         Format::Summary => serde_json::to_vec(&Summary::of(&base, &compared, &patch)),
         Format::Composed => {
-            let summary = Summary::of(&base, &compared, &patch);
-            let text = serde_json::to_string(&patch)?;
-            let fits = text.len() <= PATCH_BYTES_MAX;
-            let patch_omitted = (!fits).then_some(Omitted {
-                bytes: text.len(),
-                reason: "over_budget",
-            });
-            let patch = if fits {
-                Some(serde_json::value::RawValue::from_string(text)?)
-            } else {
-                None
-            };
+            let bytes = serde_json::to_vec(&patch)?.len();
+            let fits = bytes <= PATCH_BYTES_MAX;
             serde_json::to_vec(&Composed {
                 version: "trace-summary-v0-composed",
-                summary,
-                patch,
-                patch_omitted,
+                summary: Summary::of(&base, &compared, &patch),
+                patch: fits.then_some(patch),
+                patch_omitted: (!fits).then_some(Omitted {
+                    bytes,
+                    reason: "over_budget",
+                }),
             })
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use wire::tempopb::trace::v1::Status;
+use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
 use super::*;
 

@@ -74,14 +74,10 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
     });
     let trace_id = spans.first().map_or(String::new(), |(_, span)| hex(&span.trace_id));
     let mut by_id: HashMap<&[u8], usize> = HashMap::new();
-    let mut twice = 0;
     for (at, (_, span)) in spans.iter().enumerate() {
-        if by_id.contains_key(&span.span_id[..]) {
-            twice += 1;
-        } else {
-            by_id.insert(&span.span_id, at);
-        }
+        by_id.entry(&span.span_id).or_insert(at);
     }
+    let duplicates = spans.len() - by_id.len();
     let parents: Vec<Option<usize>> = spans
         .iter()
         .enumerate()
@@ -101,7 +97,7 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
     let mut flat = FlatTrace {
         trace_id,
         spans: Vec::with_capacity(spans.len()),
-        warnings: warnings(&spans, side, twice),
+        warnings: warnings(&spans, side, duplicates),
     };
     let mut seen = vec![false; spans.len()];
     let mut top = 0;
@@ -128,16 +124,16 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
     flat
 }
 
-fn warnings(spans: &[(&str, &Span)], side: &str, twice: usize) -> Vec<Warning> {
+fn warnings(spans: &[(&str, &Span)], side: &str, duplicates: usize) -> Vec<Warning> {
     let mut warnings = Vec::new();
     let mut warn = |code, message| warnings.push(Warning { code, message });
     if spans.is_empty() {
         warn("zero_span_trace", format!("the {side} trace has no spans"));
     }
-    if twice > 0 {
+    if duplicates > 0 {
         warn(
             "duplicate_span_id",
-            format!("the {side} trace has {twice} spans whose id another span has too"),
+            format!("the {side} trace has {duplicates} spans whose id another span has too"),
         );
     }
     let invalid = spans.iter().filter(|(_, span)| duration(span).is_none()).count();

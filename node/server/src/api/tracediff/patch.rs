@@ -225,10 +225,8 @@ fn pair_up(base: &FlatTrace, compared: &FlatTrace) -> Vec<Option<usize>> {
 }
 
 fn added(span: &FlatSpan) -> UnmatchedSpan {
-    let (index, parent_path) = match span.path.split_last() {
-        Some((index, parent_path)) => (Some(*index), parent_path.to_vec()),
-        None => (None, Vec::new()),
-    };
+    let mut parent_path = span.path.clone();
+    let index = parent_path.pop();
     UnmatchedSpan {
         target: UnmatchedTarget {
             r#type: "span",
@@ -257,12 +255,8 @@ fn field_changes(before: &FlatSpan, after: &FlatSpan) -> Vec<Change> {
         (a, b) => a != b,
     };
     if differs {
-        let nanos = |nanos: Option<i64>| nanos.map_or(Value::Null, Value::from);
-        changes.push(field(
-            "duration_nanos",
-            nanos(before.duration_nanos),
-            nanos(after.duration_nanos),
-        ));
+        let (before, after) = (before.duration_nanos.into(), after.duration_nanos.into());
+        changes.push(field("duration_nanos", before, after));
     }
     if before.status != after.status {
         changes.push(field("status", before.status.into(), after.status.into()));

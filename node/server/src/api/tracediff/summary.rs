@@ -225,33 +225,22 @@ fn services(
     patch: &Patch,
     reshaped: &BTreeSet<String>,
 ) -> (Vec<String>, Vec<Service>) {
-    let mut counted: BTreeMap<String, Service> = BTreeMap::new();
-    let mut of = |service: &str, note: &dyn Fn(&mut Service)| {
-        note(counted.entry(service_of(service).to_owned()).or_default());
-    };
+    let mut counted: BTreeMap<&str, Service> = BTreeMap::new();
     for modified in &patch.modified {
-        of(&modified.span.service, &|service| {
-            service.modified += 1;
-            match modified.error_change() {
-                1 => service.new_errors += 1,
-                -1 => service.resolved_errors += 1,
-                _ => {}
-            }
-        });
+        let service = counted.entry(service_of(&modified.span.service)).or_default();
+        service.modified += 1;
+        service.new_errors += u32::from(modified.error_change() == 1);
+        service.resolved_errors += u32::from(modified.error_change() == -1);
     }
     for added in &patch.added {
-        let is_error = added.span.status == "error";
-        of(&added.span.place.service, &|service| {
-            service.added += 1;
-            service.new_errors += u32::from(is_error);
-        });
+        let service = counted.entry(service_of(&added.span.place.service)).or_default();
+        service.added += 1;
+        service.new_errors += u32::from(added.span.status == "error");
     }
     for removed in &patch.removed {
-        let is_error = removed.span.status == "error";
-        of(&removed.span.place.service, &|service| {
-            service.removed += 1;
-            service.resolved_errors += u32::from(is_error);
-        });
+        let service = counted.entry(service_of(&removed.span.place.service)).or_default();
+        service.removed += 1;
+        service.resolved_errors += u32::from(removed.span.status == "error");
     }
     let mut changed: BTreeSet<String> = reshaped.clone();
     let mut rows = Vec::new();
@@ -260,7 +249,7 @@ fn services(
         let old = before.by_service.get(name).copied().unwrap_or(0);
         let difference = after.by_service.get(name).copied().unwrap_or(0).saturating_sub(old);
         let drifted = difference.abs() >= DRIFT_NANOS && difference.abs() >= old / DRIFT_PART;
-        let counts = counted.get(name);
+        let counts = counted.get(name.as_str());
         if !drifted && counts.is_none() {
             continue;
         }
