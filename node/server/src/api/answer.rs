@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use model::{Scope, TraceId};
+use model::Scope;
 use prost::Message as _;
 use query::answer::{SpanMatch, SpansetMatch, TraceMatch};
 use query::field::{Intrinsic, scope_word};
@@ -148,11 +148,7 @@ fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[String]) -
 
 /// The headers, or gRPC trailers, that mark an answer as partial.
 pub(super) fn partial(missing: &[String]) -> HeaderMap {
-    let is_whole = missing.is_empty();
-    (!is_whole)
-        .then(|| (PARTIAL_HEADER, partial_header(missing)))
-        .into_iter()
-        .collect()
+    HeaderMap::from_iter((!missing.is_empty()).then(|| (PARTIAL_HEADER, partial_header(missing))))
 }
 
 const PROTOBUF: &str = "application/protobuf";
@@ -225,7 +221,7 @@ pub(super) fn trace_v2(found: &FoundTrace, form: ResponseFormat) -> Result<Encod
 pub(crate) enum Ids {
     /// All 32 digits.
     Full,
-    /// Without leading zeros, as Tempo writes them.
+    /// Without leading zeros, as Tempo writes them and its clients compare them.
     Trimmed,
 }
 
@@ -247,12 +243,10 @@ pub(crate) fn search(
 
 /// Where the next page begins, if there may be one.
 pub(super) fn cursor(answer: &SearchAnswer) -> HeaderMap {
-    answer
+    let value = answer
         .next
-        .and_then(|next| HeaderValue::from_str(&cursor_text(next)).ok())
-        .map(|value| (CURSOR_HEADER, value))
-        .into_iter()
-        .collect()
+        .and_then(|next| HeaderValue::try_from(cursor_text(next)).ok());
+    HeaderMap::from_iter(value.map(|value| (CURSOR_HEADER, value)))
 }
 
 pub(crate) fn search_message(answer: &SearchAnswer, ids: Ids) -> tempopb::SearchResponse {
@@ -321,7 +315,7 @@ fn trace_metadata(found: &TraceMatch, ids: Ids) -> TraceSearchMetadata {
     TraceSearchMetadata {
         trace_id: match ids {
             Ids::Full => found.trace_id.to_string(),
-            Ids::Trimmed => trimmed_hex(found.trace_id),
+            Ids::Trimmed => format!("{:x}", found.trace_id.to_u128()),
         },
         root_service_name: service,
         root_trace_name: name,
@@ -331,11 +325,6 @@ fn trace_metadata(found: &TraceMatch, ids: Ids) -> TraceSearchMetadata {
         span_sets,
         service_stats: services,
     }
-}
-
-/// Without leading zeros, which is what Tempo's own clients compare with.
-fn trimmed_hex(id: TraceId) -> String {
-    format!("{:x}", id.to_u128())
 }
 
 fn span_set(set: &SpansetMatch) -> tempopb::SpanSet {
@@ -393,12 +382,8 @@ pub(crate) fn tags_v1(
     with_intrinsics: bool,
     form: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
-    encode_body(
-        &table::SEARCH_TAGS_RESPONSE,
-        tags_v1_message(answer, with_intrinsics).encode_to_vec(),
-        form,
-        &cut(answer),
-    )
+    let message = tags_v1_message(answer, with_intrinsics).encode_to_vec();
+    encode_body(&table::SEARCH_TAGS_RESPONSE, message, form, &cut(answer))
 }
 
 pub(crate) fn tags_v1_message(answer: &TagsAnswer, with_intrinsics: bool) -> tempopb::SearchTagsResponse {
@@ -423,12 +408,8 @@ pub(crate) fn tags_v2(
     with_intrinsics: bool,
     form: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
-    encode_body(
-        &table::SEARCH_TAGS_V2_RESPONSE,
-        tags_v2_message(answer, with_intrinsics).encode_to_vec(),
-        form,
-        &cut(answer),
-    )
+    let message = tags_v2_message(answer, with_intrinsics).encode_to_vec();
+    encode_body(&table::SEARCH_TAGS_V2_RESPONSE, message, form, &cut(answer))
 }
 
 pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tempopb::SearchTagsV2Response {

@@ -1,5 +1,7 @@
 //! Health and status endpoints: the readiness probe, metrics, status pages.
 
+use std::fmt::Display;
+
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use serde_json::json;
@@ -22,6 +24,11 @@ pub(super) fn json_page(body: &serde_json::Value) -> EncodedAnswer {
 
 pub(super) fn text(body: &str) -> EncodedAnswer {
     EncodedAnswer::new(body, "text/plain; charset=utf-8")
+}
+
+/// A page with one line for each item.
+fn list(items: impl IntoIterator<Item = impl Display>) -> EncodedAnswer {
+    text(&items.into_iter().map(|item| format!("{item}\n")).collect::<String>())
 }
 
 /// The version of Tempo whose API is spoken here, see CONFORMANCE.md.
@@ -98,24 +105,16 @@ fn in_effect(settings: &NodeSettings) -> String {
 
 /// The settings in effect; `mode=defaults` those of an empty file, `mode=diff` the lines that differ.
 pub(super) fn config(settings: &NodeSettings, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-    let params = Params::parse(query)?;
-    let body = match params.get("mode") {
-        None => in_effect(settings),
-        Some("defaults") => in_effect(&NodeSettings::default()),
+    match Params::parse(query)?.get("mode") {
+        None => Ok(text(&in_effect(settings))),
+        Some("defaults") => Ok(text(&in_effect(&NodeSettings::default()))),
         Some("diff") => {
             let defaults = lines_with_path(&in_effect(&NodeSettings::default()));
-            let mut body = String::new();
-            for line in lines_with_path(&in_effect(settings)) {
-                if !defaults.contains(&line) {
-                    body.push_str(&line);
-                    body.push('\n');
-                }
-            }
-            body
+            let lines = lines_with_path(&in_effect(settings));
+            Ok(list(lines.iter().filter(|line| !defaults.contains(line))))
         }
-        Some(_) => return Err(refuse("invalid mode: must be diff or defaults")),
-    };
-    Ok(text(&body))
+        Some(_) => Err(refuse("invalid mode: must be diff or defaults")),
+    }
 }
 
 /// The sections of the settings that are read again while the node runs, as they are in effect; `mode=diff` shows only
@@ -143,7 +142,7 @@ pub(super) fn runtime_config(
         }
         Some(_) => return Err(refuse("invalid mode: must be diff")),
     }
-    Ok(text(&shown.into_iter().map(|line| line + "\n").collect::<String>()))
+    Ok(list(shown))
 }
 
 /// `a:\n  b: 1` as `a.b: 1`, so that a line says where it belongs.
@@ -172,7 +171,7 @@ pub(super) fn services(readiness: &Readiness) -> EncodedAnswer {
 }
 
 pub(super) fn endpoints() -> EncodedAnswer {
-    text(&(Route::patterns().join("\n") + "\n"))
+    list(Route::patterns())
 }
 
 /// Names on one page of tenants, of at most 150 bytes each.
@@ -183,39 +182,24 @@ const TENANTS_MAX: usize = 10_000;
 pub(super) fn tenants(querier: &dyn Querier, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
     let params = Params::parse(query)?;
     let tenants = querier.stored_tenants(params.get("after").unwrap_or_default(), TENANTS_MAX);
-    Ok(text(
-        &tenants.iter().map(|tenant| format!("{tenant}\n")).collect::<String>(),
-    ))
+    Ok(list(tenants))
 }
 
+/// The limits of a tenant, or without one the tenants that have limits of their own.
 pub(super) fn overrides(limits: &LimitSettings, tenant: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-    let one = |name: &str| {
-        let of = LimitSettings {
-            defaults: limits.of(name),
-            tenants: std::collections::BTreeMap::new(),
-        };
-        NodeSettings {
-            limits: of,
-            ..NodeSettings::default()
-        }
-        .to_yaml()
+    let Some(tenant) = tenant else {
+        return Ok(list(limits.tenants.keys()));
     };
-    let section = |yaml: String| {
-        let lines = yaml.lines().skip_while(|line| *line != "limits:").skip(2);
-        // Stays YAML, lists included: the operator reads `erase` here.
-        lines
-            .map_while(|line| line.strip_prefix("    ").or(line.is_empty().then_some("")))
-            .flat_map(|line| [line, "\n"])
-            .collect::<String>()
-    };
-    match tenant {
-        None => {
-            let names: String = limits.tenants.keys().map(|name| format!("{name}\n")).collect();
-            Ok(text(&names))
-        }
-        Some(tenant) if settings::limits::is_tenant_id(tenant) => Ok(text(&section(one(tenant)))),
-        Some(_) => Err(refuse("not a tenant id")),
+    if !settings::limits::is_tenant_id(tenant) {
+        return Err(refuse("not a tenant id"));
     }
+    let mut settings = NodeSettings::default();
+    settings.limits.defaults = limits.of(tenant);
+    let yaml = settings.to_yaml();
+    let lines = yaml.lines().skip_while(|line| *line != "limits:").skip(2);
+    // Stays YAML, lists included: the operator reads `erase` here.
+    let section = lines.map_while(|line| line.strip_prefix("    ").or(line.is_empty().then_some("")));
+    Ok(list(section))
 }
 
 #[cfg(test)]

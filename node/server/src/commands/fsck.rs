@@ -40,10 +40,10 @@ enum Output {
 
 /// The output of `vivace fsck -o json`.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Checked<'a> {
     cluster: String,
     revision: Option<u64>,
-    #[serde(rename = "takenUnixNanos")]
     taken_unix_nanos: Option<u64>,
     blocks: usize,
     objects: usize,
@@ -52,7 +52,6 @@ struct Checked<'a> {
     unnamed: u64,
     foreign: u64,
     /// `null` where they cannot be listed.
-    #[serde(rename = "unfinishedUploads")]
     unfinished_uploads: Option<usize>,
     problems: Vec<FoundProblem<'a>>,
 }

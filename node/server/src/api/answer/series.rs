@@ -111,10 +111,8 @@ fn instant_series(series: &Series) -> Option<InstantSeries> {
 fn exemplar(found: &SeriesExemplar, of: &[(String, Static)]) -> Exemplar {
     let groups = of.iter().filter(|(key, _)| key != "__name__");
     let mut labels: Vec<KeyValue> = groups.map(label).collect();
-    labels.push(label(&(
-        "trace:id".to_owned(),
-        Static::str(&found.trace_id.to_string()),
-    )));
+    let trace_id = Static::str(&found.trace_id.to_string());
+    labels.push(label(&("trace:id".to_owned(), trace_id)));
     Exemplar {
         labels,
         value: found.value,

@@ -124,8 +124,9 @@ impl Executor<'_> {
         encode(self.api, work).await
     }
 
-    fn note(&mut self, reasons: impl IntoIterator<Item = String>) {
-        for reason in reasons {
+    /// Records why an answer is incomplete: the data that was not read, and the limit that cut it.
+    fn note(&mut self, unread: Vec<String>, cut: Option<&str>) {
+        for reason in unread.into_iter().chain(cut.map(str::to_owned)) {
             if self.missing.len() < MISSING_MAX && !self.missing.contains(&reason) {
                 self.missing.push(reason);
             }
@@ -146,12 +147,8 @@ impl Executor<'_> {
         }
         let mut lists = Vec::new();
         for answer in futures::future::try_join_all(running).await? {
-            self.note(answer.stats.missing);
-            self.note(
-                answer
-                    .is_cut
-                    .then(|| "the list exceeds tag_values_bytes_max".to_owned()),
-            );
+            let cut = answer.is_cut.then_some("the list exceeds tag_values_bytes_max");
+            self.note(answer.stats.missing, cut);
             let texts = answer.values.iter().filter(|(_, text)| !text.is_empty());
             lists.push(
                 texts
@@ -178,23 +175,15 @@ impl Executor<'_> {
         self.check_range(window)?;
         let (mut counts, mut end_unix_nanos) = (Counts::new(), window.end_unix_nanos);
         // A start of 0 would mean "not given".
-        let (first, slice) = (
-            window.start_unix_nanos.max(1),
-            nanos(self.caller.limits.metrics_range_max).max(1),
-        );
+        let first = window.start_unix_nanos.max(1);
+        let slice = nanos(self.caller.limits.metrics_range_max).max(1);
         while end_unix_nanos > first {
             let start_unix_nanos = end_unix_nanos.saturating_sub(slice).max(first);
-            for series in self
-                .series(
-                    query,
-                    TimeRange {
-                        start_unix_nanos,
-                        end_unix_nanos,
-                    },
-                    None,
-                )
-                .await?
-            {
+            let window = TimeRange {
+                start_unix_nanos,
+                end_unix_nanos,
+            };
+            for series in self.series(query, window, None).await? {
                 let labels = series.labels.iter().map(|(_, value)| match value {
                     Static::Str(text) => text.to_string(),
                     other => other.to_string(),
@@ -225,12 +214,8 @@ impl Executor<'_> {
         let shape = step_nanos.map_or(Shape::Instant, |_| Shape::Range);
         let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
         let answer = api.run_metrics(caller, params.plan()?, params.series_max, None).await?;
-        self.note(answer.stats.missing);
-        self.note(
-            answer
-                .is_cut
-                .then(|| "the answer exceeds metrics_series_max".to_owned()),
-        );
+        let cut = answer.is_cut.then_some("the answer exceeds metrics_series_max");
+        self.note(answer.stats.missing, cut);
         let bytes = POINT_BYTES * answer.series.iter().map(|series| series.samples.len()).sum::<usize>();
         let bytes_max = api.settings.query.response_bytes_max;
         if bytes > bytes_max.as_usize() {
@@ -251,18 +236,14 @@ impl Executor<'_> {
         let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(&caller.limits))?;
         params.window = search.window;
         let answer = api.run_search(caller, params.plan()?, None).await?;
-        self.note(answer.stats.missing);
+        self.note(answer.stats.missing, None);
         self.held = Some(answer.held);
         let found = answer.traces.iter().map(|trace| {
-            let start_unix_nanos = trace.start_unix_nanos;
-            let end_unix_nanos = start_unix_nanos.saturating_add(trace.duration_nanos);
-            (
-                trace.trace_id,
-                TimeRange {
-                    start_unix_nanos,
-                    end_unix_nanos,
-                },
-            )
+            let window = TimeRange {
+                start_unix_nanos: trace.start_unix_nanos,
+                end_unix_nanos: trace.start_unix_nanos.saturating_add(trace.duration_nanos),
+            };
+            (trace.trace_id, window)
         });
         Ok(found.collect())
     }
@@ -276,12 +257,8 @@ impl Executor<'_> {
         let (mut found, mut room) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
         while let Some((id, answer)) = lookups.next().await {
             let answer = answer?;
-            self.note(answer.stats.missing);
-            self.note(
-                answer
-                    .is_cut
-                    .then(|| full::too_large(caller.limits.trace_bytes_max.bytes())),
-            );
+            let too_large = || full::too_large(caller.limits.trace_bytes_max.bytes());
+            self.note(answer.stats.missing, answer.is_cut.then(too_large).as_deref());
             if answer.trace.is_empty() {
                 found.absent.push(id);
                 continue;

@@ -215,18 +215,13 @@ impl Api {
         }
         let caller = self.caller(headers)?;
         let rules = self.rules(&caller.limits);
-        let window = params::window_of(
-            arguments.get("start").as_deref(),
-            arguments.get("end").as_deref(),
-            &rules,
-        )?;
-        let pairs = Params::from_pairs(vec![("q", query), ("start", window.0), ("end", window.1)]);
+        let (start, end) = (arguments.get("start"), arguments.get("end"));
+        let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
+        let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
         let plan = params::parse_search(&pairs, &rules)?.plan()?;
         let found = self.run_search(&caller, plan, None).await?;
-        text(
-            to_json(&answer::search_message(&found, ids(&caller.limits))),
-            &found.stats.missing,
-        )
+        let body = to_json(&answer::search_message(&found, ids(&caller.limits)));
+        text(body, &found.stats.missing)
     }
 
     async fn tool_metrics(
@@ -243,13 +238,11 @@ impl Api {
         let plan = params.plan()?;
         let series_max = params.series_max;
         let found = self.run_metrics(&caller, plan, series_max, None).await?;
-        text(
-            match shape {
-                Shape::Range => to_json(&series::range_message(&found, series_max)),
-                Shape::Instant => to_json(&series::instant_message(&found, series_max)),
-            },
-            &[],
-        )
+        let body = match shape {
+            Shape::Range => to_json(&series::range_message(&found, series_max)),
+            Shape::Instant => to_json(&series::instant_message(&found, series_max)),
+        };
+        text(body, &[])
     }
 
     async fn tool_trace(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
@@ -312,10 +305,8 @@ impl Api {
         let filter = arguments.get("filter-query").unwrap_or_default();
         let params = params::parse_values(&Params::from_pairs(vec![("q", filter)]), &self.rules(&caller.limits))?;
         let found = self.run_values(&caller, field, params, None).await?;
-        text(
-            answer::values_v2(&found, ResponseFormat::Llm)?.body,
-            &found.stats.missing,
-        )
+        let encoded = answer::values_v2(&found, ResponseFormat::Llm)?;
+        text(encoded.body, &found.stats.missing)
     }
 }
 
