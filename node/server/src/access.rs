@@ -61,7 +61,7 @@ const NAMES_MAX: usize = 20;
 pub struct AccessRequest<'a> {
     /// Any one of these roles permits the request.
     pub roles: &'a [Role],
-    /// The port it came to, as ports are announced.
+    /// The name of the port, for logs.
     pub port: &'static str,
     pub client: &'a Client,
     pub headers: &'a HeaderMap,
@@ -82,14 +82,14 @@ pub struct Access {
     /// `None`: the settings have no section `access`.
     policy: ArcSwapOption<Policy>,
     is_multitenant: bool,
-    /// Ports of clients that other machines reach.
+    /// The client ports that other machines can reach.
     exposed: Vec<SocketAddr>,
-    /// Keys of issuers are kept there.
+    /// Holds the cached keys of issuers.
     data_dir: PathBuf,
     clock: Arc<dyn Clock>,
     /// The known error of this node's clock.
     clock_error_nanos: AtomicI64,
-    /// Told when an issuer's keys are wanted.
+    /// Wakes the task that fetches issuers' keys.
     wake: Arc<Notify>,
     metrics: Arc<Metrics>,
     notices: Arc<Notices>,
@@ -120,7 +120,7 @@ impl Access {
         if let Some(settings) = &settings.access {
             access.apply_policy(settings);
         }
-        access.measure();
+        access.update_open_gauge();
         access
     }
 
@@ -160,7 +160,7 @@ impl Access {
             (None, Some(_)) => self.policy.store(None),
             (Some(new), _) => self.apply_policy(new),
         }
-        self.measure();
+        self.update_open_gauge();
         Ok(true)
     }
 
@@ -234,7 +234,7 @@ impl Access {
         self.clock_error_nanos.store(error, Ordering::Relaxed);
     }
 
-    fn measure(&self) {
+    fn update_open_gauge(&self) {
         let is_open = self.is_open() && !self.exposed.is_empty();
         self.metrics.access_open.set(i64::from(is_open));
     }
@@ -298,7 +298,7 @@ impl Access {
     }
 
     /// Whether the request is authenticated, regardless of its roles.
-    pub(crate) async fn knows(&self, headers: &HeaderMap) -> bool {
+    pub(crate) async fn is_authenticated(&self, headers: &HeaderMap) -> bool {
         let policy = self.policy.load_full();
         let Some(policy) = policy.filter(|policy| policy.settings.mode == AccessMode::Required) else {
             return true;
@@ -410,9 +410,9 @@ impl Access {
     pub(crate) fn summary(&self) -> &'static str {
         match self.mode() {
             AccessMode::Required => "access required",
-            AccessMode::Observe => "access observed: everybody is served",
+            AccessMode::Observe => "access observed: requests without a grant are served and logged",
             AccessMode::Open if self.exposed.is_empty() => "access open, on this machine only",
-            AccessMode::Open => "access open: whoever reaches the ports reads and writes everything",
+            AccessMode::Open => "access open: any client that can connect may read and write all data",
         }
     }
 

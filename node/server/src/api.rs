@@ -81,7 +81,7 @@ const NO_STORE: HeaderValue = HeaderValue::from_static("private, no-store");
 /// Body of every answer on this port.
 pub type ApiBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Whether the node takes requests; `/ready` tells.
+/// Whether the node accepts requests, as `/ready` reports it.
 #[derive(Debug, Default)]
 pub struct Readiness {
     is_ready: AtomicBool,
@@ -110,7 +110,7 @@ pub struct Api {
     pub(crate) cpu: CpuPool,
     /// Encodes large answers, so that they do not delay ingest.
     pub(crate) encoding_pool: CpuPool,
-    pub(crate) gate: query_queue::QueryQueue,
+    pub(crate) queue: query_queue::QueryQueue,
     span_counters: Arc<SpanCounters>,
 }
 
@@ -138,7 +138,7 @@ impl Api {
             readiness,
             encoding_pool: cpu.apart(half),
             cpu,
-            gate: query_queue::QueryQueue::new(context.settings.query.concurrent_max),
+            queue: query_queue::QueryQueue::new(context.settings.query.concurrent_max),
             span_counters: Arc::clone(&context.span_counters),
         }
     }
@@ -165,7 +165,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
     };
     let (mut head, body) = request.into_parts();
     if let Some(clean) = route::cleaned(head.uri.path(), &api.settings.query.path_prefix) {
-        return elsewhere(&head, clean);
+        return redirect(&head, clean);
     }
     let path = route::behind_prefix(head.uri.path(), &api.settings.query.path_prefix);
     let route = route::route(path);
@@ -245,8 +245,8 @@ impl Api {
         let entered = self
             .access
             .enter(port, &self.tenancy, (roles, client), &mut head.headers);
-        let is_by_browser = entered.await?;
-        if is_by_browser && !mcp::origin::is_own_or_named(&head.uri, &head.headers, &self.settings.query.mcp_origins) {
+        let is_ambient = entered.await?;
+        if is_ambient && !mcp::origin::is_own_or_named(&head.uri, &head.headers, &self.settings.query.mcp_origins) {
             return Err(mcp::foreign_page());
         }
         Ok(())
@@ -272,7 +272,7 @@ impl Api {
             Route::SpanMetrics => self.span_metrics(headers).await?,
             Route::QueryScrape => self.scrape(headers, query).await?,
             Route::Status => status::overview(self),
-            Route::StatusVersion => status::version(self.access.knows(headers).await),
+            Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),
             Route::StatusAccess => status::text(&self.access.page()),
             Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())),
             Route::StatusTenants => status::tenants(&*self.querier, query)?,
@@ -424,7 +424,7 @@ impl Api {
         Ok(encoded)
     }
 
-    /// Bounds the answer, compresses it if the client wants and it is worth it.
+    /// Enforces `query.response_bytes_max`, and compresses a large body if the client accepts gzip.
     fn encode(&self, answer: EncodedAnswer, wants_gzip: bool) -> Response<ApiBody> {
         let EncodedAnswer {
             status,
@@ -466,8 +466,8 @@ fn ids(limits: &settings::Limits) -> Ids {
     if limits.trim_trace_ids { Ids::Trimmed } else { Ids::Full }
 }
 
-/// Sends a client to another path of this port, with the same parameters.
-fn elsewhere(head: &request::Parts, mut path: String) -> Response<ApiBody> {
+/// Redirects to another path of this port, with the same parameters.
+fn redirect(head: &request::Parts, mut path: String) -> Response<ApiBody> {
     if let Some(query) = head.uri.query() {
         path.push('?');
         path.push_str(query);

@@ -113,7 +113,7 @@ async fn standalone(
     let node = tokio::select! {
         node = Node::open(context.clone(), objects) => node?,
         () = stop.cancelled() => {
-            tracing::info!("told to end before it was open");
+            tracing::info!("stopped while the node was opening");
             return Ok(());
         }
     };

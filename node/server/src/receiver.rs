@@ -102,7 +102,7 @@ impl Receiver {
         }
     }
 
-    /// Bytes of requests that are not answered.
+    /// Bytes of the requests that are not answered yet.
     pub fn in_flight_bytes(&self) -> u64 {
         self.in_flight.held()
     }
@@ -140,14 +140,14 @@ impl Receiver {
             client,
             headers,
         };
-        let (tenant, is_by_browser) = self.access.writer(&self.tenancy, asked).await?;
-        if is_by_browser {
+        let (tenant, is_ambient) = self.access.writer(&self.tenancy, asked).await?;
+        if is_ambient {
             cors.check_named(headers)?;
         }
         Ok(tenant)
     }
 
-    /// From the bytes as sent to the answer of the store. `permit` covers `body` and grows by its decompressed size.
+    /// Decompresses, converts and stores an OTLP body. `permit` covers `body` and grows by its decompressed size.
     pub(crate) async fn take(
         &self,
         transport: &'static str,

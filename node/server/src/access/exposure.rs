@@ -31,18 +31,18 @@ impl Exposure {
         let mut exposed: Vec<_> = exposed(settings).collect();
         let is_open = access.is_none_or(|access| access.mode == AccessMode::Open);
         let warning = if is_open {
-            "listening beyond this machine without authentication: whoever reaches these ports reads and writes everything. \
-             `vivace token` prints a token and the `access` settings that ask for it"
+            "listening beyond this machine without authentication: any client that can connect may read and \
+             write all data. `vivace token` prints a token and the `access` settings that require it"
         } else if settings.listen.tls.is_none() && exposed.iter().any(|(_, is_udp)| !is_udp) {
-            match exposed.iter().any(|(_, is_udp)| *is_udp) {
-                true => {
-                    "listening beyond this machine without TLS: tokens can be read on their way, and UDP needs none"
-                }
-                false => "listening beyond this machine without TLS: tokens can be read on their way",
+            if exposed.iter().any(|(_, is_udp)| *is_udp) {
+                "listening beyond this machine without TLS: tokens can be read in transit, and the UDP ports accept \
+                 spans without a token"
+            } else {
+                "listening beyond this machine without TLS: tokens can be read in transit"
             }
         } else {
             exposed.retain(|(_, is_udp)| *is_udp);
-            "listening beyond this machine on UDP: anyone who reaches these ports can write spans without a token"
+            "listening beyond this machine on UDP: these ports accept spans without a token"
         };
         let exposed: Vec<_> = exposed.iter().map(|(address, _)| address.to_string()).collect();
         (!exposed.is_empty()).then(|| Self {

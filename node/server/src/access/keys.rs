@@ -55,10 +55,10 @@ pub(super) struct IssuerKeys {
     pub(super) name: String,
     pub(super) settings: IssuerSettings,
     known: ArcSwapOption<FetchedKeys>,
-    /// Where the last keys are kept; `None` where they come from a file.
-    kept: Option<PathBuf>,
+    /// Where the last keys are cached; `None` where they come from a file.
+    cache_file: Option<PathBuf>,
     refresh: Mutex<RefreshState>,
-    /// Told when a fetch has ended.
+    /// Notified when a fetch has ended.
     fetched: watch::Sender<()>,
     waiting: Semaphore,
     /// Wakes [`keep`].
@@ -78,7 +78,7 @@ impl std::fmt::Debug for IssuerKeys {
 pub(super) struct FetchedKeys {
     pub(super) keys: Arc<KeySet>,
     json: Vec<u8>,
-    /// When they were asked for.
+    /// When their fetch began.
     as_of: Timestamp,
 }
 
@@ -107,19 +107,19 @@ impl IssuerKeys {
         let now = access.now();
         let source = [&settings.issuer, settings.jwks_url.as_ref().unwrap_or(&settings.issuer)].map(String::as_str);
         let id = twox_hash::XxHash3_64::oneshot(source.join("\n").as_bytes());
-        let kept = settings.jwks_file.is_none();
+        let is_fetched = settings.jwks_file.is_none();
         let issuer = Self {
             name: name.to_owned(),
             settings: settings.clone(),
             known: ArcSwapOption::empty(),
-            kept: kept.then(|| access.data_dir.join(FOLDER).join(format!("{id:016x}.json"))),
+            cache_file: is_fetched.then(|| access.data_dir.join(FOLDER).join(format!("{id:016x}.json"))),
             refresh: Mutex::default(),
             fetched: watch::Sender::new(()),
             waiting: Semaphore::new(WAITING_MAX),
             wake: Arc::clone(&access.wake),
             clock: Arc::clone(&access.clock),
         };
-        match &issuer.kept {
+        match &issuer.cache_file {
             None => issuer.read_jwks_file(now),
             Some(file) => issuer.known.store(load_stored(file).map(Arc::new)),
         }
@@ -130,14 +130,14 @@ impl IssuerKeys {
     pub(super) fn with_keys<T>(&self, now: Timestamp, inspect: impl FnOnce(&FetchedKeys) -> T) -> Option<T> {
         let known = self.known.load();
         let known = known.as_ref()?;
-        let is_current = self.kept.is_none() || now.duration_since(known.as_of).abs() < KEYS_VALID_FOR;
+        let is_current = self.cache_file.is_none() || now.duration_since(known.as_of).abs() < KEYS_VALID_FOR;
         is_current.then(|| inspect(known))
     }
 
     /// Whether these keys are recent enough that an unknown key cannot be a new one, for a token that is valid from
     /// `begins` and was presented at `now`.
     pub(super) fn is_settled(&self, known: &FetchedKeys, begins: Option<Timestamp>, now: Timestamp) -> bool {
-        let as_of = match self.kept {
+        let as_of = match self.cache_file {
             Some(_) => known.as_of,
             // The key may be in the file that could not be read.
             None if self.refresh.lock().problem.is_some() => return false,
@@ -154,7 +154,7 @@ impl IssuerKeys {
             let mut refresh = self.refresh.lock();
             refresh.is_wanted = true;
             let is_soon = refresh.is_running || refresh.begun.is_none_or(|begun| self.since(begun) >= REFETCH_MIN);
-            if self.kept.is_none() || !is_soon {
+            if self.cache_file.is_none() || !is_soon {
                 return;
             }
         }
@@ -169,7 +169,7 @@ impl IssuerKeys {
     /// Whether it is time to fetch, which the caller then does.
     fn begin(&self) -> bool {
         let mut refresh = self.refresh.lock();
-        let pause = match (&self.kept, refresh.is_wanted || refresh.problem.is_some()) {
+        let pause = match (&self.cache_file, refresh.is_wanted || refresh.problem.is_some()) {
             (None, _) => POLL,
             (Some(_), true) => REFETCH_MIN,
             (Some(_), false) => FETCH_EVERY,
@@ -182,14 +182,13 @@ impl IssuerKeys {
         is_due
     }
 
-    /// Fetches once.
     async fn fetch(&self, now: Timestamp) {
-        if self.kept.is_none() {
+        if self.cache_file.is_none() {
             self.read_jwks_file(now);
         } else {
             let json = download(&self.settings).await;
             let outcome = json.and_then(|json| self.take(json, now));
-            if let (Ok(()), Some(file)) = (&outcome, &self.kept)
+            if let (Ok(()), Some(file)) = (&outcome, &self.cache_file)
                 && let Err(error) = self.write(file).await
             {
                 tracing::warn!(target: "access", issuer = self.name, %error, "keys cannot be kept in the data directory");
@@ -198,7 +197,6 @@ impl IssuerKeys {
         }
     }
 
-    /// Reads the file.
     fn read_jwks_file(&self, now: Timestamp) {
         if let Some(file) = &self.settings.jwks_file {
             self.end(read(file).and_then(|json| self.take(json, now)));
@@ -236,14 +234,14 @@ impl IssuerKeys {
         let Some(known) = self.known.load_full() else {
             return Ok(());
         };
-        let kept = serde_json::to_vec(&StoredKeys {
+        let stored = serde_json::to_vec(&StoredKeys {
             version: VERSION,
             fetched_at: known.as_of,
             jwks: serde_json::from_slice(&known.json)?,
         })?;
         let new = file.with_extension("new");
         tokio::fs::create_dir_all(file.parent().unwrap_or(file)).await?;
-        tokio::fs::write(&new, kept).await?;
+        tokio::fs::write(&new, stored).await?;
         Ok(tokio::fs::rename(&new, file).await?)
     }
 
@@ -295,13 +293,13 @@ impl Access {
 /// The keys that an earlier process stored in the data directory.
 fn load_stored(file: &Path) -> Option<FetchedKeys> {
     let text = std::fs::read(file).ok()?;
-    let kept: StoredKeys<'_> = serde_json::from_slice(&text).ok()?;
-    let json = kept.jwks.get().as_bytes().to_vec();
-    (kept.version == VERSION).then_some(())?;
+    let stored: StoredKeys<'_> = serde_json::from_slice(&text).ok()?;
+    let json = stored.jwks.get().as_bytes().to_vec();
+    (stored.version == VERSION).then_some(())?;
     Some(FetchedKeys {
         keys: Arc::new(KeySet::parse(&json).ok()?),
         json,
-        as_of: kept.fetched_at,
+        as_of: stored.fetched_at,
     })
 }
 

@@ -46,7 +46,7 @@ impl Tenancy {
         }
     }
 
-    /// Takes the tenants that settings name from now on.
+    /// Replaces the configured tenants after a reload.
     pub fn configure(&self, limits: &LimitSettings) {
         *self.configured.write() = configured(limits);
     }
@@ -70,7 +70,7 @@ impl Tenancy {
         if !self.multitenancy {
             return Ok(None);
         }
-        Ok(header_value(headers)?.filter(|said| !said.is_empty()))
+        Ok(header_value(headers)?.filter(|name| !name.is_empty()))
     }
 
     /// The tenants a read is for, sorted and without doubles; never empty.
@@ -125,23 +125,23 @@ fn configured(limits: &LimitSettings) -> HashSet<TenantId> {
         .collect()
 }
 
-/// The header's value. Given several times, also in one line with commas between, it must say the same each time: some
+/// The header's value. Given several times, also in one line with commas between, it must be the same each time: some
 /// versions of Grafana's data source repeat it.
 fn header_value(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
-    let mut said = None;
+    let mut name = None;
     for line in headers.get_all(TENANT_HEADER) {
         let line = line
             .to_str()
             .map_err(|_| ApiError::new(Kind::Unauthenticated, "X-Scope-OrgID is not plain text"))?;
         for value in line.split(',').map(str::trim) {
-            if said.is_some_and(|said| said != value) {
+            if name.is_some_and(|name| name != value) {
                 let message = "several X-Scope-OrgID headers that differ";
                 return Err(ApiError::new(Kind::Unauthenticated, message));
             }
-            said = Some(value);
+            name = Some(value);
         }
     }
-    Ok(said)
+    Ok(name)
 }
 
 fn header(headers: &HeaderMap) -> Result<&str, ApiError> {

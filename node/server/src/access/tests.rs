@@ -100,8 +100,8 @@ impl Node {
         entered.map(drop).map_err(|refusal| refusal.kind)
     }
 
-    fn knows(&self, token: &str) -> bool {
-        now(self.access.knows(&headers(token, "")))
+    fn is_authenticated(&self, token: &str) -> bool {
+        now(self.access.is_authenticated(&headers(token, "")))
     }
 
     fn counted(&self, grant: &str, outcome: &str) -> u64 {
@@ -185,7 +185,7 @@ fn pages_of_the_node_have_roles_of_their_own() {
         assert_eq!(node.see(role, BOTH), Err(Kind::Forbidden));
         assert_eq!(node.see(role, ""), Err(Kind::Unauthenticated));
     }
-    assert!(node.knows(SHOP) && !node.knows(""));
+    assert!(node.is_authenticated(SHOP) && !node.is_authenticated(""));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_grant_ends() {
         "credential ended at 2023-11-15T00:00:00Z".to_owned(),
     );
     assert_eq!(node.write(SHOP, "shop"), Err(ended));
-    assert!(!node.knows(SHOP));
+    assert!(!node.is_authenticated(SHOP));
 }
 
 #[test]

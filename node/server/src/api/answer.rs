@@ -233,7 +233,7 @@ pub(crate) fn search(
 ) -> Result<EncodedAnswer, ApiError> {
     let mut message = search_message(answer, ids);
     if matches!(form, ResponseFormat::Json | ResponseFormat::Llm) {
-        columns::settle(&mut message.traces);
+        columns::unify_types(&mut message.traces);
     }
     let message = within(message, bytes_max)?;
     let mut encoded = encode_body(&table::SEARCH_RESPONSE, message, form, &answer.stats.missing)?;
@@ -513,7 +513,7 @@ fn values_json<V>(
     write: impl Fn(V, &mut Vec<u8>),
     form: ResponseFormat,
 ) -> Result<Vec<u8>, ApiError> {
-    // Around a text stand 29 bytes, or a few more.
+    // The JSON around each text has 29 bytes, or a few more.
     let length = answer.values.iter().map(|(_, text)| text.len() + 32).sum::<usize>();
     let mut out = Vec::with_capacity(length + 512);
     out.push(b'{');

@@ -26,10 +26,10 @@ const METHOD_NOT_FOUND: i32 = -32_601;
 const INVALID_PARAMS: i32 = -32_602;
 const RESOURCE_NOT_FOUND: i32 = -32_002;
 
-/// Why a message was not served.
+/// A JSON-RPC error: code and message.
 struct Failure(i32, String);
 
-/// Pages that are read as they are, by the last part of their address.
+/// The documentation resources: URI, description and text.
 const PAGES: [(&str, &str, &str); 6] = [
     (
         "docs://traceql/basic",

@@ -510,8 +510,8 @@ fn tag_filter(key: &str, value: &str) -> String {
         "root.name" => format!("{{ rootName =~ {} }}", quoted(&pattern)),
         "root.service.name" => format!("{{ rootServiceName =~ {} }}", quoted(&pattern)),
         "status.code" if ["ok", "error", "unset"].contains(&value) => format!("{{ status = {value} }}"),
-        // The attribute may have either type. A number is no part of others, so the pattern is for texts, which alone have an
-        // order among texts.
+        // The attribute may have either type. A number must be equal; `> ""` restricts the pattern to strings, since
+        // only they compare with a string.
         _ if value.parse::<f64>().is_ok_and(f64::is_finite) || value == "true" || value == "false" => {
             format!(
                 "{{ .{0} =~ {1} && .{0} > \"\" || .{0} = {value} }}",
@@ -523,12 +523,12 @@ fn tag_filter(key: &str, value: &str) -> String {
     }
 }
 
-/// An attribute's name; it may hold anything.
+/// An attribute's name in TraceQL's quotes.
 fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// A string; it ends at its line's end.
+/// A TraceQL string literal, which cannot hold a raw line break.
 fn quoted(text: &str) -> String {
     name(text).replace('\n', "\\n")
 }

@@ -51,7 +51,7 @@ pub(crate) enum Pruned {
     /// Nothing in it is alike often enough.
     Unchanged,
     /// The sender pruned the trace. Folding summaries again would falsify their numbers.
-    BeforeItCame,
+    BySender,
     Here,
 }
 
@@ -60,7 +60,7 @@ impl Pruned {
     pub(crate) fn reason(self) -> Option<&'static str> {
         match self {
             Self::Unchanged => None,
-            Self::BeforeItCame => Some("the trace was pruned before it was received: this is all there is of it"),
+            Self::BySender => Some("the trace was pruned before it was received: this is all there is of it"),
             Self::Here => Some("similar spans are folded into summaries: without span_pruning all spans are returned"),
         }
     }
@@ -110,7 +110,7 @@ impl Pruning {
         let groups = {
             let spans: Vec<&Span> = spans(trace).collect();
             if spans.iter().any(|span| is_summary(span)) {
-                return Pruned::BeforeItCame;
+                return Pruned::BySender;
             }
             self.groups(&spans)
         };
@@ -127,12 +127,12 @@ impl Pruning {
         let mut group_of: Vec<Option<usize>> = vec![None; spans.len()];
         let mut groups: Vec<Group> = Vec::new();
         let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty());
-        let leaves = together(leaves, |at| {
+        let leaves = group_by_key(leaves, |at| {
             let parent = tree.parent[at].map(|parent| spans[parent].name.as_str());
             (parent, shape(spans[at]), self.values(spans[at]))
         });
         let mut level: Vec<usize> = Vec::new();
-        take(leaves, self.spans_min, spans, &mut groups, &mut group_of, &mut level);
+        add_groups(leaves, self.spans_min, spans, &mut groups, &mut group_of, &mut level);
         let mut levels = 0;
         while !level.is_empty() && self.parent_levels.is_none_or(|most| levels < most) {
             levels += 1;
@@ -146,9 +146,9 @@ impl Pruning {
                     && below.iter().all(|child| group_of[*child].is_some())
             });
             parents.sort_unstable();
-            let parents = together(parents.into_iter(), |at| shape(spans[at]));
+            let parents = group_by_key(parents.into_iter(), |at| shape(spans[at]));
             level.clear();
-            take(parents, PARENTS_MIN, spans, &mut groups, &mut group_of, &mut level);
+            add_groups(parents, PARENTS_MIN, spans, &mut groups, &mut group_of, &mut level);
         }
         let mut ids: HashSet<Vec<u8>> = spans.iter().map(|span| span.span_id.clone()).collect();
         for group in &mut groups {
@@ -242,7 +242,7 @@ fn shape(span: &Span) -> (&str, i32, i32, &str) {
 }
 
 /// Groups with the same key, in the order of their first members.
-fn together<K: Eq + Hash>(members: impl Iterator<Item = usize>, key: impl Fn(usize) -> K) -> Vec<Vec<usize>> {
+fn group_by_key<K: Eq + Hash>(members: impl Iterator<Item = usize>, key: impl Fn(usize) -> K) -> Vec<Vec<usize>> {
     let mut place: HashMap<K, usize> = HashMap::new();
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for at in members {
@@ -256,7 +256,7 @@ fn together<K: Eq + Hash>(members: impl Iterator<Item = usize>, key: impl Fn(usi
 }
 
 /// Makes groups of the candidates with enough members; their spans form the level from which the next one is found.
-fn take(
+fn add_groups(
     candidates: Vec<Vec<usize>>,
     members_min: usize,
     spans: &[&Span],
@@ -350,7 +350,7 @@ fn summary(group: &Group, spans: &[&Span]) -> Span {
     let counts = BUCKETS_MILLIS.into_iter().map(within).chain([Value::IntValue(count)]);
     let least = durations.iter().copied().min().unwrap_or_default();
     let most = durations.iter().copied().max().unwrap_or_default();
-    let said = [
+    let added = [
         ("is_summary", Value::BoolValue(true)),
         ("span_count", Value::IntValue(count)),
         ("duration_min_ns", Value::IntValue(least)),
@@ -363,11 +363,11 @@ fn summary(group: &Group, spans: &[&Span]) -> Span {
     // A span's own attributes under these names would be taken for the summary's.
     summary.attributes.retain(|pair| {
         let name = pair.key.strip_prefix(PREFIX);
-        said.iter().all(|(known, _)| name != Some(known))
+        added.iter().all(|(known, _)| name != Some(known))
     });
     summary
         .attributes
-        .extend(said.into_iter().map(|(name, value)| KeyValue {
+        .extend(added.into_iter().map(|(name, value)| KeyValue {
             key: format!("{PREFIX}{name}"),
             value: Some(AnyValue { value: Some(value) }),
         }));

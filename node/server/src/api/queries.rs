@@ -132,7 +132,7 @@ impl Api {
             let bytes = match pruned {
                 Pruned::Here => trace.encode_to_vec().into(),
                 // The stored bytes are kept, which preserves unknown fields.
-                Pruned::Unchanged | Pruned::BeforeItCame => bytes,
+                Pruned::Unchanged | Pruned::BySender => bytes,
             };
             Ok::<_, ApiError>((bytes, pruned))
         };
@@ -289,7 +289,7 @@ impl Api {
         }
         let served = async {
             let (at_once, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
-            let _turn = self.gate.enter(tenant, at_once, queued).await?;
+            let _permit = self.queue.enter(tenant, at_once, queued).await?;
             work.await
         };
         tokio::time::timeout(time, served)

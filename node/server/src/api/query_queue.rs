@@ -40,38 +40,38 @@ struct TenantQueue {
 /// A permit; given back on drop.
 #[derive(Debug)]
 pub(crate) struct QueryPermit {
-    gate: QueryQueue,
+    owner: QueryQueue,
     tenant: TenantId,
 }
 
 impl Drop for QueryPermit {
     fn drop(&mut self) {
         {
-            let mut state = self.gate.state.lock();
+            let mut state = self.owner.state.lock();
             state.running -= 1;
             if let Some(queue) = state.queues.get_mut(&self.tenant) {
                 queue.running -= 1;
             }
-            state.tidy(&self.tenant);
+            state.remove_if_idle(&self.tenant);
         }
-        self.gate.admit();
+        self.owner.admit();
     }
 }
 
 /// A place in the queue; released on drop, also if the client disconnects.
 struct Waiting<'a> {
-    gate: &'a QueryQueue,
+    owner: &'a QueryQueue,
     tenant: &'a TenantId,
-    name: u64,
+    id: u64,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut state = self.gate.state.lock();
+        let mut state = self.owner.state.lock();
         if let Some(queue) = state.queues.get_mut(self.tenant) {
-            queue.waiting.retain(|(name, _)| *name != self.name);
+            queue.waiting.retain(|(id, _)| *id != self.id);
         }
-        state.tidy(self.tenant);
+        state.remove_if_idle(self.tenant);
     }
 }
 
@@ -87,7 +87,7 @@ impl State {
             .map(|(tenant, _)| tenant.clone())
     }
 
-    fn tidy(&mut self, tenant: &TenantId) {
+    fn remove_if_idle(&mut self, tenant: &TenantId) {
         if self
             .queues
             .get(tenant)
@@ -113,16 +113,16 @@ impl QueryQueue {
 
     /// Waits for a permit of this tenant.
     pub(crate) async fn enter(&self, tenant: &TenantId, concurrent: u32, queued: u32) -> Result<QueryPermit, ApiError> {
-        let (mut granted, name) = {
+        let (mut granted, id) = {
             let mut state = self.state.lock();
             state.clock += 1;
-            let name = state.clock;
+            let id = state.clock;
             let has_room = state.running < state.concurrent_max;
             let queue = state.queues.entry(tenant.clone()).or_default();
             queue.concurrent_max = concurrent as usize;
             let waits = !has_room || queue.running >= queue.concurrent_max;
             if waits && queue.waiting.len() >= queued as usize {
-                state.tidy(tenant);
+                state.remove_if_idle(tenant);
                 return Err(ApiError::over_limit(
                     Kind::Throttled,
                     "too many outstanding requests of this tenant",
@@ -131,15 +131,15 @@ impl QueryQueue {
                 ));
             }
             let (grant, granted) = oneshot::channel();
-            queue.waiting.push_back((name, grant));
-            (granted, name)
+            queue.waiting.push_back((id, grant));
+            (granted, id)
         };
         self.admit();
         // A permit granted after cancellation is released when it is dropped.
         let _waiting = Waiting {
-            gate: self,
+            owner: self,
             tenant,
-            name,
+            id,
         };
         (&mut granted)
             .await
@@ -148,7 +148,7 @@ impl QueryQueue {
 
     fn admit(&self) {
         loop {
-            let (turn, grant) = {
+            let (permit, grant) = {
                 let mut state = self.state.lock();
                 let Some(tenant) = state.next() else { return };
                 state.clock += 1;
@@ -162,21 +162,21 @@ impl QueryQueue {
                 queue.running += 1;
                 queue.served_at = served_at;
                 state.running += 1;
-                let turn = QueryPermit {
-                    gate: self.clone(),
+                let permit = QueryPermit {
+                    owner: self.clone(),
                     tenant,
                 };
-                (turn, grant)
+                (permit, grant)
             };
             // If the waiter is gone, `send` returns the permit, and dropping it passes it on.
-            drop(grant.send(turn));
+            drop(grant.send(permit));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    //! Turns at the limit and one beside it.
+    //! Tests the limits and the fairness of the queue.
 
     use futures::FutureExt as _;
 
@@ -184,29 +184,29 @@ mod tests {
 
     #[tokio::test]
     async fn a_tenant_has_so_many_turns_and_so_many_places_to_wait() {
-        let gate = QueryQueue::new(100);
+        let queue = QueryQueue::new(100);
         let tenant = TenantId::single();
-        let first = gate.enter(&tenant, 2, 1).await.unwrap();
-        let _second = gate.enter(&tenant, 2, 1).await.unwrap();
-        let mut third = Box::pin(gate.enter(&tenant, 2, 1));
+        let first = queue.enter(&tenant, 2, 1).await.unwrap();
+        let _second = queue.enter(&tenant, 2, 1).await.unwrap();
+        let mut third = Box::pin(queue.enter(&tenant, 2, 1));
         assert!((&mut third).now_or_never().is_none(), "waits");
-        let fourth = gate.enter(&tenant, 2, 1).await.unwrap_err();
+        let fourth = queue.enter(&tenant, 2, 1).await.unwrap_err();
         let words = "too many outstanding requests of this tenant; queries_queued_max is 1: send it again";
         assert_eq!((fourth.kind, &*fourth.message), (Kind::Throttled, words));
         drop(first);
         let third = third.await.unwrap();
         let other = TenantId::new("other").unwrap();
-        assert!(gate.enter(&other, 2, 1).await.is_ok(), "tenants do not share");
+        assert!(queue.enter(&other, 2, 1).await.is_ok(), "tenants do not share");
         drop(third);
     }
 
     #[tokio::test]
     async fn one_who_goes_away_gives_up_the_place() {
-        let gate = QueryQueue::new(100);
+        let queue = QueryQueue::new(100);
         let tenant = TenantId::single();
-        let _first = gate.enter(&tenant, 1, 1).await.unwrap();
+        let _first = queue.enter(&tenant, 1, 1).await.unwrap();
         for _ in 0..10 {
-            let mut waiting = Box::pin(gate.enter(&tenant, 1, 1));
+            let mut waiting = Box::pin(queue.enter(&tenant, 1, 1));
             assert!(
                 (&mut waiting).now_or_never().is_none(),
                 "waits instead of being refused"
@@ -216,10 +216,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_node_has_so_many_turns() {
-        let gate = QueryQueue::new(1);
+        let queue = QueryQueue::new(1);
         let (one, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
-        let first = gate.enter(&one, 5, 5).await.unwrap();
-        let mut second = Box::pin(gate.enter(&other, 5, 5));
+        let first = queue.enter(&one, 5, 5).await.unwrap();
+        let mut second = Box::pin(queue.enter(&other, 5, 5));
         assert!((&mut second).now_or_never().is_none());
         drop(first);
         assert!(second.await.is_ok());
@@ -227,15 +227,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_storm_of_one_tenant_does_not_stand_before_another() {
-        let gate = QueryQueue::new(2);
+        let queue = QueryQueue::new(2);
         let (storm, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
-        let first = gate.enter(&storm, 20, 100).await.unwrap();
-        let _second = gate.enter(&storm, 20, 100).await.unwrap();
-        let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(gate.enter(&storm, 20, 100))).collect();
+        let first = queue.enter(&storm, 20, 100).await.unwrap();
+        let _second = queue.enter(&storm, 20, 100).await.unwrap();
+        let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(queue.enter(&storm, 20, 100))).collect();
         for one in &mut waiting {
             assert!(one.now_or_never().is_none());
         }
-        let mut late = Box::pin(gate.enter(&other, 20, 100));
+        let mut late = Box::pin(queue.enter(&other, 20, 100));
         assert!((&mut late).now_or_never().is_none());
         drop(first);
         // The first permit that comes free is the other tenant's, although fifty were there before.
@@ -247,25 +247,25 @@ mod tests {
 
     #[tokio::test]
     async fn a_turn_granted_to_one_who_went_away_comes_back() {
-        let gate = QueryQueue::new(1);
+        let queue = QueryQueue::new(1);
         let tenant = TenantId::single();
-        let first = gate.enter(&tenant, 5, 5).await.unwrap();
-        let mut gone = Box::pin(gate.enter(&tenant, 5, 5));
+        let first = queue.enter(&tenant, 5, 5).await.unwrap();
+        let mut gone = Box::pin(queue.enter(&tenant, 5, 5));
         assert!((&mut gone).now_or_never().is_none());
         drop(first);
         drop(gone);
-        assert!(gate.enter(&tenant, 5, 5).now_or_never().is_some());
+        assert!(queue.enter(&tenant, 5, 5).now_or_never().is_some());
     }
 
     #[tokio::test]
     async fn tenants_that_ask_no_more_are_forgotten() {
-        let gate = QueryQueue::new(10);
+        let queue = QueryQueue::new(10);
         for number in 0..100 {
             let tenant = TenantId::new(&format!("t{number}")).unwrap();
-            let turn = gate.enter(&tenant, 1, 0).await.unwrap();
-            assert!(gate.enter(&tenant, 1, 0).await.is_err());
-            drop(turn);
+            let permit = queue.enter(&tenant, 1, 0).await.unwrap();
+            assert!(queue.enter(&tenant, 1, 0).await.is_err());
+            drop(permit);
         }
-        assert!(gate.state.lock().queues.is_empty());
+        assert!(queue.state.lock().queues.is_empty());
     }
 }

@@ -107,14 +107,14 @@ pub(crate) fn route(path: &str) -> Option<Route> {
     })
 }
 
-/// The path without what a proxy has left before it (`query.path_prefix`).
+/// The path without the prefix that a proxy has left on it (`query.path_prefix`).
 pub(crate) fn behind_prefix<'p>(path: &'p str, prefix: &str) -> &'p str {
     let is_behind = |rest: &&str| *rest == "/" || rest.starts_with("/api/") || rest.starts_with("/ui/");
     let rest = path.strip_prefix(prefix).filter(is_behind);
     rest.unwrap_or(path)
 }
 
-/// The path with one slash where several stand together, if that leads somewhere and `path` does not: a data source whose URL
+/// The path with repeated slashes collapsed, if that is a route and differs from `path`: a data source whose URL
 /// ends in `/` asks for `//api/search`. The name of a tag stays as it is. The prefix alone leads to the page for browsers, whose
 /// files are relative to it.
 pub(crate) fn cleaned(path: &str, prefix: &str) -> Option<String> {

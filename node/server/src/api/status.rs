@@ -97,7 +97,7 @@ pub(super) fn overview(api: &Api) -> EncodedAnswer {
     ))
 }
 
-/// With the memory that each part of the node may have, written or not.
+/// The settings as YAML, with the memory budgets filled in.
 fn in_effect(settings: &NodeSettings) -> String {
     let budgets = Budgets::of(settings, memory::available());
     budgets.written_into(settings).to_yaml()

@@ -126,8 +126,8 @@ impl StandaloneArgs {
             (self.otlp_http_listen, &mut settings.listen.otlp_http),
             (self.http_listen, &mut settings.listen.http),
         ];
-        for (said, address) in addresses {
-            *address = said.unwrap_or(*address);
+        for (flag, address) in addresses {
+            *address = flag.unwrap_or(*address);
         }
         settings.listen.peer = self.peer_listen.or(settings.listen.peer);
         let cluster = &mut settings.cluster;

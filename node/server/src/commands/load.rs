@@ -188,12 +188,12 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         return Ok(writeln!(out, "{dry}")?);
     }
     let (plan, tally) = (args.plan()?, Arc::new(Tally::default()));
-    let trouble = tokio::spawn(report_first_retry(plan.clone(), Arc::clone(&tally)));
+    let reporter = tokio::spawn(report_first_retry(plan.clone(), Arc::clone(&tally)));
     let report = match args.rollout.rollout {
         Some(scenario) => rollout::run(scenario, &args, plan, &tally).await,
         None => run_copies(&args, plan, &tally).await,
     };
-    trouble.abort();
+    reporter.abort();
     if args.json {
         writeln!(out, "{}", serde_json::to_string(&report)?)?;
     } else {
@@ -262,9 +262,9 @@ fn dry_run(templates: &Templates, spans: u64) -> String {
     )
 }
 
-/// Says once, and at once, that requests do not arrive: a wrong address would otherwise be silent until they are given up.
+/// Prints the reason for the first retry: a wrong address would otherwise be silent until requests are given up.
 async fn report_first_retry(plan: Plan, tally: Arc<Tally>) {
-    let why = tally.trouble().await;
+    let why = tally.first_retry().await;
     let (endpoint, retry_for) = (plan.endpoint, plan.retry_for);
     let clear = if std::io::stderr().is_terminal() {
         "\r\x1b[K"

@@ -170,7 +170,7 @@ fn add(entry: &Bytes, tenants: &mut BTreeMap<TenantId, TraceAssembler>) -> anyho
 }
 
 /// Why a request was not taken: a receiver answers with a status message, a proxy with text.
-fn said(body: &[u8]) -> String {
+fn refusal_text(body: &[u8]) -> String {
     match Status::decode(body) {
         Ok(status) if !status.message.is_empty() => status.message,
         _ => String::from_utf8_lossy(body).into_owned(),
@@ -207,12 +207,12 @@ impl Sender {
                 Ok(answer) if answer.status().is_success() => return Ok(request.span_count as u64),
                 Ok(answer) => {
                     let status = answer.status();
-                    let said = said(&answer.bytes().await.unwrap_or_default());
-                    let may_pass = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
-                    if !may_pass {
-                        bail!("{} does not take spans of tenant {tenant}: {status} {said}", self.url);
+                    let reason = refusal_text(&answer.bytes().await.unwrap_or_default());
+                    let is_retryable = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+                    if !is_retryable {
+                        bail!("{} does not take spans of tenant {tenant}: {status} {reason}", self.url);
                     }
-                    format!("{status} {said}")
+                    format!("{status} {reason}")
                 }
                 Err(error) => crate::telemetry::error_chain(&error),
             };
@@ -238,9 +238,9 @@ mod tests {
             message: "no credential: send one".to_owned(),
             details: Vec::new(),
         };
-        assert_eq!(said(&status.encode_to_vec()), "no credential: send one");
+        assert_eq!(refusal_text(&status.encode_to_vec()), "no credential: send one");
         for text in ["Not Found", "<html>no</html>", ""] {
-            assert_eq!(said(text.as_bytes()), text);
+            assert_eq!(refusal_text(text.as_bytes()), text);
         }
     }
 }

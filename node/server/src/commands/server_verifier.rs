@@ -39,8 +39,7 @@ impl ServerVerifier {
     }
 }
 
-/// Whether all that is wrong is that the server shows an authority's certificate. Whether its time has come and not passed is looked
-/// at before that.
+/// Whether the only fault is that the server presents a CA certificate. Its validity period is checked before that.
 fn is_an_authority(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error else {
         return false;

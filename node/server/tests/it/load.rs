@@ -125,7 +125,7 @@ async fn an_address_where_nobody_listens_is_named_long_before_requests_are_given
     let tally = Arc::new(Tally::default());
     let why = tokio::select! {
         report = run(&plan, Arc::new(Templates::new(1)), &tally) => panic!("given up: {report}"),
-        why = tally.trouble() => why,
+        why = tally.first_retry() => why,
     };
     assert!(why.contains("refused"), "{why}");
 }

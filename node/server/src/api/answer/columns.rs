@@ -1,7 +1,7 @@
-//! Attributes of found spans as tables take them.
+//! Gives the attributes of a search answer one type per key, as table columns need.
 //!
 //! Grafana makes a column of each attribute that a search shows and takes its type from one of the values. Its data source
-//! panics at a value of another type, which services that name things alike and mean different ones bring about, and at every
+//! panics at a value of another type, which happens when services use one key for different things, and at every
 //! list. So all values of one key have one type in such an answer: where they differ, and where there are lists, they are text.
 
 use std::collections::{HashMap, HashSet};
@@ -32,8 +32,8 @@ impl Column {
     }
 }
 
-/// Makes text of the values whose keys have no one type in these traces.
-pub(crate) fn settle(traces: &mut [TraceSearchMetadata]) {
+/// Converts to text the values of keys that have several types, or lists, in these traces.
+pub(crate) fn unify_types(traces: &mut [TraceSearchMetadata]) {
     let mut columns: HashMap<&str, Column> = HashMap::new();
     let mut mixed: HashSet<String> = HashSet::new();
     for KeyValue { key, value } in traces.iter().flat_map(|trace| &trace.span_sets).flat_map(|set| {
@@ -143,7 +143,7 @@ mod tests {
             ),
         ];
         let mut settled = sent;
-        settle(&mut settled);
+        unify_types(&mut settled);
         assert_eq!(settled, expected);
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn is_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[Strin
     };
     let host = host(uri, headers);
     let is_named = allowed.iter().any(|known| known.eq_ignore_ascii_case(origin));
-    is_named || host.is_some_and(|host| is_of(origin, host))
+    is_named || host.is_some_and(|host| is_own_address(origin, host))
 }
 
 /// HTTP/2 names the host in the request line, HTTP/1 in a header.
@@ -49,8 +49,8 @@ fn host_of_page(origin: &str) -> Option<&str> {
         .find_map(|scheme| origin.strip_prefix(scheme))
 }
 
-/// Whether a page was loaded from this host, and this host is no name that could have been pointed here.
-fn is_of(origin: &str, host: &str) -> bool {
+/// Whether the origin is this host, and the host is `localhost` or an IP address, which DNS rebinding cannot affect.
+fn is_own_address(origin: &str, host: &str) -> bool {
     let is_same = host_of_page(origin).is_some_and(|page| page.eq_ignore_ascii_case(host));
     let Ok(host) = host.parse::<Authority>() else {
         return false;

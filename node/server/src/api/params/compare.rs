@@ -17,7 +17,7 @@ use crate::backend::querier::Compared;
 
 const OF_BOTH: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
 const OF_ROLLOUTS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
-/// Longer than an hour, so that minute 0 is still in sight when the last verdict is due.
+/// Longer than an hour, so that the window still holds the start of the rollout when the last verdict is due.
 const SINCE_NANOS: u64 = 70 * 60 * NANOS;
 
 /// The body of Flagger's webhooks, as far as it is used.

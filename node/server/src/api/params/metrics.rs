@@ -68,7 +68,7 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     let exemplars = match params.get("exemplars") {
         None | Some("true") => exemplars_max,
         Some("false") => 0,
-        // Zero is how clients say nothing; `false` and the hint `exemplars=false` say none.
+        // Zero means the default; `false` and the hint `exemplars=false` ask for none.
         Some(_) => capped("exemplars", exemplars_max)?,
     };
     let series_max = capped("maxSeries", rules.limits.metrics_series_max)?;
@@ -147,7 +147,7 @@ fn bounds(params: &Params, rules: &Rules<'_>) -> Result<(u64, u64), ApiError> {
     Ok((start, end))
 }
 
-/// A window whose ends may be left open, as unix seconds: an hour, and now.
+/// A window in unix seconds. By default it ends now and is an hour long.
 pub(crate) fn window_of(
     start: Option<&str>,
     end: Option<&str>,
@@ -173,7 +173,7 @@ fn step(params: &Params) -> Result<Option<u64>, ApiError> {
     params.duration_nanos("step")
 }
 
-/// A truth value as Go reads one.
+/// A boolean, in the forms of Go's `strconv.ParseBool`.
 pub(crate) fn flag(params: &Params, name: &'static str) -> Result<Option<bool>, ApiError> {
     Ok(match params.get(name) {
         None => None,

@@ -238,7 +238,7 @@ fn a_trace_that_holds_summaries_is_not_folded_again() {
     let pruning = pruning("", 2, 1);
     assert_eq!(pruning.apply(&mut once), Pruned::Here);
     let mut twice = once.clone();
-    assert_eq!(pruning.apply(&mut twice), Pruned::BeforeItCame);
+    assert_eq!(pruning.apply(&mut twice), Pruned::BySender);
     assert_eq!(once, twice);
     let mut few = trace(vec![span(1, 0, "root", 9), span(2, 1, "a", 1)]);
     assert_eq!(pruning.apply(&mut few), Pruned::Unchanged);

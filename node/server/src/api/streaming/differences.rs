@@ -49,12 +49,12 @@ fn pieces<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
 /// Traces of a search, with the number already sent.
 pub(super) struct Traces {
     ids: Ids,
-    said: usize,
+    sent: usize,
 }
 
 impl Traces {
     pub(super) fn new(ids: Ids) -> Self {
-        Self { ids, said: 0 }
+        Self { ids, sent: 0 }
     }
 }
 
@@ -62,14 +62,14 @@ impl Difference<SearchAnswer> for Traces {
     type Message = tempopb::SearchResponse;
 
     fn next(&mut self, so_far: SearchAnswer) -> Vec<Self::Message> {
-        let news = so_far.traces.get(self.said..).unwrap_or_default();
-        self.said += news.len();
+        let unsent = so_far.traces.get(self.sent..).unwrap_or_default();
+        self.sent += unsent.len();
         let message = |traces| tempopb::SearchResponse {
             traces,
             metrics: Some(answer::search_metrics(&so_far.stats)),
         };
-        let mut traces = answer::trace_messages(news, self.ids);
-        answer::columns::settle(&mut traces);
+        let mut traces = answer::trace_messages(unsent, self.ids);
+        answer::columns::unify_types(&mut traces);
         pieces(traces).into_iter().map(message).collect()
     }
 
@@ -121,14 +121,14 @@ impl Difference<MetricsAnswer> for RangeSeries {
         let sent_from = self.sent_from;
         for series in &mut so_far.series {
             series.samples.retain(|(at, _)| is_certain(*at) && *at < sent_from);
-            let said = |at: u64| self.intervals.index(at).map(|i| self.intervals.timestamp_unix_nanos(i));
+            let sample_time = |at: u64| self.intervals.index(at).map(|i| self.intervals.timestamp_unix_nanos(i));
             series
                 .exemplars
-                .retain(|exemplar| said(exemplar.unix_nanos).is_some_and(|at| is_certain(at) && at < sent_from));
+                .retain(|exemplar| sample_time(exemplar.unix_nanos).is_some_and(|at| is_certain(at) && at < sent_from));
         }
         so_far.series.retain(|series| !series.samples.is_empty());
-        let said = so_far.series.iter().filter_map(|series| series.samples.first());
-        self.sent_from = said.map(|(at, _)| *at).min().unwrap_or(sent_from).min(sent_from);
+        let sent = so_far.series.iter().filter_map(|series| series.samples.first());
+        self.sent_from = sent.map(|(at, _)| *at).min().unwrap_or(sent_from).min(sent_from);
         range_pieces(&so_far, self.series_max)
     }
 
@@ -173,7 +173,7 @@ impl Difference<MetricsAnswer> for Instant {
 
 /// Attribute names, in messages of type `M`.
 pub(super) struct Names<M> {
-    said: HashSet<(Scope, String)>,
+    sent: HashSet<(Scope, String)>,
     /// Its second argument says whether to add the intrinsics.
     encoder: fn(&TagsAnswer, bool) -> M,
     with_intrinsics: bool,
@@ -182,15 +182,15 @@ pub(super) struct Names<M> {
 impl<M> Names<M> {
     pub(super) fn new(encoder: fn(&TagsAnswer, bool) -> M, with_intrinsics: bool) -> Self {
         Self {
-            said: HashSet::new(),
+            sent: HashSet::new(),
             encoder,
             with_intrinsics,
         }
     }
 
-    fn news(&mut self, mut answer: TagsAnswer) -> TagsAnswer {
+    fn unsent(&mut self, mut answer: TagsAnswer) -> TagsAnswer {
         for (scope, names) in &mut answer.scopes {
-            names.retain(|name| self.said.insert((*scope, name.clone())));
+            names.retain(|name| self.sent.insert((*scope, name.clone())));
         }
         answer
     }
@@ -200,13 +200,13 @@ impl<M> Difference<TagsAnswer> for Names<M> {
     type Message = M;
 
     fn next(&mut self, so_far: TagsAnswer) -> Vec<M> {
-        let news = self.news(so_far);
-        vec![(self.encoder)(&news, false)]
+        let unsent = self.unsent(so_far);
+        vec![(self.encoder)(&unsent, false)]
     }
 
     fn last(&mut self, answer: TagsAnswer) -> Vec<M> {
-        let news = self.news(answer);
-        vec![(self.encoder)(&news, self.with_intrinsics)]
+        let unsent = self.unsent(answer);
+        vec![(self.encoder)(&unsent, self.with_intrinsics)]
     }
 
     fn trailers(&self, answer: &TagsAnswer) -> HeaderMap {
@@ -216,14 +216,14 @@ impl<M> Difference<TagsAnswer> for Names<M> {
 
 /// Values of a field, in messages of type `M`.
 pub(super) struct Values<M> {
-    said: HashSet<(&'static str, Vec<u8>)>,
+    sent: HashSet<(&'static str, Vec<u8>)>,
     encoder: fn(&ValuesAnswer) -> M,
 }
 
 impl<M> Values<M> {
     pub(super) fn new(encoder: fn(&ValuesAnswer) -> M) -> Self {
         Self {
-            said: HashSet::new(),
+            sent: HashSet::new(),
             encoder,
         }
     }
@@ -236,7 +236,7 @@ impl<M> Difference<ValuesAnswer> for Values<M> {
         // With their types, because the number 1 and the text "1" are two.
         so_far
             .values
-            .retain(|kind, text| self.said.insert((kind, text.to_vec())));
+            .retain(|kind, text| self.sent.insert((kind, text.to_vec())));
         vec![(self.encoder)(&so_far)]
     }
 

@@ -14,10 +14,10 @@ const SERVICE: &str = "/tempopb.StreamingQuerier/";
 /// How much of the name of an unknown method is echoed; several times the longest that there is.
 const NAMED_CHARS_MAX: usize = 128;
 
-/// How a method looks at the bytes of its message.
+/// Decodes a method's request message, only to validate it.
 type Decode = fn(&[u8]) -> Result<(), DecodeError>;
 
-/// The method at `path`. The generated service says of others that they are unimplemented, and no more.
+/// The method at `path`. For an unknown one the generated service gives no message, so the error is made here.
 pub(in crate::api) fn method(path: &str) -> Result<Decode, ApiError> {
     let method = path.strip_prefix(SERVICE).unwrap_or_default();
     Ok(match method {

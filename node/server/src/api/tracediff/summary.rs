@@ -211,7 +211,7 @@ fn trust(before: &TraceTotals, after: &TraceTotals, base: &FlatTrace, compared: 
     }
 }
 
-/// Services some of whose spans came, went or hang elsewhere.
+/// Services with spans that were added, removed or moved to another parent.
 fn reshaped_services(before: &TraceTotals, after: &TraceTotals) -> BTreeSet<String> {
     let rows = before.shape.keys().chain(after.shape.keys());
     rows.filter(|row| before.shape.get(row) != after.shape.get(row))

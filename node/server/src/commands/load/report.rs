@@ -99,18 +99,18 @@ impl Tally {
         self.retries.fetch_add(1, Ordering::Relaxed);
         self.throttled.fetch_add(u64::from(is_throttled), Ordering::Relaxed);
         if !is_throttled {
-            self.first_retry_reason.send_if_modified(|trouble| {
-                let is_first = trouble.is_none();
-                trouble.get_or_insert_with(|| why.to_owned());
+            self.first_retry_reason.send_if_modified(|reason| {
+                let is_first = reason.is_none();
+                reason.get_or_insert_with(|| why.to_owned());
                 is_first
             });
         }
     }
 
-    /// Waits until a request had to be sent again for another reason than the receiver's wish, and says the reason.
-    pub async fn trouble(&self) -> String {
-        let mut trouble = self.first_retry_reason.subscribe();
-        let seen = trouble.wait_for(Option::is_some).await;
+    /// Waits for the first retry that throttling did not cause, and returns its reason.
+    pub async fn first_retry(&self) -> String {
+        let mut reason = self.first_retry_reason.subscribe();
+        let seen = reason.wait_for(Option::is_some).await;
         seen.ok().and_then(|why| why.clone()).unwrap_or_default()
     }
 

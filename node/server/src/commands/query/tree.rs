@@ -110,7 +110,7 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
     let mut lines = Vec::with_capacity(spans.len());
     let mut seen = vec![false; spans.len()];
     let tops = children.get(&None).cloned().unwrap_or_default();
-    // Spans that hang in a cycle hang below nothing: each that was not reached is begun with.
+    // Spans in a cycle have no root, so each one that was not reached starts a tree.
     for top in tops.into_iter().chain(0..spans.len()) {
         // Depth first, without recursion: a trace may be a chain of thousands.
         let mut stack = vec![(top, 0, true, String::new())];

@@ -1,4 +1,4 @@
-//! Answers in the making in, messages out.
+//! Tests the messages for previews and final answers.
 
 use query::value::Static;
 
