@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_malformed() {
+    fn invalid_authorization_headers_are_malformed() {
         let short = "x".repeat(TOKEN_BYTES_MIN - 1);
         assert!(of(&[&format!("Bearer {short}x")]).is_ok());
         for value in [

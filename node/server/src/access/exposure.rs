@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_that_others_reach_ask_for_tokens_and_hide_them() {
+    fn exposed_ports_without_tokens_or_tls_are_warned_of() {
         let (http, tls) = ("http: '0.0.0.0:3200'", "tls: {certificate_file: a, key_file: b}");
         let encrypted = format!("{http}, {tls}");
         for (listen, access, expected) in [

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_for_what_it_says() {
+    fn a_key_verifies_only_the_algorithms_that_it_declares() {
         let algorithms = |changes: Value| Key::of(key(changes)).map(|key| key.algorithms);
         assert_eq!(algorithms(json!({})), Some(vec![Algorithm::RS256]));
         assert_eq!(algorithms(json!({"alg": "PS384"})), Some(vec![Algorithm::PS384]));

@@ -223,7 +223,7 @@ fn without_multitenancy_a_token_is_for_the_one_tenant() {
 }
 
 #[test]
-fn who_observes_serves_everybody_as_before_and_counts() {
+fn observe_mode_serves_all_requests_and_counts_denials() {
     let node = Node::new(&settings("observe", ""));
     for (token, tenant, expected) in [
         (SHOP, "known", "known"),
@@ -250,7 +250,7 @@ fn who_observes_serves_everybody_as_before_and_counts() {
 }
 
 #[test]
-fn a_running_node_opens_only_for_a_written_word() {
+fn a_reload_opens_access_only_for_an_explicit_mode_open() {
     let required = settings("required", "");
     let node = Node::new(&required);
     assert_eq!(node.access.configure(&required), Ok(false));
@@ -285,7 +285,7 @@ fn a_running_node_opens_only_for_a_written_word() {
 }
 
 #[test]
-fn a_grant_that_went_is_unknown_and_the_others_keep_their_counts() {
+fn a_removed_grant_is_unknown_and_the_others_keep_their_counts() {
     let mut settings = settings("required", "");
     let node = Node::new(&settings);
     assert!(node.write(SHOP, "").is_ok() && node.write(GATE, "known").is_ok());
@@ -302,7 +302,7 @@ fn a_grant_that_went_is_unknown_and_the_others_keep_their_counts() {
 }
 
 #[test]
-fn a_jwt_that_was_good_is_judged_by_the_policy_in_force() {
+fn a_cached_jwt_is_judged_by_the_current_policy() {
     let mut settings = for_jwt("{name: a, jwt: {issuer: sso}, tenants: [shop], roles: [write]}");
     let node = Node::new(&settings);
     for _ in 0..2 {
@@ -314,7 +314,7 @@ fn a_jwt_that_was_good_is_judged_by_the_policy_in_force() {
 }
 
 #[test]
-fn a_jwt_that_was_good_ends() {
+fn a_cached_jwt_expires() {
     let node = Node::new(&for_jwt(
         "{name: a, jwt: {issuer: sso}, tenants: [shop], roles: [write]}",
     ));
@@ -430,7 +430,7 @@ fn a_claim_names_tenants_that_exist_or_may() {
 }
 
 #[test]
-fn who_fits_a_second_grant_loses_nothing_of_the_first() {
+fn matching_a_second_grant_keeps_the_permissions_of_the_first() {
     let one = "{name: shop, jwt: {issuer: sso}, tenants: [shop], roles: [write]}";
     let all = "{name: all, jwt: {issuer: sso, subject: a}, tenants: ['*'], roles: [write]}";
     let bank = "{name: bank, jwt: {issuer: sso}, tenants: [bank], roles: [write]}";

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn pieces_are_one_body() {
+    async fn compressed_pieces_form_one_gzip_stream() {
         for length in [
             0,
             INLINE_BYTES_MAX,

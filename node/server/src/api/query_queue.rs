@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_tenant_has_so_many_turns_and_so_many_places_to_wait() {
+    async fn running_and_queued_queries_of_a_tenant_are_limited() {
         let queue = QueryQueue::new(100);
         let tenant = TenantId::single();
         let first = queue.enter(&tenant, 2, 1).await.unwrap();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_node_has_so_many_turns() {
+    async fn running_queries_of_the_node_are_limited() {
         let queue = QueryQueue::new(1);
         let (one, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
         let first = queue.enter(&one, 5, 5).await.unwrap();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_turn_granted_to_one_who_went_away_comes_back() {
+    async fn a_permit_granted_to_a_cancelled_query_is_released() {
         let queue = QueryQueue::new(1);
         let tenant = TenantId::single();
         let first = queue.enter(&tenant, 5, 5).await.unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tenants_that_ask_no_more_are_forgotten() {
+    async fn idle_tenants_are_removed() {
         let queue = QueryQueue::new(10);
         for number in 0..100 {
             let tenant = TenantId::new(&format!("t{number}")).unwrap();

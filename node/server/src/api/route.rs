@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_tempo_has_is_told_and_is_not_a_route() {
+    fn paths_that_only_tempo_has_get_an_explanation() {
         for path in [
             "/status/usage-stats",
             "/status/backendscheduler/",

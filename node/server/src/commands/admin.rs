@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_the_leader_knows_is_not_said_by_others() {
+    fn only_the_ring_leader_reports_reachability_and_shards() {
         let mut status = status();
         status["view"]["members"][0]["reachable"] = json!(true);
         status["view"]["members"][1]["reachable"] = json!(false);

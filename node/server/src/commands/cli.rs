@@ -208,12 +208,12 @@ mod tests {
     }
 
     #[test]
-    fn without_words_it_is_the_defaults() {
+    fn without_flags_the_settings_are_the_defaults() {
         assert_eq!(settings_of("standalone"), NodeSettings::default());
     }
 
     #[test]
-    fn what_differs_between_nodes_of_one_file_may_be_said() {
+    fn flags_override_the_cluster_settings_of_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("node.yaml");
         std::fs::write(&file, "cluster: {plaintext: true, zone: a}").unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_words_make_is_checked_too() {
+    fn settings_from_flags_are_validated() {
         let words = "vivace standalone --http-listen 127.0.0.1:4317".split_whitespace();
         let Command::Standalone(args) = Cli::try_parse_from(words).unwrap().command else {
             panic!()
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_a_start_refuses_is_no_valid_setting() {
+    fn an_invalid_log_level_is_an_invalid_setting() {
         for (level, expected) in [
             ("info", ""),
             ("info,shard=debug", ""),

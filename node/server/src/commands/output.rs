@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_who_left_is_no_error_and_a_full_disk_is_one() {
+    fn a_broken_pipe_is_ignored_and_a_full_disk_is_an_error() {
         let mut left = Output(Broken(ErrorKind::BrokenPipe));
         assert!(writeln!(left, "a line").and_then(|()| left.flush()).is_ok());
         let mut full = Output(Broken(ErrorKind::StorageFull));

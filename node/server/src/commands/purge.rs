@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_under_the_prefix_goes_and_nothing_else() {
+    async fn only_objects_under_the_prefix_are_deleted() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         for path in [
             "a/main/cluster.json",

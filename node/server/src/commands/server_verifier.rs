@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_is_its_own_authority_is_believed_when_it_is_named() {
+    fn a_self_signed_certificate_is_accepted_if_it_is_in_the_ca_file() {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let certificate = own_authority();
         let verifier = ServerVerifier::new(vec![certificate.clone()], provider).unwrap();

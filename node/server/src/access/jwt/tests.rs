@@ -115,7 +115,7 @@ fn claims_are_checked_by_type_and_time() {
 }
 
 #[test]
-fn the_key_decides_and_not_the_token() {
+fn the_key_and_not_the_token_chooses_the_algorithm() {
     let (issuer, other) = (Issuer::new(), Issuer::new());
     let claims = json!({"aud": "vivace", "exp": NOW + 3_600});
     let own_key = jwk(&other.key);

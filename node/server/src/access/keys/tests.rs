@@ -7,7 +7,7 @@ use super::*;
 use crate::telemetry::metrics::Metrics;
 
 #[test]
-fn a_file_that_cannot_be_read_settles_nothing() {
+fn an_unreadable_key_file_does_not_rule_out_new_keys() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("keys.json");
     let keys = include_bytes!("../../../fuzz/corpus/jwks/seed-0");

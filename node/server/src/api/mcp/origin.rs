@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_that_are_no_browsers_are_let_in() {
+    fn requests_without_an_origin_are_allowed() {
         assert!(lets_in(&[], "tempo.example:3200", &[]));
     }
 

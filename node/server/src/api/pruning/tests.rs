@@ -157,7 +157,7 @@ fn leaves_that_are_alike_become_one_that_says_how_many_and_how_long() {
 }
 
 #[test]
-fn what_must_be_the_same_for_spans_to_be_alike() {
+fn spans_are_grouped_only_if_their_keys_are_equal() {
     let of = |change: fn(Span) -> Span| {
         let leaves = [
             span(2, 1, "a", 1),
@@ -190,7 +190,7 @@ fn what_must_be_the_same_for_spans_to_be_alike() {
 }
 
 #[test]
-fn so_many_are_folded_and_one_fewer_are_not() {
+fn groups_below_min_spans_are_not_folded() {
     let of = |leaves: u8, spans_min: Option<i64>| {
         let leaves = (2..2 + leaves).map(|id| span(id, 1, "a", 1));
         let spans = [span(1, 0, "root", 9)].into_iter().chain(leaves).collect();

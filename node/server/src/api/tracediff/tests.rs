@@ -169,7 +169,7 @@ fn a_patch_names_every_change() {
 }
 
 #[test]
-fn what_changes_from_run_to_run_is_no_change() {
+fn differences_within_the_tolerances_are_ignored() {
     let sized = |to: u64, size: i64, count: i64| {
         let span = with(
             span(1, 0, "GET /", 0, to),

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_back_as_they_are_known() {
+    fn instants_are_printed_as_rfc_3339() {
         for (unix_nanos, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (951_827_696_789_000_000, "2000-02-29T12:34:56.789Z"),

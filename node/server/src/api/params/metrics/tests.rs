@@ -96,7 +96,7 @@ fn unknown_parameters_are_passed_over() {
 }
 
 #[test]
-fn what_makes_no_sense_is_named() {
+fn errors_name_the_invalid_parameter() {
     for (query, words) in [
         ("", "invalid q"),
         ("q=x&start=5&end=5", "start must be before end"),

@@ -29,7 +29,7 @@ fn a_value_is_said_once() {
 }
 
 #[test]
-fn a_name_is_said_once_per_scope_and_intrinsics_at_the_end() {
+fn a_name_is_sent_once_per_scope_and_intrinsics_at_the_end() {
     let names = |names: &[&str]| TagsAnswer {
         scopes: vec![
             (Scope::Span, names.iter().map(|name| (*name).to_owned()).collect()),
