@@ -1,8 +1,8 @@
 //! Provisions Grafana through its HTTP API, idempotent by uid.
 //!
 //! **Always holds:** only the operator's fields are compared and written; a data source with another cluster's mark is
-//! never pruned; Grafana's token is read for each run and not kept. An unreachable Grafana is reported in the status
-//! and blocks nothing else.
+//! never overwritten or pruned; Grafana's token is read for each run and not kept. An unreachable Grafana is reported in
+//! the status and blocks nothing else.
 
 use crds::cluster::grafana::GrafanaApi;
 use crds::cluster::status::DatasourceStatus;
@@ -18,6 +18,8 @@ use crate::objects::grafana::Datasource;
 
 /// Key in jsonData that names the owning cluster.
 const OWNER: &str = "vivaceCluster";
+/// Longest namespace, a slash, and the longest name of a cluster.
+const OWNER_CHARS_MAX: usize = 63 + 1 + 40;
 /// Key in jsonData with the beginning of the token's digest.
 const TOKEN: &str = "vivaceToken";
 /// Key in jsonData with the hash of the authority of the nodes' certificate.
@@ -147,6 +149,8 @@ impl Session {
         }
     }
 
+    /// Creates or updates a data source. One without any cluster's mark is adopted, so that it can move here from
+    /// another way of provisioning.
     async fn put(&self, source: &Datasource) -> Result<(), Problem> {
         let wanted = wanted(&self.owner, source);
         let path = format!("/api/datasources/uid/{}", source.uid);
@@ -155,6 +159,12 @@ impl Session {
             self.ask(Method::POST, "/api/datasources", Some(&wanted)).await?
         } else if !status.is_success() {
             (status, found)
+        } else if let Some(other) = found["jsonData"][OWNER].as_str().filter(|owner| *owner != self.owner) {
+            return Err(format!(
+                "data source {} in {} belongs to TracingCluster {other:.OWNER_CHARS_MAX$} and is left as it is: give one of \
+                 the two clusters another spec.grafana.datasource.uid, or delete the data source in Grafana if that cluster is gone",
+                source.uid, self.url
+            ));
         } else if is_same(&wanted, &found) {
             return Ok(());
         } else {

@@ -12,6 +12,7 @@ mod client_tls;
 mod fake_cluster;
 mod golden;
 mod grafana;
+mod grafana_api;
 mod kubernetes;
 mod mistakes;
 mod objects;
