@@ -1,4 +1,4 @@
-//! The Kubernetes API client, with a timeout and without retries.
+//! The Kubernetes API client, with a timeout and without retries, and the requests that several steps make.
 
 use std::fmt::Debug;
 use std::task::{Context, Poll};
@@ -7,12 +7,16 @@ use std::time::Duration;
 use axum::http::Request;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use k8s_openapi::NamespaceResourceScope;
-use kube::api::{Api, ListParams};
+use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Secret};
+use k8s_openapi::{ByteString, NamespaceResourceScope};
+use kube::api::{Api, ListParams, PatchParams, PostParams};
 use kube::client::{Body, ClientBuilder};
+use kube::runtime::events::{Event, Recorder};
 use kube::{Client, Config, Error, Resource};
 use serde::de::DeserializeOwned;
 use tower::{BoxError, Service};
+
+use crate::names;
 
 /// Timeout until the response headers arrive. A busy server may take seconds; the next reconciliation retries.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,6 +67,51 @@ where
         other => other,
     };
     Ok(list?.items)
+}
+
+/// The value of one key of a Secret; `None` if the Secret or the key does not exist.
+pub(crate) async fn secret_value(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    key: &str,
+) -> Result<Option<ByteString>, Error> {
+    let api = Api::<Secret>::namespaced(client.clone(), namespace);
+    Ok(api.get_opt(name).await?.and_then(|secret| secret.data?.remove(key)))
+}
+
+/// The value of one key of a ConfigMap; `None` if the ConfigMap or the key does not exist.
+pub(crate) async fn config_map_value(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    key: &str,
+) -> Result<Option<String>, Error> {
+    let api = Api::<ConfigMap>::namespaced(client.clone(), namespace);
+    Ok(api.get_opt(name).await?.and_then(|map| map.data?.remove(key)))
+}
+
+/// Parameters of a merge patch under the operator's field manager.
+pub(crate) fn patch_params() -> PatchParams {
+    PatchParams {
+        field_manager: Some(names::MANAGER.to_owned()),
+        ..PatchParams::default()
+    }
+}
+
+/// Parameters of a create or replace request under the operator's field manager.
+pub(crate) fn post_params() -> PostParams {
+    PostParams {
+        field_manager: Some(names::MANAGER.to_owned()),
+        ..PostParams::default()
+    }
+}
+
+/// Publishes an event, best effort.
+pub(crate) async fn publish_event(recorder: &Recorder, event: &Event, about: &ObjectReference) {
+    if let Err(error) = recorder.publish(event, about).await {
+        tracing::debug!(%error, "an event could not be written");
+    }
 }
 
 #[cfg(test)]

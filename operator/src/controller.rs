@@ -23,10 +23,11 @@ use crds::TracingCluster;
 use crds::cluster::autoscaling::AutoscalingMode;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, Patch};
 use kube::runtime::controller::Action;
 use serde_json::json;
 
+use crate::api::patch_params;
 use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply};
@@ -34,7 +35,6 @@ use crate::cluster::{Cluster, Problem};
 use crate::context::Context;
 use crate::deletion;
 use crate::name_conflicts;
-use crate::names;
 use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
 use crate::ownership::{self, NameConflict};
@@ -241,14 +241,9 @@ async fn seed_replicas(api: &Api<TracingCluster>, resource: &TracingCluster) -> 
         "metadata": {"resourceVersion": resource.resource_version()},
         "spec": {"replicas": scaling.min_replicas},
     });
-    let params = PatchParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
-    match api.patch(&resource.name_any(), &params, &Patch::Merge(&patch)).await {
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(true),
-        other => other.map(|_| true),
-    }
+    let params = patch_params();
+    let patched = api.patch(&resource.name_any(), &params, &Patch::Merge(&patch)).await;
+    refusal::tolerate(&[409], patched).map(|_| true)
 }
 
 pub(crate) fn on_error(resource: Arc<TracingCluster>, error: &ReconcileError, context: Arc<Context>) -> Action {

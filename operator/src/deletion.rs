@@ -21,6 +21,7 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
+use crate::api::publish_event;
 use crate::apply::kept_secrets;
 use crate::cluster::locator::Locator;
 use crate::cluster::{Environment, Lookups};
@@ -28,7 +29,7 @@ use crate::names;
 use crate::objects::kinds::resource_type;
 use crate::objects::purge;
 use crate::ownership::{self, NameConflict, Owner};
-use crate::refusal;
+use crate::refusal::{self, tolerate};
 use crate::status::Conditions;
 use crate::validate::validate;
 
@@ -136,9 +137,7 @@ async fn warn_on_namespace(recorder: &Recorder, resource: &TracingCluster, messa
         name: resource.namespace(),
         ..ObjectReference::default()
     };
-    if let Err(error) = recorder.publish(&event, &namespace).await {
-        tracing::debug!(%error, "an event could not be written");
-    }
+    publish_event(recorder, &event, &namespace).await;
 }
 
 /// Reports the pending step in the conditions; returns whether they changed.
@@ -163,13 +162,10 @@ async fn report_progress(
     let mut written = resource.clone();
     written.metadata.managed_fields = None;
     written.status = Some(status);
-    match api
+    let replaced = api
         .replace_status(&resource.name_any(), &PostParams::default(), &written)
-        .await
-    {
-        Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(true),
-        other => other.map(|_| true),
-    }
+        .await;
+    tolerate(&[404, 409], replaced).map(|_| true)
 }
 
 async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
@@ -201,7 +197,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
         .iter()
         .filter(|set| set.metadata.deletion_timestamp.is_none())
     {
-        ignore_not_found(sets.delete(&set.name_any(), &foreground).await)?;
+        tolerate(&[404], sets.delete(&set.name_any(), &foreground).await)?;
     }
     let running = pods.list_metadata(&nodes).await?.items.len();
     if !found.items.is_empty() || running > 0 {
@@ -209,7 +205,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     }
     let claimed = claims.list_metadata(&nodes).await?.items;
     for claim in claimed.iter().filter(|claim| owner.owns(&claim.metadata)) {
-        ignore_not_found(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
+        tolerate(&[404], claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
     }
     let has_begun = resource.status.as_ref().is_some_and(|status| status.bootstrapped);
     kept_secrets::delete(client, &owner).await?;
@@ -242,7 +238,7 @@ async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster) -> R
             found => found?,
         };
         for object in found.items.iter().filter(|object| owner.owns(&object.metadata)) {
-            ignore_not_found(api.delete(&object.name_any(), &DeleteParams::default()).await)?;
+            tolerate(&[404], api.delete(&object.name_any(), &DeleteParams::default()).await)?;
         }
     }
     Ok(())
@@ -321,13 +317,13 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     if found.0.is_none() {
         match maps.create(&PostParams::default(), &settings).await {
             Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
-            made => ignore_conflict(made)?,
+            made => drop(tolerate(&[409], made)?),
         }
     }
     let Some(job) = &found.1 else {
         match jobs.create(&PostParams::default(), &wanted).await {
             Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
-            made => ignore_conflict(made)?,
+            made => drop(tolerate(&[409], made)?),
         }
         return Ok(Blocker::InProgress(format!(
             "Job {name} empties {} in the bucket",
@@ -358,23 +354,10 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
         propagation_policy: Some(PropagationPolicy::Background),
         ..DeleteParams::default()
     };
-    ignore_not_found(jobs.delete(&name, &background).await)?;
-    ignore_not_found(maps.delete(&settings.name_any(), &DeleteParams::default()).await)?;
+    tolerate(&[404], jobs.delete(&name, &background).await)?;
+    tolerate(
+        &[404],
+        maps.delete(&settings.name_any(), &DeleteParams::default()).await,
+    )?;
     Ok(Blocker::Nothing)
-}
-
-fn ignore_not_found<T>(result: Result<T, Error>) -> Result<(), Error> {
-    match result {
-        Ok(_) => Ok(()),
-        Err(Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-fn ignore_conflict<T>(result: Result<T, Error>) -> Result<(), Error> {
-    match result {
-        Ok(_) => Ok(()),
-        Err(Error::Api(status)) if status.code == 409 => Ok(()),
-        Err(error) => Err(error),
-    }
 }

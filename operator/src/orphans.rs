@@ -15,6 +15,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::{Event, EventType};
 use kube::{Error, Resource as _, ResourceExt as _};
 
+use crate::api::publish_event;
 use crate::apply::tenant_finalizer::{self, FinalizerStep};
 use crate::context::Context;
 use crate::observe::lookup::tenants_of;
@@ -95,9 +96,7 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
         action: "Delete".to_owned(),
         secondary: None,
     };
-    if let Err(error) = context.recorder.publish(&event, &tenant.object_ref(&())).await {
-        tracing::debug!(%error, "an event could not be written");
-    }
+    publish_event(&context.recorder, &event, &tenant.object_ref(&())).await;
 }
 
 pub(crate) fn on_error(tenant: Arc<TracingTenant>, error: &Error, _: Arc<Context>) -> Action {

@@ -1,4 +1,4 @@
-//! Extracts the API server's own message from a refusal; the text of `kube::Error` is not meant for users.
+//! Classifies the API server's refusals and extracts their message; the text of `kube::Error` is not meant for users.
 
 use kube::Error;
 
@@ -12,6 +12,14 @@ pub(crate) fn message(error: &Error) -> String {
         other => other.to_string(),
     };
     text.chars().take(WORDS_MAX).collect()
+}
+
+/// Turns a refusal with one of these HTTP status codes into `None`.
+pub(crate) fn tolerate<T>(codes: &[u16], result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Api(status)) if codes.contains(&status.code) => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// Whether a retry will fail too without manual intervention: the request is invalid, not allowed or over a quota, or a

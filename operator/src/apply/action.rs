@@ -6,10 +6,11 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::Error;
-use kube::api::{Api, DeleteParams, EvictParams, Patch, PatchParams, Preconditions, PropagationPolicy};
+use kube::api::{Api, DeleteParams, EvictParams, Patch, Preconditions, PropagationPolicy};
 use serde_json::json;
 
 use crate::admin::AdminError;
+use crate::api::patch_params;
 use crate::apply::ca;
 use crate::context::Context;
 use crate::names;
@@ -63,10 +64,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
         }),
         ..DeleteParams::default()
     };
-    let manager = PatchParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
+    let manager = patch_params();
     let result = match action {
         PlannedAction::SendCommand { pod, command } => {
             let ip = observed.pods.get(pod).and_then(|pod| pod.ip.clone());

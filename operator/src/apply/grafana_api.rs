@@ -6,13 +6,12 @@
 
 use crds::cluster::grafana::GrafanaApi;
 use crds::cluster::status::DatasourceStatus;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
-use kube::api::Api;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::admin::trust_hash;
+use crate::api::{config_map_value, secret_value};
 use crate::cluster::Cluster;
 use crate::objects::grafana::Datasource;
 
@@ -67,12 +66,8 @@ async fn open(
     grafana: &GrafanaApi,
 ) -> Result<Session, Problem> {
     let reference = &grafana.token_secret_ref;
-    let secrets = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
-    let secret = secrets
-        .get_opt(&reference.name)
-        .await
-        .map_err(|error| error.to_string())?;
-    let token = secret.and_then(|secret| secret.data?.remove(&reference.key));
+    let token = secret_value(client, &cluster.namespace, &reference.name, &reference.key).await;
+    let token = token.map_err(|error| error.to_string())?;
     let token = token.and_then(|token| String::from_utf8(token.0).ok()).ok_or_else(|| {
         format!(
             "Secret {} has no {}: put a token of a Grafana service account there",
@@ -82,10 +77,8 @@ async fn open(
     let http = match &grafana.ca_config_map_ref {
         None => http.clone(),
         Some(reference) => {
-            let maps = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
-            let map = maps.get_opt(&reference.name).await.map_err(|error| error.to_string())?;
-            let pem = map.and_then(|map| map.data?.remove(&reference.key));
-            let pem = pem.ok_or_else(|| {
+            let pem = config_map_value(client, &cluster.namespace, &reference.name, &reference.key).await;
+            let pem = pem.map_err(|error| error.to_string())?.ok_or_else(|| {
                 format!(
                     "ConfigMap {} has no {}: put Grafana's CA there",
                     reference.name, reference.key

@@ -14,6 +14,10 @@ use serde_json::json;
 use crate::names;
 use crate::observe::state::Observed;
 use crate::ownership::{self, Owner};
+use crate::refusal::tolerate;
+
+/// Status codes for a Secret that was deleted or replaced; the next run reads it again.
+const GONE: [u16; 2] = [404, 409];
 
 /// The label selector of a cluster's kept Secrets.
 fn selector(cluster: &str) -> String {
@@ -59,7 +63,7 @@ pub(crate) async fn delete(client: &Client, owner: &Owner) -> Result<(), Error> 
             continue;
         }
         let api = Api::<Secret>::namespaced(client.clone(), &secret.namespace().unwrap_or_default());
-        ignore_gone(api.delete(&secret.name_any(), &DeleteParams::default()).await)?;
+        tolerate(&GONE, api.delete(&secret.name_any(), &DeleteParams::default()).await)?;
     }
     Ok(())
 }
@@ -72,17 +76,11 @@ async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Se
         .await?
         .items;
     let elsewhere = format!("{},{}={}", selector(&owner.name), names::NAMESPACE, owner.namespace);
-    match Api::<Secret>::all(client.clone())
-        .list_metadata(&ListParams::default().labels(&elsewhere))
-        .await
-    {
-        // Where only some namespaces may be read, tenants of the others have no tokens.
-        Err(Error::Api(status)) if status.code == 403 => {}
-        others => {
-            let is_other = |secret: &PartialObjectMeta<Secret>| secret.namespace().as_ref() != Some(&owner.namespace);
-            found.extend(others?.items.into_iter().filter(is_other));
-        }
-    }
+    let elsewhere = ListParams::default().labels(&elsewhere);
+    let others = Api::<Secret>::all(client.clone()).list_metadata(&elsewhere).await;
+    // Where only some namespaces may be read, tenants of the others have no tokens.
+    let others = tolerate(&[403], others)?.into_iter().flatten();
+    found.extend(others.filter(|secret| secret.namespace().as_ref() != Some(&owner.namespace)));
     Ok(found)
 }
 
@@ -103,13 +101,5 @@ async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta) -> Result<
             &Patch::Merge(&patch),
         )
         .await;
-    ignore_gone(patched)
-}
-
-fn ignore_gone<T>(result: Result<T, Error>) -> Result<(), Error> {
-    match result {
-        // The Secret was deleted or replaced; the next run reads it again.
-        Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(()),
-        other => other.map(drop),
-    }
+    tolerate(&GONE, patched).map(drop)
 }

@@ -14,6 +14,7 @@ use kube::core::{Status, TypeMeta};
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
+use crate::api::patch_params;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::grafana::IMMUTABLE;
@@ -21,7 +22,7 @@ use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type};
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
-use crate::refusal::message;
+use crate::refusal::{message, tolerate};
 
 /// Built-in kinds that are pruned when they are no longer desired.
 const PRUNED_KINDS: [&str; 7] = [
@@ -184,11 +185,7 @@ async fn delete(api: &Api<DynamicObject>, object: &DynamicObject) -> Result<(), 
         uid: object.uid(),
         resource_version: None,
     });
-    match api.delete(&object.name_any(), &params).await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(error) => Err(error),
-    }
+    tolerate(&[404], api.delete(&object.name_any(), &params).await).map(drop)
 }
 
 /// Whether anything was written.
@@ -233,12 +230,8 @@ async fn apply_one(
         // Server-side apply merges ports by number, so a manually changed port stays beside ours under the same name,
         // which is invalid. Replace the whole list then.
         Err(kube::Error::Api(status)) if live.is_some() && is_port_conflict(&status) => {
-            let params = PatchParams {
-                field_manager: Some(names::MANAGER.to_owned()),
-                ..PatchParams::default()
-            };
             let patch = serde_json::json!({"spec": object.data["spec"]});
-            api.patch(&name, &params, &Patch::Merge(&patch)).await?;
+            api.patch(&name, &patch_params(), &Patch::Merge(&patch)).await?;
             api.patch(&name, &as_ours, &Patch::Apply(object)).await?;
             Ok(true)
         }

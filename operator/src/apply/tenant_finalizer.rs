@@ -17,6 +17,7 @@ use crate::cluster::adoption::StoredTenants;
 use crate::cluster::tenants::{SHORTEST, Verdict};
 use crate::names;
 use crate::observe::state::Observed;
+use crate::refusal::tolerate;
 
 /// Margin after the shortest retention: several of the retention runs that remove expired blocks from the catalog.
 const ROUNDS: Duration = Duration::from_secs(15 * 60);
@@ -79,11 +80,9 @@ pub async fn apply(client: &Client, tenant: &TracingTenant, step: FinalizerStep)
     let api = Api::<TracingTenant>::namespaced(client.clone(), &tenant.namespace().unwrap_or_default());
     let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": tenant.resource_version()}});
     let params = PatchParams::default();
-    match api.patch(&tenant.name_any(), &params, &Patch::Merge(&patch)).await {
-        // The tenant was deleted or changed; the next run reads it again.
-        Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(false),
-        other => other.map(|_| true),
-    }
+    let patched = api.patch(&tenant.name_any(), &params, &Patch::Merge(&patch)).await;
+    // If the tenant was deleted or changed, the next run reads it again.
+    Ok(tolerate(&[404, 409], patched)?.is_some())
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt as _};
 
+use crate::api::post_params;
 use crate::cluster::Cluster;
 use crate::ledger::{Ledger, TokenProblem};
 use crate::names;
@@ -89,10 +90,7 @@ async fn store(
 
 /// Creates a Secret or updates the one that was read, keeping metadata added by others.
 async fn put(api: &Api<Secret>, wanted: Secret, old: Option<Secret>) -> Result<(), String> {
-    let params = PostParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PostParams::default()
-    };
+    let params = post_params();
     let result = match old {
         None => api.create(&params, &wanted).await,
         Some(old) => {

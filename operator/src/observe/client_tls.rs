@@ -7,10 +7,11 @@ use std::path::PathBuf;
 
 use crds::cluster::client_tls::ClientTlsMode;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 use kube::{Client, ResourceExt as _};
 
+use crate::api::config_map_value;
 use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::SETTINGS_FILE;
@@ -84,9 +85,7 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecr
         return Ok(ClientTlsSecrets::default());
     }
     let secrets = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
-    let maps = Api::<ConfigMap>::namespaced(client.clone(), cluster.namespace);
-    let settings = maps.get_opt(&names::config(cluster.name)).await?;
-    let settings = settings.and_then(|map| map.data?.remove(SETTINGS_FILE));
+    let settings = config_map_value(client, cluster.namespace, &names::config(cluster.name), SETTINGS_FILE).await?;
     let settings = settings.and_then(|file| settings::parse(&file).ok()?.listen.tls);
     let mut found = ClientTlsSecrets {
         is_in_settings: settings.is_some(),
@@ -101,8 +100,8 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecr
     }
     found.certificate = secrets.get_opt(&name).await?;
     if mode == ClientTlsMode::OpenShift {
-        let map = maps.get_opt(&names::service_ca(cluster.name)).await?;
-        found.service_ca = map.and_then(|map| map.data?.remove(SERVICE_CA_KEY));
+        let map = names::service_ca(cluster.name);
+        found.service_ca = config_map_value(client, cluster.namespace, &map, SERVICE_CA_KEY).await?;
     }
     Ok(found)
 }

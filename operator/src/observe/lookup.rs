@@ -17,7 +17,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use crate::api::list_visible;
+use crate::api::{config_map_value, list_visible, secret_value};
 use crate::cluster::span_metrics::{self, SecretFiles, Source};
 use crate::cluster::tenants::{self, Candidate};
 use crate::cluster::{Cluster, Lookups};
@@ -25,6 +25,7 @@ use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::state::ExternalState;
 use crate::observe::{prefix_conflict, store_pods};
+use crate::refusal::tolerate;
 
 /// Reads the referenced objects that validation needs.
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {
@@ -103,11 +104,9 @@ async fn missing_authorities(
     let issuers = spec.auth.access.iter().flat_map(|access| &access.issuers);
     let issuers = issuers.filter_map(|issuer| issuer.ca_config_map_ref.as_ref());
     let wanted: Vec<ConfigMapKey> = spec.client_tls.client_ca_ref.iter().chain(issuers).cloned().collect();
-    let maps = Api::<ConfigMap>::namespaced(client.clone(), namespace);
     let mut missing = Vec::new();
     for reference in wanted {
-        let map = maps.get_opt(&reference.name).await?;
-        let pem = map.and_then(|map| map.data?.remove(&reference.key));
+        let pem = config_map_value(client, namespace, &reference.name, &reference.key).await?;
         if !pem.is_some_and(|pem| has_authorities(&pem)) {
             missing.push(reference);
         }
@@ -128,29 +127,16 @@ async fn copies(
     client: &Client,
     wanted: BTreeMap<String, Source>,
 ) -> Result<(SecretFiles, BTreeMap<String, String>), kube::Error> {
-    fn seen<K>(found: Result<Option<K>, kube::Error>) -> Result<Option<K>, kube::Error> {
-        match found {
-            Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
-            other => other,
-        }
-    }
     let (mut files, mut missing) = (BTreeMap::new(), BTreeMap::new());
     for (file, source) in wanted {
         let found = match &source {
-            Source::Secret { namespace, name, key } => {
-                let secret = seen(Api::<Secret>::namespaced(client.clone(), namespace).get_opt(name).await)?;
-                secret.and_then(|secret| secret.data?.remove(key))
-            }
+            Source::Secret { namespace, name, key } => secret_value(client, namespace, name, key).await,
             Source::ConfigMap { namespace, name, key } => {
-                let map = seen(
-                    Api::<ConfigMap>::namespaced(client.clone(), namespace)
-                        .get_opt(name)
-                        .await,
-                )?;
-                map.and_then(|map| Some(ByteString(map.data?.remove(key)?.into_bytes())))
+                let text = config_map_value(client, namespace, name, key).await;
+                text.map(|text| Some(ByteString(text?.into_bytes())))
             }
         };
-        match found {
+        match tolerate(&[403], found)?.flatten() {
             Some(content) => drop(files.insert(file, content)),
             None => drop(missing.insert(file, format!("there is no {source}"))),
         }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::cluster::Cluster;
 use crate::cluster::tenants::Candidate;
+use crate::refusal::tolerate;
 
 /// Paths of the OIDC discovery document and of the API server's JSON Web Key Set.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -43,10 +44,7 @@ struct Discovery {
 pub(super) async fn read(client: &Client) -> Result<Option<ServiceAccountIssuer>, kube::Error> {
     let get = async |path: &str| {
         let request = Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)?;
-        match client.request_text(request).await {
-            Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(None),
-            other => other.map(Some),
-        }
+        tolerate(&[403, 404], client.request_text(request).await)
     };
     let (Some(discovery), Some(keys)) = (get(DISCOVERY).await?, get(KEYS).await?) else {
         return Ok(None);

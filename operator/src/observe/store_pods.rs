@@ -14,6 +14,7 @@ use kube::api::{Api, ListParams};
 
 use crate::cluster::Cluster;
 use crate::objects::endpoint::{Endpoint, StorePods, endpoint};
+use crate::refusal::tolerate;
 
 /// The name and namespace of the Service that a host may refer to, and whether that is certain.
 fn service_of(host: &str, namespace: &str) -> Option<(String, String, bool)> {
@@ -102,26 +103,18 @@ async fn pods_behind(client: &Client, cluster: &Cluster, endpoint: &Endpoint) ->
         },
         false => StorePods::Elsewhere,
     };
-    let is_forbidden = |error: &kube::Error| matches!(error, kube::Error::Api(status) if status.code == 403);
-    let service = match Api::<Service>::namespaced(client.clone(), &namespace)
+    let service = Api::<Service>::namespaced(client.clone(), &namespace)
         .get_opt(&name)
-        .await
-    {
-        Ok(Some(service)) => service,
-        Ok(None) => return Ok(unseen),
-        Err(error) if is_forbidden(&error) => return Ok(unseen),
-        Err(error) => return Err(error),
+        .await;
+    let Some(service) = tolerate(&[403], service)?.flatten() else {
+        return Ok(unseen);
     };
     if service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("ExternalName") {
         return Ok(StorePods::Elsewhere);
     }
     let theirs = ListParams::default().labels(&format!("kubernetes.io/service-name={name}"));
     let slices = Api::<EndpointSlice>::namespaced(client.clone(), &namespace);
-    let slices = match slices.list(&theirs).await {
-        Ok(slices) => slices.items,
-        Err(error) if is_forbidden(&error) => Vec::new(),
-        Err(error) => return Err(error),
-    };
+    let slices = tolerate(&[403], slices.list(&theirs).await)?.map_or_else(Vec::new, |list| list.items);
     let ports = ports_of(&service, &slices, endpoint.port);
     Ok(match ports.is_empty() {
         true => StorePods::Unseen { namespace },

@@ -6,17 +6,19 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
+use crate::api::config_map_value;
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR};
 use crate::names;
 use crate::objects::{SETTINGS_FILE, token};
 use crate::observe::ObserveError;
-use crate::ownership::{NameConflict, Owner};
+use crate::observe::certificates::own;
+use crate::refusal::tolerate;
 use crate::token::Token;
 
 /// Key of the ledger in its Secret.
@@ -52,25 +54,16 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<Option<TokenS
     }
     let name = names::access(cluster.name);
     let api = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
-    let stored = api.get_opt(&name).await?;
+    let stored = own(&api, cluster, &name).await?;
     let ledger = match &stored {
         None => Ledger::default(),
-        Some(secret) if !Owner::from(cluster).owns(&secret.metadata) => {
-            return Err(ObserveError::Taken(NameConflict::new(
-                "Secret",
-                &name,
-                &secret.metadata,
-            )));
-        }
         Some(secret) => {
             let ledger = secret.data.as_ref().and_then(|data| data.get(LEDGER));
             let ledger = ledger.and_then(|ledger| serde_json::from_slice(&ledger.0).ok());
             ledger.ok_or(ObserveError::DamagedLedger(name))?
         }
     };
-    let config = Api::<ConfigMap>::namespaced(client.clone(), cluster.namespace);
-    let config = config.get_opt(&names::config(cluster.name)).await?;
-    let settings = config.and_then(|config| config.data?.remove(SETTINGS_FILE));
+    let settings = config_map_value(client, cluster.namespace, &names::config(cluster.name), SETTINGS_FILE).await?;
     Ok(Some(TokenSecrets {
         secrets: BTreeMap::new(),
         ledger,
@@ -93,10 +86,7 @@ pub(super) async fn read_secrets(
         names::NAMESPACE,
         cluster.namespace
     ));
-    let list = match Api::<Secret>::all(client.clone()).list(&ours).await {
-        Err(kube::Error::Api(status)) if status.code == 403 => None,
-        other => Some(other?),
-    };
+    let list = tolerate(&[403], Api::<Secret>::all(client.clone()).list(&ours).await)?;
     let secret_id = |secret: &Secret| format!("{}/{}", secret.namespace().unwrap_or_default(), secret.name_any());
     let list = list.into_iter().flat_map(|list| list.items);
     let mut found: BTreeMap<String, Secret> = list.map(|secret| (secret_id(&secret), secret)).collect();

@@ -6,6 +6,7 @@ use crds::cluster::rollouts::{RolloutStatus, RolloutVerdict};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::runtime::events::{Event, EventType, Recorder};
 
+use crate::api::publish_event;
 use crate::observe::rollouts::{Subscriber, sort_and_bound};
 use crate::status::Conditions;
 
@@ -104,8 +105,6 @@ pub async fn publish_failures(recorder: &Recorder, before: &[RolloutStatus], aft
             )),
         };
         let workload = reference(&rollout.kind, rollout.workload.clone(), Some(rollout.uid.clone()));
-        if let Err(error) = recorder.publish(&event, &workload).await {
-            tracing::debug!(%error, "an event could not be written");
-        }
+        publish_event(recorder, &event, &workload).await;
     }
 }

@@ -8,15 +8,16 @@ use std::sync::atomic::Ordering;
 use crds::cluster::status::{Operation, OperationKind};
 use crds::{TracingCluster, TracingTenant, TracingTenantStatus};
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Api, Patch};
 use kube::runtime::events::{Event, EventType};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
+use crate::api::{patch_params, post_params, publish_event};
 use crate::apply::{Applied, tenant_finalizer};
 use crate::context::Context;
-use crate::names;
 use crate::plan::Plan;
+use crate::refusal::tolerate;
 use crate::status::events::{self, NewEvent};
 use crate::status::rollouts::publish_failures;
 use crate::status::{has_changed, refused_by_api, tenant_status};
@@ -37,14 +38,9 @@ pub(crate) async fn write_status(
     let new_events = events::between(&before, &status);
     let rollouts = status.rollouts.clone();
     written.status = Some(status);
-    let params = PostParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PostParams::default()
-    };
-    match api.replace_status(&resource.name_any(), &params, &written).await {
-        Ok(_) => {}
-        Err(kube::Error::Api(status)) if status.code == 409 => return Ok(false),
-        Err(error) => return Err(error),
+    let replaced = api.replace_status(&resource.name_any(), &post_params(), &written).await;
+    if tolerate(&[409], replaced)?.is_none() {
+        return Ok(false);
     }
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
     publish_failures(&context.recorder, &before.rollouts, &rollouts).await;
@@ -74,9 +70,7 @@ async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
         action: event.action,
         secondary: pod,
     };
-    if let Err(error) = context.recorder.publish(&event, about).await {
-        tracing::debug!(%error, "an event could not be written");
-    }
+    publish_event(&context.recorder, &event, about).await;
 }
 
 /// Records an API server's refusal in the status.
@@ -114,14 +108,7 @@ pub(crate) async fn record_outcome(
         return Ok(());
     };
     lock.trouble = trouble;
-    let params = PostParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PostParams::default()
-    };
-    match api.replace_status(name, &params, &resource).await {
-        Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => Ok(()),
-        other => other.map(drop),
-    }
+    tolerate(&[404, 409], api.replace_status(name, &post_params(), &resource).await).map(drop)
 }
 
 /// Updates the finalizers and statuses of the cluster's tenants.
@@ -171,18 +158,10 @@ pub(crate) async fn write_tenant_status(
     let api = Api::<TracingTenant>::namespaced(context.client.clone(), &namespace);
     let mut patch = json!({"status": status});
     add_nulls(&mut patch, &json!({"status": tenant.status}));
-    let params = PatchParams {
-        field_manager: Some(names::MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
-    match api
-        .patch_status(&tenant.name_any(), &params, &Patch::Merge(&patch))
-        .await
-    {
-        Ok(_) => {}
-        Err(kube::Error::Api(status)) if status.code == 404 => {}
-        Err(error) => return Err(error),
-    }
+    let patched = api
+        .patch_status(&tenant.name_any(), &patch_params(), &Patch::Merge(&patch))
+        .await;
+    tolerate(&[404], patched)?;
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
     let before = tenant.status.as_ref().map_or(&[][..], |status| &status.rollouts);
     publish_failures(&context.recorder, before, &status.rollouts).await;

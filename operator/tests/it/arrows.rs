@@ -8,9 +8,9 @@ use std::path::Path;
 #[rustfmt::skip]
 const ARROWS: &[(&str, &str)] = &[
     // Base modules: no step of reconciliation is known here.
-    ("api", ""),
     ("leader", ""),
     ("names", ""),
+    ("api", "names"),
     ("net", ""),
     ("quantity", ""),
     ("refusal", ""),
@@ -29,12 +29,12 @@ const ARROWS: &[(&str, &str)] = &[
     ("validate", "cluster names objects quantity version"),
     ("name_conflicts", "cluster names objects observe ownership refusal validate"),
     ("plan", "admin cluster ledger names objects observe quantity token version x509"),
-    ("apply", "admin cluster context ledger names objects observe ownership plan quantity refusal x509"),
-    ("status", "admin apply cluster context ledger names objects observe ownership plan version"),
+    ("apply", "admin api cluster context ledger names objects observe ownership plan quantity refusal x509"),
+    ("status", "admin api apply cluster context ledger names objects observe ownership plan refusal version"),
     // Callers of the steps.
-    ("deletion", "apply cluster names objects ownership refusal status validate"),
-    ("orphans", "apply context observe status"),
-    ("controller", "apply cluster context deletion name_conflicts names observe orphans ownership plan refusal status token validate"),
+    ("deletion", "api apply cluster names objects ownership refusal status validate"),
+    ("orphans", "api apply context observe status"),
+    ("controller", "api apply cluster context deletion name_conflicts names observe orphans ownership plan refusal status token validate"),
     ("watching", "context controller names objects observe orphans"),
     ("plugin", "ledger names objects"),
 ];
