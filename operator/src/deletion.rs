@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod};
-use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Client, Error, ResourceExt as _};
@@ -50,10 +50,7 @@ pub async fn ensure_finalizer(api: &Api<TracingCluster>, resource: &TracingClust
 }
 
 fn has_finalizer(resource: &TracingCluster) -> bool {
-    resource
-        .finalizers()
-        .iter()
-        .any(|finalizer| finalizer == names::FINALIZER)
+    resource.finalizers().iter().any(|name| name == names::FINALIZER)
 }
 
 async fn set_finalizers(
@@ -171,33 +168,20 @@ async fn report_progress(
 async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let policy = resource.spec.deletion_policy;
-    delete_sidecar_objects(client, resource).await?;
     let owner = Owner::from(Locator::of(resource));
+    delete_sidecar_objects(client, resource, &owner).await?;
     if policy == DeletionPolicy::Retain {
         kept_secrets::keep_all(client, &owner).await?;
         return Ok(Blocker::Nothing);
     }
-    let nodes = ListParams::default().labels(&format!(
-        "{},{}={}",
-        names::list_selector(&resource.name_any()),
-        names::COMPONENT,
-        names::STORAGE
-    ));
+    let nodes = ListParams::default().labels(&names::nodes_selector(&resource.name_any()));
     let sets = Api::<StatefulSet>::namespaced(client.clone(), &namespace);
     let pods = Api::<Pod>::namespaced(client.clone(), &namespace);
     let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
-    let foreground = DeleteParams {
-        propagation_policy: Some(PropagationPolicy::Foreground),
-        ..DeleteParams::default()
-    };
     let mut found = sets.list_metadata(&nodes).await?;
     found.items.retain(|set| owner.owns(&set.metadata));
-    for set in found
-        .items
-        .iter()
-        .filter(|set| set.metadata.deletion_timestamp.is_none())
-    {
-        tolerate(&[404], sets.delete(&set.name_any(), &foreground).await)?;
+    for set in found.iter().filter(|set| set.metadata.deletion_timestamp.is_none()) {
+        tolerate(&[404], sets.delete(&set.name_any(), &DeleteParams::foreground()).await)?;
     }
     let running = pods.list_metadata(&nodes).await?.items.len();
     if !found.items.is_empty() || running > 0 {
@@ -220,11 +204,8 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
 }
 
 /// Deletes the objects for Grafana's sidecar in another namespace, because owner references cannot cross namespaces.
-async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
-    let (own, owner) = (
-        resource.namespace().unwrap_or_default(),
-        Owner::from(Locator::of(resource)),
-    );
+async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster, owner: &Owner) -> Result<(), Error> {
+    let own = resource.namespace().unwrap_or_default();
     let sidecar = &resource.spec.grafana.sidecar;
     let Some(namespace) = sidecar.namespace.as_ref().filter(|namespace| **namespace != own) else {
         return Ok(());
@@ -320,23 +301,16 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
             made => drop(tolerate(&[409], made)?),
         }
     }
+    let running = Blocker::InProgress(format!("Job {name} empties {} in the bucket", cluster.prefix));
     let Some(job) = &found.1 else {
         match jobs.create(&PostParams::default(), &wanted).await {
             Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
             made => drop(tolerate(&[409], made)?),
         }
-        return Ok(Blocker::InProgress(format!(
-            "Job {name} empties {} in the bucket",
-            cluster.prefix
-        )));
+        return Ok(running);
     };
-    let conditions = job.status.as_ref().and_then(|status| status.conditions.as_ref());
-    let ended = |kind: &str| {
-        let found = conditions.into_iter().flatten();
-        found
-            .into_iter()
-            .any(|condition| condition.type_ == kind && condition.status == "True")
-    };
+    let conditions = || job.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let ended = |kind: &str| conditions().any(|condition| condition.type_ == kind && condition.status == "True");
     if ended("Failed") {
         let message = format!(
             "Job {name} could not empty {} in the bucket: look at its pods' logs and delete it, then it is tried again; {alternative}",
@@ -345,16 +319,9 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
         return Ok(Blocker::Stuck(message));
     }
     if !ended("Complete") {
-        return Ok(Blocker::InProgress(format!(
-            "Job {name} empties {} in the bucket",
-            cluster.prefix
-        )));
+        return Ok(running);
     }
-    let background = DeleteParams {
-        propagation_policy: Some(PropagationPolicy::Background),
-        ..DeleteParams::default()
-    };
-    tolerate(&[404], jobs.delete(&name, &background).await)?;
+    tolerate(&[404], jobs.delete(&name, &DeleteParams::background()).await)?;
     tolerate(
         &[404],
         maps.delete(&settings.name_any(), &DeleteParams::default()).await,

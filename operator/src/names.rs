@@ -104,6 +104,11 @@ pub fn list_selector(cluster: &str) -> String {
     format!("{CLUSTER}={cluster},{MANAGED_BY}={MANAGER}")
 }
 
+/// Label selector for a list of the StatefulSets, pods or volume claims of a cluster's nodes.
+pub fn nodes_selector(cluster: &str) -> String {
+    format!("{},{COMPONENT}={STORAGE}", list_selector(cluster))
+}
+
 /// A StatefulSet's name, a dash and ten characters of revision are a label, which takes 63.
 const SET_MAX: usize = 52;
 

@@ -426,12 +426,7 @@ impl Session {
     /// The logs of a cluster's nodes; those that are followed are printed as they come.
     async fn logs(&self, cluster: &str, only: Option<String>, params: LogParams) -> anyhow::Result<String> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
-        let nodes = ListParams::default().labels(&format!(
-            "{},{}={}",
-            names::list_selector(cluster),
-            names::COMPONENT,
-            names::STORAGE
-        ));
+        let nodes = ListParams::default().labels(&names::nodes_selector(cluster));
         let found = pods.list(&nodes).await?.items;
         let mut found: Vec<String> = found.iter().map(|pod| pod.name_any()).collect();
         found.retain(|pod| only.as_ref().is_none_or(|only| only == pod));
