@@ -1,10 +1,9 @@
 //! The operator's client of the nodes' admin API: status and commands.
 //!
-//! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]) and the narrow trait [`NodeAdmin`], of which there
-//! are three: [`http`] for nodes with an admin API, [`standalone`] for a node that is a whole cluster, and the
-//! simulated nodes of the tests. Always holds: a command names its exact target (a raft id, never only a pod), so that
-//! a late command is harmless; a node refuses commands that would lose data. The plan decides which command is sent
-//! when.
+//! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]). There are two clients: [`http`] for nodes with an
+//! admin API, and [`standalone`] for a node that is a whole cluster. Always holds: a command names its exact target (a
+//! raft id, never only a pod), so that a late command is harmless; a node refuses commands that would lose data. The
+//! plan decides which command is sent when.
 
 pub mod http;
 pub mod standalone;
@@ -30,7 +29,7 @@ impl fmt::Display for RaftId {
 }
 
 /// A node's report on itself, its bucket and its view of the ring.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
     /// Version of the program.
@@ -433,19 +432,6 @@ pub struct NodeAddress {
     pub client_host: Option<String>,
 }
 
-/// Nodes, as seen from the operator.
-pub trait NodeAdmin: Send + Sync {
-    /// Fetches the node's status.
-    fn status(&self, node: &NodeAddress) -> impl Future<Output = Result<NodeStatus, AdminError>> + Send;
-
-    /// Sends a command. Every command is idempotent.
-    fn send_command(
-        &self,
-        node: &NodeAddress,
-        command: &Command,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
-}
-
 /// The hash with which nodes report their limits: of the canonical YAML.
 pub fn limits_hash(limits: &LimitSettings) -> String {
     let settings = settings::NodeSettings {
@@ -468,23 +454,9 @@ fn hash(bytes: &[u8]) -> String {
 #[cfg(test)]
 pub(crate) fn standalone_like(signals: Signals) -> NodeStatus {
     NodeStatus {
-        version: String::new(),
-        incarnation: String::new(),
-        cluster_id: None,
-        raft_id: None,
         ready: true,
-        drain: Drain::None,
-        formats: 0,
-        storage: StorageView::Unknown,
-        view: None,
         signals: Some(signals),
-        span_metrics: None,
-        limits: None,
-        erasure: None,
-        access: AccessView::Unknown,
-        trust: None,
-        certificate: None,
-        tenants: None,
+        ..NodeStatus::default()
     }
 }
 

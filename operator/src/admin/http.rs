@@ -4,7 +4,7 @@ use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
 use super::tls_identity::TlsIdentity;
-use super::{AdminError, Command, NodeAddress, NodeAdmin, NodeStatus, TIMEOUT};
+use super::{AdminError, Command, NodeAddress, NodeStatus, TIMEOUT};
 use crate::names;
 
 /// Longest answer that is read. The leader of a ring names every tenant that has spans: 100,000, of up to 150 bytes each.
@@ -28,6 +28,32 @@ impl HttpAdmin {
     #[cfg(test)]
     fn at(self, port: u16) -> Self {
         Self { port, ..self }
+    }
+
+    pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
+        let (http, url) = self.endpoint(node, "status")?;
+        let answer = http.get(url).send().await;
+        let answer = answer
+            .and_then(reqwest::Response::error_for_status)
+            .map_err(|error| unreachable(node, error))?;
+        let body = body(node, answer).await?;
+        serde_json::from_slice(&body).map_err(|error| unreachable(node, error))
+    }
+
+    /// Every command is idempotent.
+    pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
+        let (http, url) = self.endpoint(node, "command")?;
+        let answer = http.post(url).json(command).send().await;
+        let answer = answer.map_err(|error| unreachable(node, error))?;
+        let status = answer.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let message = String::from_utf8_lossy(&body(node, answer).await?).into_owned();
+        Err(AdminError::Refused {
+            pod: node.pod.clone(),
+            message,
+        })
     }
 
     /// The client and the address for one node. Connects to the pod's IP, bypassing DNS; the name is used to verify the
@@ -67,33 +93,6 @@ pub(super) async fn body(node: &NodeAddress, mut answer: reqwest::Response) -> R
         body.extend_from_slice(&chunk);
     }
     Ok(body)
-}
-
-impl NodeAdmin for HttpAdmin {
-    async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (http, url) = self.endpoint(node, "status")?;
-        let answer = http.get(url).send().await;
-        let answer = answer
-            .and_then(reqwest::Response::error_for_status)
-            .map_err(|error| unreachable(node, error))?;
-        let body = body(node, answer).await?;
-        serde_json::from_slice(&body).map_err(|error| unreachable(node, error))
-    }
-
-    async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
-        let (http, url) = self.endpoint(node, "command")?;
-        let answer = http.post(url).json(command).send().await;
-        let answer = answer.map_err(|error| unreachable(node, error))?;
-        let status = answer.status();
-        if status.is_success() {
-            return Ok(());
-        }
-        let message = String::from_utf8_lossy(&body(node, answer).await?).into_owned();
-        Err(AdminError::Refused {
-            pod: node.pod.clone(),
-            message,
-        })
-    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use settings::LimitSettings;
 
 use super::http::{body, unreachable};
 use super::{
-    AccessView, AdminError, Command, Drain, NodeAddress, NodeAdmin, NodeStatus, ReceiverView, SpanMetricsView,
-    StorageProblem, StorageView, TIMEOUT, TenantUse, limits_hash,
+    AccessView, AdminError, NodeAddress, NodeStatus, ReceiverView, SpanMetricsView, StorageProblem, StorageView,
+    TIMEOUT, TenantUse, limits_hash,
 };
 use crate::names;
 use crate::objects::client_tls::ClientCa;
@@ -41,6 +41,25 @@ impl StandaloneAdmin {
             ca,
             port: names::QUERY,
         }
+    }
+
+    /// The node's status without its limits and its erasure report, which `add_limits` adds.
+    pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
+        let (_, version) = self.get(node, "/status/version").await?;
+        let (ready, _) = self.get(node, "/ready").await?;
+        let (_, overview) = self.get(node, "/status").await?;
+        let (access, page) = self.ask(node, "/status/access").await?;
+        Ok(NodeStatus {
+            version: version_in(&version).unwrap_or_default(),
+            incarnation: self.cluster.clone(),
+            cluster_id: Some(self.cluster.clone()),
+            ready,
+            storage: storage_in(&overview, ready),
+            span_metrics: Some(span_metrics_in(&overview)),
+            access: access_in(access, &page),
+            tenants: self.tenants(node).await?,
+            ..NodeStatus::default()
+        })
     }
 
     async fn ask(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
@@ -203,40 +222,6 @@ fn span_metrics_in(overview: &str) -> SpanMetricsView {
     SpanMetricsView {
         receivers: receivers.collect(),
         ..SpanMetricsView::default()
-    }
-}
-
-impl NodeAdmin for StandaloneAdmin {
-    async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (_, version) = self.get(node, "/status/version").await?;
-        let (ready, _) = self.get(node, "/ready").await?;
-        let (_, overview) = self.get(node, "/status").await?;
-        let (access, page) = self.ask(node, "/status/access").await?;
-
-        Ok(NodeStatus {
-            version: version_in(&version).unwrap_or_default(),
-            incarnation: self.cluster.clone(),
-            cluster_id: Some(self.cluster.clone()),
-            raft_id: None,
-            ready,
-            drain: Drain::None,
-            formats: 0,
-            storage: storage_in(&overview, ready),
-            view: None,
-            signals: None,
-            span_metrics: Some(span_metrics_in(&overview)),
-            // Both are set by `add_limits`.
-            limits: None,
-            erasure: None,
-            access: access_in(access, &page),
-            trust: None,
-            certificate: None,
-            tenants: self.tenants(node).await?,
-        })
-    }
-
-    async fn send_command(&self, node: &NodeAddress, _: &Command) -> Result<(), AdminError> {
-        Err(AdminError::Standalone { pod: node.pod.clone() })
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::admin::http::HttpAdmin;
 use crate::admin::standalone::StandaloneAdmin;
-use crate::admin::{AdminError, Command, NodeAddress, NodeAdmin as _, NodeStatus};
+use crate::admin::{AdminError, Command, NodeAddress, NodeStatus};
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
@@ -43,7 +43,7 @@ impl Nodes {
     pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
         match self {
             Self::Http(admin) => admin.send_command(node, command).await,
-            Self::Standalone(admin) => admin.send_command(node, command).await,
+            Self::Standalone(_) => Err(AdminError::Standalone { pod: node.pod.clone() }),
         }
     }
 }
