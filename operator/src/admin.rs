@@ -17,6 +17,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use settings::LimitSettings;
 
+use crate::names;
+
 /// Id of a node in the ring. A new disk is a new id; an id never comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -438,16 +440,12 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
         limits: limits.clone(),
         ..settings::NodeSettings::default()
     };
-    hash(settings.to_yaml().as_bytes())
+    names::hash(settings.to_yaml())
 }
 
 /// The hash with which nodes report the certificates that they trust or present: of the PEM file's bytes.
 pub fn trust_hash(pem: &str) -> String {
-    hash(pem.as_bytes())
-}
-
-fn hash(bytes: &[u8]) -> String {
-    format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes))
+    names::hash(pem)
 }
 
 /// A status with load signals only.

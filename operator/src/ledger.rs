@@ -90,8 +90,8 @@ pub(crate) fn settings_name(secret_id: String) -> String {
     if secret_id.len() <= NAME_MAX {
         return secret_id;
     }
-    let hash = twox_hash::XxHash3_64::oneshot(secret_id.as_bytes());
-    format!("{}-{hash:016x}", secret_id.get(..NAME_MAX - 17).unwrap_or_default())
+    let kept = secret_id.get(..NAME_MAX - 17).unwrap_or_default();
+    format!("{kept}-{}", names::hash(&secret_id))
 }
 
 /// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants

@@ -99,6 +99,18 @@ pub fn labels(cluster: &str) -> BTreeMap<String, String> {
     .into()
 }
 
+/// Labels of a Secret that is not among the applied objects, and so must not be pruned as obsolete.
+pub(crate) fn kept_labels(cluster: &str) -> BTreeMap<String, String> {
+    let mut labels = labels(cluster);
+    labels.remove(MANAGED_BY);
+    labels
+}
+
+/// The hash in names, annotations and the nodes' reports. It must never change: pods would restart.
+pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> String {
+    format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes.as_ref()))
+}
+
 /// Label selector for a list of everything that belongs to a cluster.
 pub fn list_selector(cluster: &str) -> String {
     format!("{CLUSTER}={cluster},{MANAGED_BY}={MANAGER}")
@@ -163,20 +175,10 @@ fn distinct(near: &str, text: &str, most: usize, is_inner: impl Fn(u8) -> bool) 
     if near == text && has_ends && near.len() <= most && near.bytes().all(&is_inner) {
         return text.to_owned();
     }
-    let kept: String = near
-        .chars()
-        .map(|one| {
-            if one.is_ascii() && is_inner(one as u8) {
-                one
-            } else {
-                '-'
-            }
-        })
-        .collect();
+    let kept = near.replace(|one: char| !(one.is_ascii() && is_inner(one as u8)), "-");
     let kept = kept.get(..most - 17).unwrap_or(&kept).trim_matches(|one| !is_end(one));
-    let hash = twox_hash::XxHash3_64::oneshot(text.as_bytes());
     let dash = if kept.is_empty() { "" } else { "-" };
-    format!("{kept}{dash}{hash:016x}")
+    format!("{kept}{dash}{}", hash(text))
 }
 
 /// Pod of a group.
@@ -272,9 +274,8 @@ fn of_tenant(tenant: &str, what: &str) -> String {
     if name.len() <= OBJECT_MAX {
         return name;
     }
-    let hash = twox_hash::XxHash3_64::oneshot(name.as_bytes());
     let kept = name.get(..OBJECT_MAX - 17).unwrap_or_default();
-    format!("{}-{hash:016x}", kept.trim_end_matches(['-', '.']))
+    format!("{}-{}", kept.trim_end_matches(['-', '.']), hash(&name))
 }
 
 /// Secret with the token ledger.

@@ -27,6 +27,7 @@ pub mod token;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
@@ -151,7 +152,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     route::openshift(cluster, &given.served, &mut foreign, &mut missing);
     monitoring::build(cluster, given, &mut foreign, &mut missing);
     let datasources = grafana::datasources(cluster, given);
-    let (mut secrets, labelled) = grafana::build(cluster, &datasources, given, &mut foreign, &mut missing);
+    let (mut secrets, for_sidecar) = grafana::build(cluster, &datasources, given, &mut foreign, &mut missing);
     secrets.extend(span_metrics::secret(cluster));
     span_metrics::monitor(cluster, given, &mut secrets, &mut foreign, &mut missing);
     policy::certificate(cluster, &given.served, &mut foreign, &mut missing);
@@ -169,7 +170,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     Objects {
         service_account: account::build(cluster),
         config_maps: std::iter::once(config_map::build(cluster, given))
-            .chain(labelled)
+            .chain(for_sidecar)
             .chain(client_tls::ca_maps(cluster, given.client_ca.as_ref()))
             .collect(),
         secrets,
@@ -194,6 +195,46 @@ fn metadata(cluster: &Cluster, name: impl Into<String>) -> ObjectMeta {
         labels: Some(names::labels(&cluster.name)),
         owner_references: Some(vec![owner(cluster)]),
         ..ObjectMeta::default()
+    }
+}
+
+/// [`metadata`] with further labels.
+fn labelled(cluster: &Cluster, name: impl Into<String>, labels: &BTreeMap<String, String>) -> ObjectMeta {
+    let mut metadata = metadata(cluster, name);
+    metadata.labels.get_or_insert_default().extend(labels.clone());
+    metadata
+}
+
+/// Metadata of a Secret that outlives the resource, and so has no owner (`apply::kept_secrets`).
+pub(crate) fn kept_metadata(cluster: &Cluster, name: String) -> ObjectMeta {
+    ObjectMeta {
+        labels: Some(names::kept_labels(&cluster.name)),
+        owner_references: None,
+        ..metadata(cluster, name)
+    }
+}
+
+pub(crate) fn opaque_secret(
+    metadata: ObjectMeta,
+    data: impl IntoIterator<Item = (impl Into<String>, impl Into<Vec<u8>>)>,
+) -> Secret {
+    let data = data
+        .into_iter()
+        .map(|(key, value)| (key.into(), ByteString(value.into())));
+    Secret {
+        metadata,
+        type_: Some("Opaque".to_owned()),
+        data: Some(data.collect()),
+        ..Secret::default()
+    }
+}
+
+fn config_map_of(metadata: ObjectMeta, data: impl IntoIterator<Item = (impl Into<String>, String)>) -> ConfigMap {
+    let data = data.into_iter().map(|(key, text)| (key.into(), text));
+    ConfigMap {
+        metadata,
+        data: Some(data.collect()),
+        ..ConfigMap::default()
     }
 }
 

@@ -4,13 +4,12 @@
 //! Secret; the trust bundle (`ca.crt` beside the nodes' certificate) keeps the previous CA until every node presents a
 //! certificate of the current one. Validity times are stored in annotations, so that no certificate has to be parsed.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ObjectMeta, PostParams};
+use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt as _};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -20,7 +19,7 @@ use rcgen::{
 use crate::admin::trust_hash;
 use crate::cluster::Cluster;
 use crate::names;
-use crate::objects::dns_names;
+use crate::objects::{dns_names, kept_metadata, opaque_secret};
 use crate::observe::certificates::{
     CertificateSecrets, NOT_AFTER, NOT_BEFORE, RENEWED_FOR, SIGNED_BY, bundle, text, time,
 };
@@ -51,15 +50,10 @@ pub async fn maintain(
     if renewal.makes_ca {
         // If the CA Secret was deleted, nodes still present the old CA's certificates and rotate as usual.
         let trusted = leaf.as_ref().and_then(|leaf| text(leaf, "ca.crt"));
-        let made = new_ca(cluster, trusted, now)?;
-        ca = Some(api.create(&PostParams::default(), &made).await?);
+        ca = Some(put(&api, None, new_ca(cluster, trusted, now)?).await?);
     }
     let leaf = match (renewal.leaf, leaf, &ca) {
-        (LeafUpkeep::Renew, Some(leaf), Some(ca)) => Some(replace(&api, &leaf, new_leaf(cluster, ca, now)?).await?),
-        (LeafUpkeep::Renew, None, Some(ca)) => {
-            let made = new_leaf(cluster, ca, now)?;
-            Some(api.create(&PostParams::default(), &made).await?)
-        }
+        (LeafUpkeep::Renew, leaf, Some(ca)) => Some(put(&api, leaf.as_ref(), new_leaf(cluster, ca, now)?).await?),
         (LeafUpkeep::UpdateTrust, Some(leaf), Some(ca)) => Some(write_trust_bundle(&api, leaf, ca).await?),
         (_, leaf, _) => leaf,
     };
@@ -82,11 +76,11 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
         CertificateStep::ForgetPrevious if !state.is_leaf_of_current => {}
         CertificateStep::NewCa => {
             let previous = text(&ca, "ca.crt");
-            let ca = replace(&api, &ca, new_ca(cluster, previous, now)?).await?;
+            let ca = put(&api, Some(&ca), new_ca(cluster, previous, now)?).await?;
             write_trust_bundle(&api, leaf, &ca).await?;
         }
         CertificateStep::NewLeaf => {
-            replace(&api, &leaf, new_leaf(cluster, &ca, now)?).await?;
+            put(&api, Some(&leaf), new_leaf(cluster, &ca, now)?).await?;
         }
         CertificateStep::ForgetPrevious => {
             ca.data.get_or_insert_default().remove("previous.crt");
@@ -104,8 +98,11 @@ pub(super) async fn write_trust_bundle(api: &Api<Secret>, mut leaf: Secret, ca: 
     Ok(api.replace(&leaf.name_any(), &PostParams::default(), &leaf).await?)
 }
 
-/// Replaces a Secret if it is still the one that was read.
-pub(super) async fn replace(api: &Api<Secret>, old: &Secret, mut new: Secret) -> Result<Secret, CaError> {
+/// Creates a Secret, or replaces `old` if that has not changed since it was read.
+pub(super) async fn put(api: &Api<Secret>, old: Option<&Secret>, mut new: Secret) -> Result<Secret, CaError> {
+    let Some(old) = old else {
+        return Ok(api.create(&PostParams::default(), &new).await?);
+    };
     new.metadata.resource_version.clone_from(&old.metadata.resource_version);
     Ok(api.replace(&old.name_any(), &PostParams::default(), &new).await?)
 }
@@ -117,29 +114,11 @@ fn secret(
     data: Vec<(&str, String)>,
     annotations: Vec<(&str, String)>,
 ) -> Secret {
-    let data = data
-        .into_iter()
-        .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
-    let annotations: BTreeMap<String, String> = annotations
-        .into_iter()
-        .map(|(key, text)| (key.to_owned(), text))
-        .collect();
-    let mut labels = names::labels(&cluster.name);
-    // This Secret is not among the applied objects and must not be pruned as obsolete.
-    labels.remove(names::MANAGED_BY);
-    Secret {
-        metadata: ObjectMeta {
-            name: Some(name),
-            namespace: Some(cluster.namespace.clone()),
-            labels: Some(labels),
-            annotations: Some(annotations),
-            // No owner: see `kept_secrets`.
-            ..ObjectMeta::default()
-        },
-        type_: Some(kind.to_owned()),
-        data: Some(data.collect()),
-        ..Secret::default()
-    }
+    let annotations = annotations.into_iter().map(|(key, text)| (key.to_owned(), text));
+    let mut secret = opaque_secret(kept_metadata(cluster, name), data);
+    secret.metadata.annotations = Some(annotations.collect());
+    secret.type_ = Some(kind.to_owned());
+    secret
 }
 
 /// One of the operator's two CAs: for peers, or for clients.

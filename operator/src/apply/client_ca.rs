@@ -5,11 +5,11 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, PostParams};
+use kube::api::Api;
 use kube::{Client, ResourceExt as _};
 use rcgen::ExtendedKeyUsagePurpose;
 
-use crate::apply::ca::{Authority, CaError, replace, write_trust_bundle};
+use crate::apply::ca::{Authority, CaError, put, write_trust_bundle};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, CA_KEY};
@@ -36,17 +36,17 @@ pub async fn step(
             // If the CA Secret was deleted, clients still trust the bundle beside the certificate.
             let former = ca.as_ref().or(certificate.as_ref());
             let former = former.and_then(|secret| text(secret, CA_KEY));
-            put(&api, ca.as_ref(), authority.make(cluster, former, now)?).await
+            put(&api, ca.as_ref(), authority.make(cluster, former, now)?)
+                .await
+                .map(drop)
         }
         (ClientCertificateStep::Certificate, Some(ca), _) => {
             let hosts = client_tls::host_names(cluster);
-            let (name, usages) = (
-                client_tls::secret(cluster.locator()),
-                vec![ExtendedKeyUsagePurpose::ServerAuth],
-            );
+            let name = client_tls::secret(cluster.locator());
+            let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
             let mut new = authority.sign(cluster, ca, name, hosts.clone(), usages, now)?;
             new.annotations_mut().insert(NAMES.to_owned(), hosts.join(","));
-            put(&api, certificate.as_ref(), new).await
+            put(&api, certificate.as_ref(), new).await.map(drop)
         }
         (ClientCertificateStep::Trust, Some(ca), Some(certificate)) => {
             write_trust_bundle(&api, certificate.clone(), ca).await.map(drop)
@@ -54,13 +54,4 @@ pub async fn step(
         // The plan never requests a step whose inputs are missing.
         _ => Ok(()),
     }
-}
-
-/// Makes a Secret, or replaces the one that was read.
-async fn put(api: &Api<Secret>, old: Option<&Secret>, new: Secret) -> Result<(), CaError> {
-    match old {
-        Some(old) => replace(api, old, new).await?,
-        None => api.create(&PostParams::default(), &new).await?,
-    };
-    Ok(())
 }

@@ -195,7 +195,7 @@ async fn apply_one(
     live: Option<&DynamicObject>,
 ) -> Result<bool, kube::Error> {
     let text = serde_json::to_string(&object).map_err(kube::Error::SerdeError)?;
-    let hash = format!("{:016x}", twox_hash::XxHash3_64::oneshot(text.as_bytes()));
+    let hash = names::hash(text);
     object.annotations_mut().insert(names::APPLIED.to_owned(), hash);
     if let Some(live) = live {
         let (wanted, found) = (

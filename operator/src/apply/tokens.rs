@@ -8,15 +8,15 @@
 
 use futures::StreamExt as _;
 use jiff::Timestamp;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ObjectMeta, PostParams};
+use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt as _};
 
 use crate::api::post_params;
 use crate::cluster::Cluster;
 use crate::ledger::{Ledger, TokenProblem};
 use crate::names;
+use crate::objects::{kept_metadata, opaque_secret};
 use crate::observe::tokens::{LEDGER, TokenSecrets};
 use crate::plan::access::{AccessState, TokenWrites};
 use crate::refusal;
@@ -63,27 +63,13 @@ async fn store(
 ) -> Result<(), kube::Error> {
     let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
     let ledger = serde_json::to_vec(ledger).map_err(kube::Error::SerdeError)?;
-    let data = [(LEDGER.to_owned(), ByteString(ledger))].into();
+    let secret = opaque_secret(kept_metadata(cluster, names::access(&cluster.name)), [(LEDGER, ledger)]);
     if let Some(stored) = stored {
         let mut stored = stored.clone();
-        stored.data = Some(data);
+        stored.data = secret.data;
         api.replace(&stored.name_any(), &PostParams::default(), &stored).await?;
         return Ok(());
     }
-    let mut labels = names::labels(&cluster.name);
-    labels.remove(names::MANAGED_BY);
-    let secret = Secret {
-        metadata: ObjectMeta {
-            name: Some(names::access(&cluster.name)),
-            namespace: Some(cluster.namespace.clone()),
-            labels: Some(labels),
-            // No owner: see `kept_secrets`.
-            ..ObjectMeta::default()
-        },
-        type_: Some("Opaque".to_owned()),
-        data: Some(data),
-        ..Secret::default()
-    };
     api.create(&PostParams::default(), &secret).await?;
     Ok(())
 }

@@ -17,7 +17,7 @@ use settings::ClientTlsSettings;
 use settings::listen::Plaintext;
 
 use super::policy::{certificate_spec, dns_names};
-use super::{DiscoveredKinds, dynamic, metadata};
+use super::{DiscoveredKinds, config_map_of, dynamic, metadata};
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
@@ -198,11 +198,8 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
     let mut maps = Vec::new();
     if cluster.spec.client_tls.mode == ClientTlsMode::OpenShift {
         let mut metadata = metadata(cluster, names::service_ca(&cluster.name));
-        let inject = (
-            "service.beta.openshift.io/inject-cabundle".to_owned(),
-            "true".to_owned(),
-        );
-        metadata.annotations = Some([inject].into());
+        let inject = "service.beta.openshift.io/inject-cabundle".to_owned();
+        metadata.annotations = Some([(inject, "true".to_owned())].into());
         maps.push(ConfigMap {
             metadata,
             ..ConfigMap::default()
@@ -211,11 +208,7 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
     let Some(ClientCa(Some(pem))) = ca else {
         return maps;
     };
-    let map = |metadata: ObjectMeta| ConfigMap {
-        metadata,
-        data: Some([(CA_KEY.to_owned(), pem.clone())].into()),
-        ..ConfigMap::default()
-    };
+    let map = |metadata| config_map_of(metadata, [(CA_KEY, pem.clone())]);
     maps.push(map(metadata(cluster, names::cluster_ca(&cluster.name))));
     let accepted = cluster.tenants.verdicts.iter();
     for verdict in accepted.filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving) {

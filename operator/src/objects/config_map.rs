@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value};
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
-use super::{ObjectInputs, metadata};
+use super::{ObjectInputs, config_map_of, metadata};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -23,16 +23,9 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs) -> ConfigMap {
     settings.cluster.rebuild = given.rebuild.is_some();
     settings.cluster.rebuild_without_root = given.rebuild.is_some_and(|rebuild| rebuild.without_root);
     let keys = given.service_account_keys.iter();
-    let keys = keys.map(|keys| (SERVICE_ACCOUNT_KEYS.to_owned(), keys.clone()));
-    ConfigMap {
-        metadata: metadata(cluster, names::config(&cluster.name)),
-        data: Some(
-            std::iter::once((FILE.to_owned(), file(&settings)))
-                .chain(keys)
-                .collect(),
-        ),
-        ..ConfigMap::default()
-    }
+    let keys = keys.map(|keys| (SERVICE_ACCOUNT_KEYS, keys.clone()));
+    let data = [(FILE, file(&settings))].into_iter().chain(keys);
+    config_map_of(metadata(cluster, names::config(&cluster.name)), data)
 }
 
 /// Hash of the settings that need a restart. Excluded: limits, access and span metrics (reloaded at runtime), bootstrap
@@ -56,7 +49,7 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
     {
         address.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
     }
-    format!("{:016x}", twox_hash::XxHash3_64::oneshot(file(&settings).as_bytes()))
+    names::hash(file(&settings))
 }
 
 /// The settings that differ from the defaults, as YAML.

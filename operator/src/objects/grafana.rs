@@ -13,14 +13,15 @@ use std::collections::BTreeMap;
 use crds::cluster::grafana::{Correlations, DashboardsMode, SidecarKind};
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::core::{DynamicObject, ObjectMeta};
 use serde_json::{Map, Value, json};
 use settings::span_metrics::HistogramKind;
 
 use super::client_tls::{self, ClientCa};
-use super::{DiscoveredKinds, ObjectInputs, dashboard, dynamic, metadata, wanted};
+use super::{
+    DiscoveredKinds, ObjectInputs, config_map_of, dashboard, dynamic, labelled, metadata, opaque_secret, wanted,
+};
 use crate::cluster::{Cluster, owner};
 use crate::ledger::READ;
 use crate::names;
@@ -377,15 +378,8 @@ fn with_variables(text: &str, dollar: &str) -> String {
 /// Secret with the values of headers; none where there are no headers.
 pub(super) fn headers(cluster: &Cluster, datasources: &[Datasource]) -> Option<Secret> {
     let secrets = datasources.iter().flat_map(Datasource::secrets);
-    let data: BTreeMap<String, ByteString> = secrets
-        .map(|secret| (secret.key, ByteString(secret.value.into_bytes())))
-        .collect();
-    (!data.is_empty()).then(|| Secret {
-        metadata: metadata(cluster, headers_name(cluster)),
-        type_: Some("Opaque".to_owned()),
-        data: Some(data),
-        ..Secret::default()
-    })
+    let data: Vec<_> = secrets.map(|secret| (secret.key, secret.value)).collect();
+    (!data.is_empty()).then(|| opaque_secret(metadata(cluster, headers_name(cluster)), data))
 }
 
 fn headers_name(cluster: &Cluster) -> String {
@@ -432,17 +426,8 @@ pub(super) fn build(
         let shown = if is_public { &public } else { datasources };
         let file = provisioning(shown, &cluster.spec.grafana.datasource.json_data);
         match sidecar.kind {
-            SidecarKind::Secret => secrets.push(Secret {
-                metadata,
-                type_: Some("Opaque".to_owned()),
-                data: Some([(key, ByteString(file.into_bytes()))].into()),
-                ..Secret::default()
-            }),
-            SidecarKind::ConfigMap => config_maps.push(ConfigMap {
-                metadata,
-                data: Some([(key, file)].into()),
-                ..ConfigMap::default()
-            }),
+            SidecarKind::Secret => secrets.push(opaque_secret(metadata, [(key, file)])),
+            SidecarKind::ConfigMap => config_maps.push(config_map_of(metadata, [(key, file)])),
         }
     }
     let dashboards = &cluster.spec.grafana.dashboards;
@@ -459,11 +444,7 @@ pub(super) fn build(
         DashboardsMode::ConfigMap => true,
     };
     if by_operator {
-        let mut metadata = metadata(cluster, &cluster.name);
-        metadata
-            .labels
-            .get_or_insert_default()
-            .extend(dashboards.labels.clone());
+        let metadata = labelled(cluster, &cluster.name, &dashboards.labels);
         let mut spec = operator_spec(cluster);
         spec["json"] = json!(dashboard::json(cluster));
         spec["folder"] = json!(dashboards.folder);
@@ -478,17 +459,8 @@ pub(super) fn build(
             labels,
         );
         metadata.annotations = Some([("grafana_folder".to_owned(), dashboards.folder.clone())].into());
-        config_maps.push(ConfigMap {
-            metadata,
-            data: Some(
-                [(
-                    format!("{}-{}.json", cluster.namespace, cluster.name),
-                    dashboard::json(cluster),
-                )]
-                .into(),
-            ),
-            ..ConfigMap::default()
-        });
+        let key = format!("{}-{}.json", cluster.namespace, cluster.name);
+        config_maps.push(config_map_of(metadata, [(key, dashboard::json(cluster))]));
     }
     (secrets, config_maps)
 }
@@ -535,13 +507,9 @@ fn grafana_datasource(cluster: &Cluster, source: &Datasource) -> DynamicObject {
     if !values.is_empty() {
         spec["valuesFrom"] = values.into();
     }
-    let mut metadata = metadata(cluster, names::object(&source.uid));
-    if let Some(tenant) = &source.tenant {
-        metadata
-            .labels
-            .get_or_insert_default()
-            .insert(names::TENANT.to_owned(), names::label(tenant));
-    }
+    let tenant = source.tenant.iter();
+    let labels = tenant.map(|tenant| (names::TENANT.to_owned(), names::label(tenant)));
+    let metadata = labelled(cluster, names::object(&source.uid), &labels.collect());
     immutable(dynamic(DiscoveredKinds::GRAFANA_DATASOURCE, metadata, spec))
 }
 
@@ -549,7 +517,7 @@ fn grafana_datasource(cluster: &Cluster, source: &Datasource) -> DynamicObject {
 fn immutable(mut object: DynamicObject) -> DynamicObject {
     let spec = &object.data["spec"];
     let fixed = json!([spec["instanceSelector"], spec["allowCrossNamespaceImport"], spec["uid"]]);
-    let hash = format!("{:016x}", twox_hash::XxHash3_64::oneshot(fixed.to_string().as_bytes()));
+    let hash = names::hash(fixed.to_string());
     object
         .metadata
         .annotations
@@ -568,7 +536,7 @@ fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, St
         .clone()
         .unwrap_or_else(|| cluster.namespace.clone());
     let mut all = names::labels(&cluster.name);
-    all.insert("tracing.vivace.dev/namespace".to_owned(), cluster.namespace.clone());
+    all.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
     all.extend(labels);
     ObjectMeta {
         name: Some(name),

@@ -2,23 +2,16 @@
 //!
 //! Alerts are few: each calls for a specific action. Each has a section in OPERATIONS.md.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::cluster::observability::When;
-use kube::core::{DynamicObject, ObjectMeta};
+use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use super::{DiscoveredKinds, ObjectInputs, client_tls, dynamic, metadata, token, wanted};
+use super::{DiscoveredKinds, ObjectInputs, client_tls, dynamic, labelled, token, wanted};
 use crate::cluster::Cluster;
 use crate::ledger::METRICS;
 use crate::names;
-
-fn labelled(cluster: &Cluster, labels: &BTreeMap<String, String>) -> ObjectMeta {
-    let mut metadata = metadata(cluster, &cluster.name);
-    metadata.labels.get_or_insert_default().extend(labels.clone());
-    metadata
-}
 
 /// Adds TLS and the bearer token to a scrape endpoint. The token is added only once it is published, because Prometheus
 /// skips an endpoint whose Secret is missing.
@@ -74,7 +67,7 @@ pub(super) fn build(
         authorize(&mut spec["endpoints"][0], cluster, given, METRICS);
         foreign.push(dynamic(
             DiscoveredKinds::SERVICE_MONITOR,
-            labelled(cluster, &watched.service_monitor.labels),
+            labelled(cluster, &cluster.name, &watched.service_monitor.labels),
             spec,
         ));
     }
@@ -89,7 +82,7 @@ pub(super) fn build(
         });
         foreign.push(dynamic(
             DiscoveredKinds::POD_MONITOR,
-            labelled(cluster, &watched.pod_monitor.labels),
+            labelled(cluster, &cluster.name, &watched.pod_monitor.labels),
             spec,
         ));
     }
@@ -113,7 +106,7 @@ pub(super) fn build(
         let spec = json!({"groups": [{"name": format!("{}-{}", cluster.namespace, cluster.name), "rules": rules}]});
         foreign.push(dynamic(
             DiscoveredKinds::PROMETHEUS_RULE,
-            labelled(cluster, &watched.prometheus_rule.labels),
+            labelled(cluster, &cluster.name, &watched.prometheus_rule.labels),
             spec,
         ));
     }

@@ -125,7 +125,7 @@ fn with_ids(mut template: PodTemplateSpec) -> PodTemplateSpec {
 
 fn hash(template: &PodTemplateSpec) -> String {
     let text = serde_json::to_string(template).expect("a pod template is plain data");
-    format!("{:016x}", twox_hash::XxHash3_64::oneshot(text.as_bytes()))
+    names::hash(text)
 }
 
 fn annotate(template: &mut PodTemplateSpec, key: &str, value: String) {

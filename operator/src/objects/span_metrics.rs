@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
 use super::client_tls::encrypt;
 use super::monitoring::authorize;
-use super::{DiscoveredKinds, ObjectInputs, dynamic, metadata, wanted};
+use super::{DiscoveredKinds, ObjectInputs, dynamic, labelled, metadata, opaque_secret, wanted};
 use crate::cluster::Cluster;
 use crate::ledger::READ;
 use crate::names;
@@ -37,20 +36,16 @@ pub(super) fn secret(cluster: &Cluster) -> Option<Secret> {
         .filter_map(|file| file.file_name().and_then(|name| name.to_str()))
         .collect();
     let data = cluster.span_metrics_files.0.iter();
-    Some(Secret {
-        metadata: metadata(cluster, names::span_metrics(&cluster.name)),
-        type_: Some("Opaque".to_owned()),
-        data: Some(
-            data.filter(|(name, _)| named.contains(name.as_str()))
-                .map(|(name, content)| (name.clone(), content.clone()))
-                .collect(),
-        ),
-        ..Secret::default()
-    })
+    let data = data.filter(|(name, _)| named.contains(name.as_str()));
+    let data = data.map(|(name, content)| (name, content.0.clone()));
+    Some(opaque_secret(
+        metadata(cluster, names::span_metrics(&cluster.name)),
+        data,
+    ))
 }
 
 /// The tokens for queries of tenants whose metrics are made and go to no receivers of their own, by tenant id.
-fn tokens(cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, ByteString> {
+fn tokens(cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, String> {
     let settings = &cluster.settings.span_metrics;
     let tenants = cluster.tenants.verdicts.iter().filter(|verdict| {
         let own = settings.tenants.get(&verdict.tenant_id);
@@ -59,7 +54,7 @@ fn tokens(cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, ByteStrin
     let tokens = tenants.filter_map(|verdict| {
         let place = format!("{}/{}", verdict.namespace, names::tenant_token(&verdict.name, READ));
         let token = given.tokens.get(&place)?;
-        Some((verdict.tenant_id.clone(), ByteString(token.as_str().into())))
+        Some((verdict.tenant_id.clone(), token.as_str().to_owned()))
     });
     tokens.collect()
 }
@@ -105,12 +100,7 @@ pub(super) fn monitor(
             endpoint
         };
         let endpoints = tokens.keys().map(of_tenant).collect();
-        secrets.push(Secret {
-            metadata: metadata(cluster, secret),
-            type_: Some("Opaque".to_owned()),
-            data: Some(tokens),
-            ..Secret::default()
-        });
+        secrets.push(opaque_secret(metadata(cluster, secret), tokens));
         endpoints
     } else {
         authorize(&mut endpoint, cluster, given, READ);
@@ -120,8 +110,7 @@ pub(super) fn monitor(
         "selector": {"matchLabels": names::selector(&cluster.name)},
         "podMetricsEndpoints": endpoints,
     });
-    let mut metadata = metadata(cluster, names::span_metrics(&cluster.name));
     let labels = &cluster.spec.observability.pod_monitor.labels;
-    metadata.labels.get_or_insert_default().extend(labels.clone());
+    let metadata = labelled(cluster, names::span_metrics(&cluster.name), labels);
     foreign.push(dynamic(DiscoveredKinds::POD_MONITOR, metadata, spec));
 }

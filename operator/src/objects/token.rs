@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::ObjectMeta;
 use settings::Role;
 
 use super::client_tls::{CA_KEY, CLIENT_FOLDER, ClientCa, ca_by_environment, ingest_url};
+use super::opaque_secret;
 use crate::cluster::Cluster;
 use crate::ledger::Grant;
 use crate::names;
@@ -19,48 +19,38 @@ pub const KEY: &str = "token";
 /// The Secret of a grant. With one for writing, `envFrom` is all that an SDK needs while nodes take plain text; after that it has to
 /// be mounted too, for the authority.
 pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option<&ClientCa>) -> Secret {
-    let mut data = BTreeMap::from([(KEY.to_owned(), token.as_str().to_owned())]);
+    let mut data = BTreeMap::from([(KEY, token.as_str().to_owned())]);
     let pem = ca.and_then(|ca| ca.0.clone());
-    data.extend(pem.map(|pem| (CA_KEY.to_owned(), pem)));
+    data.extend(pem.map(|pem| (CA_KEY, pem)));
     if grant.roles.contains(&Role::Write) {
         let ca = ca_by_environment(cluster, ca);
         let (protocol, url) = ingest_url(cluster, ca);
         if ca.is_some_and(|ca| ca.0.is_some()) {
             let file = format!("{CLIENT_FOLDER}/{CA_KEY}");
-            data.insert("OTEL_EXPORTER_OTLP_CERTIFICATE".to_owned(), file);
+            data.insert("OTEL_EXPORTER_OTLP_CERTIFICATE", file);
         }
         data.extend([
-            ("OTEL_EXPORTER_OTLP_ENDPOINT".to_owned(), url),
-            ("OTEL_EXPORTER_OTLP_PROTOCOL".to_owned(), protocol.to_owned()),
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", url),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", protocol.to_owned()),
             // Some SDKs refuse a space in there; nodes take both.
             (
-                "OTEL_EXPORTER_OTLP_HEADERS".to_owned(),
+                "OTEL_EXPORTER_OTLP_HEADERS",
                 format!("Authorization=Bearer%20{}", token.as_str()),
             ),
         ]);
     }
-    let mut labels = names::labels(&cluster.name);
-    // This Secret is not among the applied objects and must not be pruned as obsolete.
-    labels.remove(names::MANAGED_BY);
+    let mut labels = names::kept_labels(&cluster.name);
     labels.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
     labels.insert(names::TOKEN.to_owned(), grant.name.clone());
     if let Some(tenant) = grant.tenant() {
         labels.insert(names::TENANT.to_owned(), names::label(tenant));
     }
-    Secret {
-        metadata: ObjectMeta {
-            name: Some(grant.secret.clone()),
-            namespace: Some(grant.namespace.clone()),
-            labels: Some(labels),
-            owner_references: (!grant.is_kept).then(|| vec![grant.owner.clone()]),
-            ..ObjectMeta::default()
-        },
-        type_: Some("Opaque".to_owned()),
-        data: Some(
-            data.into_iter()
-                .map(|(key, text)| (key, ByteString(text.into_bytes())))
-                .collect(),
-        ),
-        ..Secret::default()
-    }
+    let metadata = ObjectMeta {
+        name: Some(grant.secret.clone()),
+        namespace: Some(grant.namespace.clone()),
+        labels: Some(labels),
+        owner_references: (!grant.is_kept).then(|| vec![grant.owner.clone()]),
+        ..ObjectMeta::default()
+    };
+    opaque_secret(metadata, data)
 }

@@ -158,8 +158,7 @@ fn hash(data: &BTreeMap<String, ByteString>) -> String {
         let lengths = [key.len(), value.0.len()].map(|length| u64::try_from(length).unwrap_or(u64::MAX).to_be_bytes());
         [lengths.concat(), key.clone().into_bytes(), value.0.clone()]
     });
-    let bytes: Vec<u8> = parts.flatten().collect();
-    format!("{:016x}", twox_hash::XxHash3_64::oneshot(&bytes))
+    names::hash(parts.flatten().collect::<Vec<u8>>())
 }
 
 /// Whether a cluster depends on this Secret.
