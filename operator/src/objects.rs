@@ -27,6 +27,7 @@ pub mod token;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crds::cluster::observability::When;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
@@ -34,6 +35,7 @@ use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::core::{DynamicObject, ObjectMeta};
+use serde_json::{Value, json};
 use settings::AccessSettings;
 
 use crate::cluster::{Cluster, owner};
@@ -146,17 +148,16 @@ pub struct Objects {
 }
 
 pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
-    let mut missing = Vec::new();
-    let mut foreign = Vec::new();
-    route::gateway(cluster, &given.served, &mut foreign, &mut missing);
-    route::openshift(cluster, &given.served, &mut foreign, &mut missing);
-    monitoring::build(cluster, given, &mut foreign, &mut missing);
+    let mut optional = OptionalObjects::new(&given.served);
+    route::gateway(cluster, &mut optional);
+    route::openshift(cluster, &mut optional);
+    monitoring::build(cluster, given, &mut optional);
     let datasources = grafana::datasources(cluster, given);
-    let (mut secrets, for_sidecar) = grafana::build(cluster, &datasources, given, &mut foreign, &mut missing);
+    let (mut secrets, for_sidecar) = grafana::build(cluster, &datasources, given, &mut optional);
     secrets.extend(span_metrics::secret(cluster));
-    span_metrics::monitor(cluster, given, &mut secrets, &mut foreign, &mut missing);
-    policy::certificate(cluster, &given.served, &mut foreign, &mut missing);
-    client_tls::certificate(cluster, &given.served, &mut foreign, &mut missing);
+    span_metrics::monitor(cluster, given, &mut secrets, &mut optional);
+    policy::certificate(cluster, &mut optional);
+    client_tls::certificate(cluster, &mut optional);
     let mut ignored = Ignored::default();
     let mut pod_hashes = BTreeMap::new();
     let mut stateful_sets = Vec::new();
@@ -179,11 +180,45 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
         network_policy: policy::network_policy(cluster, given),
         stateful_sets,
         ingress: route::ingress(cluster),
-        foreign,
+        foreign: optional.objects,
         pod_hashes,
         ignored,
-        missing,
+        missing: optional.missing,
         datasources,
+    }
+}
+
+/// Collects the objects of optional third-party kinds, which have no Rust types here.
+struct OptionalObjects<'a> {
+    served: &'a DiscoveredKinds,
+    objects: Vec<DynamicObject>,
+    missing: Vec<&'static str>,
+}
+
+impl<'a> OptionalObjects<'a> {
+    fn new(served: &'a DiscoveredKinds) -> Self {
+        Self {
+            served,
+            objects: Vec::new(),
+            missing: Vec::new(),
+        }
+    }
+
+    /// Whether to create an object of this kind. Records the kind as missing if it is required and not served.
+    fn wants(&mut self, when: When, kind: &'static str) -> bool {
+        let is_served = self.served.has(kind);
+        if when == When::Always && !is_served {
+            self.missing.push(kind);
+        }
+        when != When::Never && is_served
+    }
+
+    fn add(&mut self, kind: &str, metadata: ObjectMeta, spec: Value) {
+        self.objects.push(DynamicObject {
+            types: Some(kinds::type_meta(kind)),
+            metadata,
+            data: json!({ "spec": spec }),
+        });
     }
 }
 
@@ -235,38 +270,5 @@ fn config_map_of(metadata: ObjectMeta, data: impl IntoIterator<Item = (impl Into
         metadata,
         data: Some(data.collect()),
         ..ConfigMap::default()
-    }
-}
-
-/// An object of a kind that we have no type for.
-fn dynamic(kind: &str, metadata: ObjectMeta, spec: serde_json::Value) -> DynamicObject {
-    let (api_version, kind) = kind.rsplit_once('/').expect("kinds are written group/version/Kind");
-    DynamicObject {
-        types: Some(kube::core::TypeMeta {
-            api_version: api_version.to_owned(),
-            kind: kind.to_owned(),
-        }),
-        metadata,
-        data: serde_json::json!({ "spec": spec }),
-    }
-}
-
-/// Whether to create an object of an optional kind. Adds the kind to `missing` if it is required and not served.
-fn wanted(
-    when: crds::cluster::observability::When,
-    kind: &'static str,
-    served: &DiscoveredKinds,
-    missing: &mut Vec<&'static str>,
-) -> bool {
-    use crds::cluster::observability::When;
-    match when {
-        When::Never => false,
-        When::Auto => served.has(kind),
-        When::Always => {
-            if !served.has(kind) {
-                missing.push(kind);
-            }
-            served.has(kind)
-        }
     }
 }

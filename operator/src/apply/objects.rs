@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions};
-use kube::core::{Status, TypeMeta};
+use kube::core::Status;
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ use crate::api::patch_params;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::grafana::IMMUTABLE;
-use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type};
+use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, type_meta};
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
@@ -47,14 +47,6 @@ pub(super) struct Outcome {
     pub(super) taken: Vec<NameConflict>,
 }
 
-fn types(kind: &str) -> TypeMeta {
-    let (api_version, kind) = kind.rsplit_once('/').unwrap_or(("v1", kind));
-    TypeMeta {
-        api_version: api_version.to_owned(),
-        kind: kind.to_owned(),
-    }
-}
-
 /// Applies the desired objects and prunes the rest.
 pub(super) async fn apply(
     client: &Client,
@@ -66,12 +58,7 @@ pub(super) async fn apply(
     let owner = Owner::from(cluster.locator());
     let mut applied = Outcome::default();
     let mut places: BTreeSet<(String, String)> = BTreeSet::new();
-    for kind in PRUNED_KINDS
-        .iter()
-        .copied()
-        .chain([SET])
-        .chain(served.0.iter().copied())
-    {
+    for &kind in PRUNED_KINDS.iter().chain(&[SET]).chain(&served.0) {
         places.insert((kind.to_owned(), cluster.namespace.clone()));
     }
     for object in &wanted {
@@ -87,7 +74,7 @@ pub(super) async fn apply(
             Ok(list) => {
                 for mut object in list.items {
                     // List items carry no apiVersion or kind.
-                    object.types = Some(types(kind));
+                    object.types = Some(type_meta(kind));
                     live.insert((kind.clone(), namespace.clone(), object.name_any()), object);
                 }
             }

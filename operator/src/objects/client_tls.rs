@@ -11,13 +11,13 @@ use crds::cluster::client_tls::{ClientPlaintext, ClientTlsMode};
 use crds::cluster::storage::ConfigMapKey;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::core::{DynamicObject, ObjectMeta};
+use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 use settings::ClientTlsSettings;
 use settings::listen::Plaintext;
 
-use super::policy::{certificate_spec, dns_names};
-use super::{DiscoveredKinds, config_map_of, dynamic, metadata};
+use super::policy::{add_certificate, dns_names};
+use super::{OptionalObjects, config_map_of, metadata};
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
@@ -173,24 +173,14 @@ pub(crate) fn host_names(cluster: &Cluster) -> Vec<String> {
 }
 
 /// cert-manager's Certificate, with clientTls.mode CertManager.
-pub(super) fn certificate(
-    cluster: &Cluster,
-    served: &DiscoveredKinds,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
-) {
+pub(super) fn certificate(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let wanted = &cluster.spec.client_tls;
     let is_wanted = wanted.mode == ClientTlsMode::CertManager;
     let Some(issuer) = wanted.issuer_ref.as_ref().filter(|_| is_wanted) else {
         return;
     };
-    if !served.has(DiscoveredKinds::CERTIFICATE) {
-        missing.push(DiscoveredKinds::CERTIFICATE);
-        return;
-    }
     let name = names::client_tls(&cluster.name);
-    let spec = certificate_spec(cluster, &name, &host_names(cluster), &["server auth"], issuer);
-    foreign.push(dynamic(DiscoveredKinds::CERTIFICATE, metadata(cluster, name), spec));
+    add_certificate(cluster, &name, &host_names(cluster), &["server auth"], issuer, optional);
 }
 
 /// ConfigMaps with the CA: beside the cluster, and beside each TracingTenant for clients that need nothing secret.

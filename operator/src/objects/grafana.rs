@@ -14,13 +14,13 @@ use crds::cluster::grafana::{Correlations, DashboardsMode, SidecarKind};
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::core::{DynamicObject, ObjectMeta};
+use kube::core::ObjectMeta;
 use serde_json::{Map, Value, json};
 use settings::span_metrics::HistogramKind;
 
 use super::client_tls::{self, ClientCa};
 use super::{
-    DiscoveredKinds, ObjectInputs, config_map_of, dashboard, dynamic, labelled, metadata, opaque_secret, wanted,
+    DiscoveredKinds, ObjectInputs, OptionalObjects, config_map_of, dashboard, labelled, metadata, opaque_secret,
 };
 use crate::cluster::{Cluster, owner};
 use crate::ledger::READ;
@@ -386,26 +386,23 @@ fn headers_name(cluster: &Cluster) -> String {
     format!("{}-grafana", cluster.name)
 }
 
-/// Objects for grafana-operator and for the sidecar. Returns the Secrets and ConfigMaps; third-party objects go into
-/// `foreign`.
+/// Objects for grafana-operator and for the sidecar. Returns the Secrets and ConfigMaps among them.
 pub(super) fn build(
     cluster: &Cluster,
     datasources: &[Datasource],
     given: &ObjectInputs,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
+    optional: &mut OptionalObjects<'_>,
 ) -> (Vec<Secret>, Vec<ConfigMap>) {
     let mut secrets: Vec<Secret> = Vec::new();
     let mut config_maps = Vec::new();
-    let by_operator = wanted(
+    if optional.wants(
         cluster.spec.grafana.operator.enabled,
         DiscoveredKinds::GRAFANA_DATASOURCE,
-        &given.served,
-        missing,
-    );
-    if by_operator {
+    ) {
         secrets.extend(headers(cluster, datasources));
-        foreign.extend(datasources.iter().map(|source| grafana_datasource(cluster, source)));
+        for source in datasources {
+            add_datasource(cluster, source, optional);
+        }
     }
     let sidecar = &cluster.spec.grafana.sidecar;
     let by_sidecar = match sidecar.enabled {
@@ -434,9 +431,7 @@ pub(super) fn build(
     let by_operator = match dashboards.mode {
         DashboardsMode::Disabled | DashboardsMode::ConfigMap => false,
         DashboardsMode::Auto => given.served.has(DiscoveredKinds::GRAFANA_DASHBOARD),
-        DashboardsMode::GrafanaDashboard => {
-            wanted(When::Always, DiscoveredKinds::GRAFANA_DASHBOARD, &given.served, missing)
-        }
+        DashboardsMode::GrafanaDashboard => optional.wants(When::Always, DiscoveredKinds::GRAFANA_DASHBOARD),
     };
     let by_sidecar = match dashboards.mode {
         DashboardsMode::Disabled | DashboardsMode::GrafanaDashboard => false,
@@ -448,7 +443,7 @@ pub(super) fn build(
         let mut spec = operator_spec(cluster);
         spec["json"] = json!(dashboard::json(cluster));
         spec["folder"] = json!(dashboards.folder);
-        foreign.push(immutable(dynamic(DiscoveredKinds::GRAFANA_DASHBOARD, metadata, spec)));
+        optional.add(DiscoveredKinds::GRAFANA_DASHBOARD, immutable(metadata, &spec), spec);
     }
     if by_sidecar {
         let mut labels = dashboards.labels.clone();
@@ -481,7 +476,8 @@ fn operator_spec(cluster: &Cluster) -> Value {
     })
 }
 
-fn grafana_datasource(cluster: &Cluster, source: &Datasource) -> DynamicObject {
+/// Adds the GrafanaDatasource of a data source.
+fn add_datasource(cluster: &Cluster, source: &Datasource, optional: &mut OptionalObjects<'_>) {
     let mut spec = operator_spec(cluster);
     spec["uid"] = json!(source.uid);
     spec["datasource"] = json!({
@@ -510,20 +506,15 @@ fn grafana_datasource(cluster: &Cluster, source: &Datasource) -> DynamicObject {
     let tenant = source.tenant.iter();
     let labels = tenant.map(|tenant| (names::TENANT.to_owned(), names::label(tenant)));
     let metadata = labelled(cluster, names::object(&source.uid), &labels.collect());
-    immutable(dynamic(DiscoveredKinds::GRAFANA_DATASOURCE, metadata, spec))
+    optional.add(DiscoveredKinds::GRAFANA_DATASOURCE, immutable(metadata, &spec), spec);
 }
 
 /// Annotates the object with a hash of its immutable fields, so that a change to them is detected.
-fn immutable(mut object: DynamicObject) -> DynamicObject {
-    let spec = &object.data["spec"];
+fn immutable(mut metadata: ObjectMeta, spec: &Value) -> ObjectMeta {
     let fixed = json!([spec["instanceSelector"], spec["allowCrossNamespaceImport"], spec["uid"]]);
-    let hash = names::hash(fixed.to_string());
-    object
-        .metadata
-        .annotations
-        .get_or_insert_default()
-        .insert(IMMUTABLE.to_owned(), hash);
-    object
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(IMMUTABLE.to_owned(), names::hash(fixed.to_string()));
+    metadata
 }
 
 /// Metadata of an object for the sidecar, which may live in another namespace: there it has no owner, and goes by label.

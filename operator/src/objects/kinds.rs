@@ -2,6 +2,7 @@
 //! conflicts handle them.
 
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::core::TypeMeta;
 use serde::Serialize;
 
 use super::{DiscoveredKinds, Objects};
@@ -9,8 +10,17 @@ use crate::cluster::Cluster;
 
 pub(crate) const INGRESS: &str = "networking.k8s.io/v1/Ingress";
 
-fn plain<K: Serialize>(object: &K) -> Result<DynamicObject, serde_json::Error> {
-    serde_json::from_value(serde_json::to_value(object)?)
+fn untyped<K: Serialize>(objects: impl IntoIterator<Item = K>) -> Result<Vec<DynamicObject>, serde_json::Error> {
+    let convert = |object| serde_json::from_value(serde_json::to_value(object)?);
+    objects.into_iter().map(convert).collect()
+}
+
+pub(crate) fn type_meta(kind: &str) -> TypeMeta {
+    let (api_version, kind) = kind.rsplit_once('/').unwrap_or(("v1", kind));
+    TypeMeta {
+        api_version: api_version.to_owned(),
+        kind: kind.to_owned(),
+    }
 }
 
 pub(crate) fn kind_of(object: &DynamicObject) -> String {
@@ -26,33 +36,18 @@ pub(crate) fn resource_type(kind: &str) -> ApiResource {
 
 /// The desired objects in the order of applying: Services and settings before the pods that need them.
 pub(crate) fn all(objects: &Objects) -> Result<Vec<DynamicObject>, serde_json::Error> {
-    let mut all = Vec::new();
-    if let Some(account) = &objects.service_account {
-        all.push(plain(account)?);
-    }
-    for map in &objects.config_maps {
-        all.push(plain(map)?);
-    }
-    for secret in &objects.secrets {
-        all.push(plain(secret)?);
-    }
-    for service in &objects.services {
-        all.push(plain(service)?);
-    }
-    if let Some(budget) = &objects.disruption_budget {
-        all.push(plain(budget)?);
-    }
-    if let Some(policy) = &objects.network_policy {
-        all.push(plain(policy)?);
-    }
-    if let Some(ingress) = &objects.ingress {
-        all.push(plain(ingress)?);
-    }
-    for set in &objects.stateful_sets {
-        all.push(plain(set)?);
-    }
-    all.extend(objects.foreign.iter().cloned());
-    Ok(all)
+    let kinds = [
+        untyped(&objects.service_account)?,
+        untyped(&objects.config_maps)?,
+        untyped(&objects.secrets)?,
+        untyped(&objects.services)?,
+        untyped(&objects.disruption_budget)?,
+        untyped(&objects.network_policy)?,
+        untyped(&objects.ingress)?,
+        untyped(&objects.stateful_sets)?,
+        objects.foreign.clone(),
+    ];
+    Ok(kinds.into_iter().flatten().collect())
 }
 
 /// Whether the nodes can run without the object: third-party kinds, Ingresses (subject to foreign webhooks), objects in

@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use crds::cluster::observability::When;
-use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use super::{DiscoveredKinds, ObjectInputs, client_tls, dynamic, labelled, token, wanted};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, client_tls, labelled, token};
 use crate::cluster::Cluster;
 use crate::ledger::METRICS;
 use crate::names;
@@ -23,36 +22,16 @@ pub(super) fn authorize(endpoint: &mut Value, cluster: &Cluster, given: &ObjectI
     }
 }
 
-pub(super) fn build(
-    cluster: &Cluster,
-    given: &ObjectInputs,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
-) {
-    let served = &given.served;
+pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut OptionalObjects<'_>) {
     let watched = &cluster.spec.observability;
-    let interval = format!(
-        "{}s",
-        watched
-            .service_monitor
-            .interval
-            .duration()
-            .unwrap_or_default()
-            .as_secs()
-            .max(5)
-    );
+    let interval = watched.service_monitor.interval.duration().unwrap_or_default();
+    let interval = format!("{}s", interval.as_secs().max(5));
     let mut endpoint = json!({"port": "http-query", "path": "/metrics", "interval": interval});
     authorize(&mut endpoint, cluster, given, METRICS);
     let mut selector = names::labels(&cluster.name);
     selector.retain(|key, _| [names::NAME, names::INSTANCE].contains(&key.as_str()));
 
-    let has_service_monitor = wanted(
-        watched.service_monitor.enabled,
-        DiscoveredKinds::SERVICE_MONITOR,
-        served,
-        missing,
-    );
-    if has_service_monitor {
+    if optional.wants(watched.service_monitor.enabled, DiscoveredKinds::SERVICE_MONITOR) {
         // Scrape through the headless Service, which lists every pod once, ready or not.
         let mut spec = json!({
             "selector": {"matchLabels": selector},
@@ -65,50 +44,26 @@ pub(super) fn build(
             "targetLabels": [names::INSTANCE],
         });
         authorize(&mut spec["endpoints"][0], cluster, given, METRICS);
-        foreign.push(dynamic(
-            DiscoveredKinds::SERVICE_MONITOR,
-            labelled(cluster, &cluster.name, &watched.service_monitor.labels),
-            spec,
-        ));
+        let metadata = labelled(cluster, &cluster.name, &watched.service_monitor.labels);
+        optional.add(DiscoveredKinds::SERVICE_MONITOR, metadata, spec);
     }
     let pods = match watched.pod_monitor.enabled {
-        When::Auto if has_service_monitor || served.has(DiscoveredKinds::SERVICE_MONITOR) => When::Never,
+        When::Auto if given.served.has(DiscoveredKinds::SERVICE_MONITOR) => When::Never,
         when => when,
     };
-    if wanted(pods, DiscoveredKinds::POD_MONITOR, served, missing) {
+    if optional.wants(pods, DiscoveredKinds::POD_MONITOR) {
         let spec = json!({
             "selector": {"matchLabels": names::selector(&cluster.name)},
             "podMetricsEndpoints": [endpoint],
         });
-        foreign.push(dynamic(
-            DiscoveredKinds::POD_MONITOR,
-            labelled(cluster, &cluster.name, &watched.pod_monitor.labels),
-            spec,
-        ));
+        let metadata = labelled(cluster, &cluster.name, &watched.pod_monitor.labels);
+        optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
     }
-    if wanted(
-        watched.prometheus_rule.enabled,
-        DiscoveredKinds::PROMETHEUS_RULE,
-        served,
-        missing,
-    ) {
-        let rules: Vec<Value> = alerts(cluster)
-            .into_iter()
-            .filter(|alert| {
-                let name = alert["alert"].as_str().unwrap_or_default();
-                !watched
-                    .prometheus_rule
-                    .disabled_alerts
-                    .iter()
-                    .any(|disabled| disabled == name)
-            })
-            .collect();
+    if optional.wants(watched.prometheus_rule.enabled, DiscoveredKinds::PROMETHEUS_RULE) {
+        let rules = alerts(cluster);
         let spec = json!({"groups": [{"name": format!("{}-{}", cluster.namespace, cluster.name), "rules": rules}]});
-        foreign.push(dynamic(
-            DiscoveredKinds::PROMETHEUS_RULE,
-            labelled(cluster, &cluster.name, &watched.prometheus_rule.labels),
-            spec,
-        ));
+        let metadata = labelled(cluster, &cluster.name, &watched.prometheus_rule.labels);
+        optional.add(DiscoveredKinds::PROMETHEUS_RULE, metadata, spec);
     }
 }
 
@@ -132,11 +87,13 @@ struct Alert {
     action: &'static str,
 }
 
+/// The alerting rules, without those that the spec disables.
 fn alerts(cluster: &Cluster) -> Vec<Value> {
     let watched = &cluster.spec.observability.prometheus_rule;
     let runbook = watched.runbook.as_deref().unwrap_or(RUNBOOK);
     let all = of_nodes(cluster).into_iter().chain(of_access(cluster));
-    let rules = all.chain(of_status(cluster)).map(|alert| {
+    let is_enabled = |alert: &Alert| !watched.disabled_alerts.iter().any(|name| name == alert.name);
+    let rules = all.chain(of_status(cluster)).filter(is_enabled).map(|alert| {
         json!({
             "alert": alert.name,
             "expr": alert.expression,

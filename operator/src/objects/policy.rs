@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crds::cluster::observability::When;
 use crds::cluster::security::{IssuerReference, TlsMode};
 use crds::cluster::storage::CredentialsMode;
 use k8s_openapi::api::networking::v1::{
@@ -11,11 +12,10 @@ use k8s_openapi::api::networking::v1::{
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::core::DynamicObject;
-use serde_json::{Value, json};
+use serde_json::json;
 use settings::receivers::Port;
 
-use super::{DiscoveredKinds, ObjectInputs, dynamic, metadata};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, metadata};
 use crate::cluster::{Cluster, ports};
 use crate::names;
 use crate::objects::endpoint::{StorePods, endpoint};
@@ -186,41 +186,30 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
 }
 
 /// cert-manager's Certificate for the nodes, with tls.mode CertManager.
-pub(super) fn certificate(
-    cluster: &Cluster,
-    served: &DiscoveredKinds,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
-) {
+pub(super) fn certificate(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let tls = &cluster.spec.tls;
-    let Some(issuer) = tls
-        .issuer_ref
-        .as_ref()
-        .filter(|_| tls.mode == TlsMode::CertManager && cluster.has_certificates())
-    else {
-        return;
-    };
-    if !served.has(DiscoveredKinds::CERTIFICATE) {
-        missing.push(DiscoveredKinds::CERTIFICATE);
-        return;
+    let is_wanted = tls.mode == TlsMode::CertManager && cluster.has_certificates();
+    if let Some(issuer) = tls.issuer_ref.as_ref().filter(|_| is_wanted) {
+        let (name, usages) = (names::peer_tls(&cluster.name), ["server auth", "client auth"]);
+        add_certificate(cluster, &name, &dns_names(cluster), &usages, issuer, optional);
     }
-    let name = names::peer_tls(&cluster.name);
-    let usages = ["server auth", "client auth"];
-    let spec = certificate_spec(cluster, &name, &dns_names(cluster), &usages, issuer);
-    foreign.push(dynamic(DiscoveredKinds::CERTIFICATE, metadata(cluster, name), spec));
 }
 
-/// The spec of a cert-manager Certificate.
-pub(super) fn certificate_spec(
+/// Adds a cert-manager Certificate that is named after its Secret.
+pub(super) fn add_certificate(
     cluster: &Cluster,
     secret: &str,
     hosts: &[String],
     usages: &[&str],
     issuer: &IssuerReference,
-) -> Value {
+    optional: &mut OptionalObjects<'_>,
+) {
+    if !optional.wants(When::Always, DiscoveredKinds::CERTIFICATE) {
+        return;
+    }
     let tls = &cluster.spec.tls;
     let seconds = |period: &crds::Period| format!("{}s", period.duration().unwrap_or_default().as_secs());
-    json!({
+    let spec = json!({
         "secretName": secret,
         "commonName": cluster.name,
         "dnsNames": hosts,
@@ -230,7 +219,8 @@ pub(super) fn certificate_spec(
         "usages": usages,
         "issuerRef": {"name": issuer.name, "kind": format!("{:?}", issuer.kind), "group": "cert-manager.io"},
         "secretTemplate": {"labels": names::labels(&cluster.name)},
-    })
+    });
+    optional.add(DiscoveredKinds::CERTIFICATE, metadata(cluster, secret), spec);
 }
 
 /// Subject alternative names of the peer certificate: every pod behind the headless Service.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crds::cluster::observability::When;
 use k8s_openapi::api::networking::v1::{
     HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule, IngressServiceBackend, IngressSpec,
     IngressTLS, ServiceBackendPort,
 };
-use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use super::{DiscoveredKinds, dynamic, metadata};
+use super::{DiscoveredKinds, OptionalObjects, metadata};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -83,18 +83,9 @@ fn body_limits(cluster: &Cluster) -> BTreeMap<String, String> {
 
 /// One HTTPRoute for queries and OTLP, over HTTP and gRPC. A GRPCRoute beside it would need host names of its own: of two routes
 /// of different kinds with one host name a gateway takes only the first. gRPC is HTTP/2 with a path, so paths tell it apart.
-pub(super) fn gateway(
-    cluster: &Cluster,
-    served: &DiscoveredKinds,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
-) {
+pub(super) fn gateway(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let wanted = &cluster.spec.exposure.gateway;
-    if !wanted.enabled {
-        return;
-    }
-    if !served.has(DiscoveredKinds::HTTP_ROUTE) {
-        missing.push(DiscoveredKinds::HTTP_ROUTE);
+    if !wanted.enabled || !optional.wants(When::Always, DiscoveredKinds::HTTP_ROUTE) {
         return;
     }
     let otlp = &cluster.spec.receivers.otlp;
@@ -118,26 +109,13 @@ pub(super) fn gateway(
     if !wanted.hostnames.is_empty() {
         spec["hostnames"] = json!(wanted.hostnames);
     }
-    foreign.push(dynamic(
-        DiscoveredKinds::HTTP_ROUTE,
-        metadata(cluster, &cluster.name),
-        spec,
-    ));
+    optional.add(DiscoveredKinds::HTTP_ROUTE, metadata(cluster, &cluster.name), spec);
 }
 
 /// OpenShift's routes, one for each port: they pass TLS on, and so they know the host name of a request and no path.
-pub(super) fn openshift(
-    cluster: &Cluster,
-    served: &DiscoveredKinds,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
-) {
+pub(super) fn openshift(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let wanted = &cluster.spec.exposure.route;
-    if !wanted.enabled {
-        return;
-    }
-    if !served.has(DiscoveredKinds::ROUTE) {
-        missing.push(DiscoveredKinds::ROUTE);
+    if !wanted.enabled || !optional.wants(When::Always, DiscoveredKinds::ROUTE) {
         return;
     }
     let otlp = &cluster.spec.receivers.otlp;
@@ -158,6 +136,6 @@ pub(super) fn openshift(
             "wildcardPolicy": "None",
         });
         let metadata = metadata(cluster, format!("{}-{port}", cluster.name));
-        foreign.push(dynamic(DiscoveredKinds::ROUTE, metadata, spec));
+        optional.add(DiscoveredKinds::ROUTE, metadata, spec);
     }
 }

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
 use k8s_openapi::api::core::v1::Secret;
-use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
 use super::client_tls::encrypt;
 use super::monitoring::authorize;
-use super::{DiscoveredKinds, ObjectInputs, dynamic, labelled, metadata, opaque_secret, wanted};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, labelled, metadata, opaque_secret};
 use crate::cluster::Cluster;
 use crate::ledger::READ;
 use crate::names;
@@ -67,8 +66,7 @@ pub(super) fn monitor(
     cluster: &Cluster,
     given: &ObjectInputs,
     secrets: &mut Vec<Secret>,
-    foreign: &mut Vec<DynamicObject>,
-    missing: &mut Vec<&'static str>,
+    optional: &mut OptionalObjects<'_>,
 ) {
     let settings = &cluster.settings.span_metrics;
     let when = match cluster.spec.span_metrics.scrape {
@@ -76,7 +74,7 @@ pub(super) fn monitor(
         When::Auto if !settings.remote_write.is_empty() => When::Never,
         when => when,
     };
-    if !wanted(when, DiscoveredKinds::POD_MONITOR, &given.served, missing) {
+    if !optional.wants(when, DiscoveredKinds::POD_MONITOR) {
         return;
     }
     let interval = format!("{}s", settings.interval.duration().as_secs().max(1));
@@ -112,5 +110,5 @@ pub(super) fn monitor(
     });
     let labels = &cluster.spec.observability.pod_monitor.labels;
     let metadata = labelled(cluster, names::span_metrics(&cluster.name), labels);
-    foreign.push(dynamic(DiscoveredKinds::POD_MONITOR, metadata, spec));
+    optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
 }
