@@ -190,18 +190,9 @@ impl Session {
 
 /// A data source as Grafana's API takes it; `owner` is the cluster's namespace and name.
 pub fn wanted(owner: &str, source: &Datasource) -> Value {
-    let mut data = Value::Object(source.json_data.clone());
-    data[OWNER] = json!(owner);
-    let mut wanted = json!({
-        "uid": source.uid,
-        "name": source.name,
-        "type": "tempo",
-        "access": "proxy",
-        "url": source.url,
-        "isDefault": source.is_default,
-        "jsonData": data,
-    });
-    source.authenticate(&mut wanted);
+    let mut wanted = source.common_fields();
+    wanted["uid"] = json!(source.uid);
+    wanted["jsonData"][OWNER] = json!(owner);
     // Grafana never returns secure fields, so these digests reveal an outdated token or CA.
     if let Some(token) = &source.token {
         wanted["jsonData"][TOKEN] = json!(token.digest().short());

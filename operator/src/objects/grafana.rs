@@ -52,11 +52,6 @@ pub struct Datasource {
 }
 
 impl Datasource {
-    /// Key of its header in our Secret.
-    pub fn key(&self) -> String {
-        self.uid.clone()
-    }
-
     /// Whether the token goes as password of basic auth and not as a header. Before version 13 Grafana streams by TLS only where
     /// there is basic auth, and early ones of version 13 stream by plain text only where there is none.
     pub(crate) fn has_basic_auth(&self) -> bool {
@@ -77,9 +72,9 @@ impl Datasource {
             });
         };
         if let Some(tenant) = &self.tenant {
-            header("X-Scope-OrgID", self.key(), tenant.clone());
+            header("X-Scope-OrgID", self.uid.clone(), tenant.clone());
         }
-        let key = format!("{}-authorization", self.key());
+        let key = format!("{}-authorization", self.uid);
         match &self.token {
             Some(token) if self.has_basic_auth() => secrets.push(SecretField {
                 header: None,
@@ -106,13 +101,22 @@ impl Datasource {
         secrets.chain(authority).collect()
     }
 
-    /// Adds the basic auth fields, which are the same for all three ways of provisioning.
-    pub(crate) fn authenticate(&self, datasource: &mut Value) {
+    /// The fields that are the same for all three ways of provisioning.
+    pub(crate) fn common_fields(&self) -> Value {
+        let mut fields = json!({
+            "name": self.name,
+            "type": "tempo",
+            "access": "proxy",
+            "url": self.url,
+            "isDefault": self.is_default,
+            "jsonData": self.json_data,
+        });
         if self.has_basic_auth() {
-            datasource["basicAuth"] = json!(true);
-            // Nodes look at the password alone.
-            datasource["basicAuthUser"] = json!("token");
+            fields["basicAuth"] = json!(true);
+            // Nodes check only the password.
+            fields["basicAuthUser"] = json!("token");
         }
+        fields
     }
 
     /// The data source without its token, for objects that are not secret.
@@ -480,15 +484,7 @@ fn operator_spec(cluster: &Cluster) -> Value {
 fn add_datasource(cluster: &Cluster, source: &Datasource, optional: &mut OptionalObjects<'_>) {
     let mut spec = operator_spec(cluster);
     spec["uid"] = json!(source.uid);
-    spec["datasource"] = json!({
-        "name": source.name,
-        "type": "tempo",
-        "access": "proxy",
-        "url": source.url,
-        "isDefault": source.is_default,
-        "jsonData": source.json_data,
-    });
-    source.authenticate(&mut spec["datasource"]);
+    spec["datasource"] = source.common_fields();
     let mut values = Vec::new();
     for secret in source.secrets() {
         spec["datasource"]["secureJsonData"][&secret.field] = json!(format!("${{{}}}", secret.key));
@@ -555,17 +551,11 @@ fn provisioning(datasources: &[Datasource], overlay: &Map<String, Value>) -> Str
                     each_text(value, &literal);
                 }
             }
-            let mut entry = json!({
-                "name": literal(&source.name),
-                "uid": source.uid,
-                "type": "tempo",
-                "access": "proxy",
-                "url": source.url,
-                "isDefault": source.is_default,
-                "editable": source.editable,
-                "jsonData": json_data,
-            });
-            source.authenticate(&mut entry);
+            let mut entry = source.common_fields();
+            entry["name"] = json!(literal(&source.name));
+            entry["uid"] = json!(source.uid);
+            entry["editable"] = json!(source.editable);
+            entry["jsonData"] = json_data.into();
             let mut secure = Value::Object(source.secure_json_data());
             each_text(&mut secure, &literal);
             if secure != json!({}) {
