@@ -172,9 +172,7 @@ fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
 /// `spec.version`. A downgrade must not silently disable access control.
 fn version(spec: &TracingClusterSpec, environment: &Environment, problems: &mut Vec<Problem>) -> String {
     let version = spec.version.clone().unwrap_or_else(|| environment.version.clone());
-    let access = spec.auth.access.as_ref();
-    let is_protected =
-        access.is_some_and(|access| access.mode != AccessMode::Open) || spec.client_tls.mode != ClientTlsMode::Disabled;
+    let is_protected = spec.auth.access_mode() != AccessMode::Open || spec.client_tls.mode != ClientTlsMode::Disabled;
     if is_protected && !supports_access_control(&version) {
         let message = format!(
             "nodes of version {version} know neither tokens nor TLS for clients, and would let everybody in: write a later one, or \

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::Access;
+use super::access::{Access, AccessMode};
 use super::placement::LocalReference;
 use crate::quantity::Period;
 use crate::rule::{FORBIDDEN, INVALID, REQUIRED, rule, rules, seconds, value};
@@ -141,6 +141,13 @@ section! {
         access: Option<Access> = None,
         /// Admission of tenants.
         tenancy: Tenancy = Tenancy::default(),
+    }
+}
+
+impl Auth {
+    /// The mode of access control; `Open` without the section `access`.
+    pub fn access_mode(&self) -> AccessMode {
+        self.access.as_ref().map_or(AccessMode::Open, |access| access.mode)
     }
 }
 

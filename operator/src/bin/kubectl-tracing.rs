@@ -299,11 +299,7 @@ impl Session {
             })?),
         };
         let auth = spec.as_ref().map(|spec| &spec.auth);
-        let is_open = auth.is_some_and(|auth| {
-            auth.access
-                .as_ref()
-                .is_none_or(|access| access.mode == AccessMode::Open)
-        });
+        let is_open = auth.is_some_and(|auth| auth.access_mode() == AccessMode::Open);
         let has_tenants = auth.is_none_or(|auth| auth.mode == AuthMode::Header);
         if has_tenants && tenant.is_none() {
             bail!(
@@ -335,9 +331,7 @@ impl Session {
             cluster: cluster.to_owned(),
             namespace,
             otlp_http: spec.map_or(names::OTLP_HTTP, |spec| spec.receivers.otlp.http.port),
-            tenant: tenant
-                .filter(|_| has_tenants)
-                .map(|_| (self.namespace.clone(), name.to_owned())),
+            tenant: of_tenant.map(|_| (self.namespace.clone(), name.to_owned())),
         };
         Ok((target, access))
     }

@@ -53,8 +53,8 @@ pub(super) fn check(
     let own = tenant.namespace().unwrap_or_default();
     let namespaced_name = format!("{own}/{}", tenant.name_any());
     let is_adopted = |adopted: &String| *adopted == namespaced_name || adopted.strip_suffix("/*") == Some(own.as_str());
-    let (access, status) = (spec.auth.access.as_ref(), tenant.status.as_ref());
-    if access.is_none_or(|access| access.mode == AccessMode::Open)
+    let status = tenant.status.as_ref();
+    if spec.auth.access_mode() == AccessMode::Open
         || own == namespace
         || spec.auth.tenancy.adopt.iter().any(is_adopted)
         || is_accepted(tenant)

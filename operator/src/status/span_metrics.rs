@@ -42,8 +42,7 @@ fn missing(cluster: &Cluster, receivers: &[RemoteWriteSettings]) -> Option<Strin
 /// Whether nodes cannot know whose metrics a PodMonitor wants: it sends no header that names a tenant, only a token.
 fn lacks_tokens(cluster: &Cluster) -> bool {
     let auth = &cluster.spec.auth;
-    let access = auth.access.as_ref();
-    auth.mode == AuthMode::Header && access.is_none_or(|access| access.mode == AccessMode::Open)
+    auth.mode == AuthMode::Header && auth.access_mode() == AccessMode::Open
 }
 
 /// Sets whether the cluster's receivers accept the metrics; absent if none are generated.

@@ -21,8 +21,7 @@ use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
-    let mode = cluster.spec.auth.access.as_ref()?.mode;
-    if mode == AccessMode::Open {
+    if cluster.spec.auth.access_mode() == AccessMode::Open {
         return None;
     }
     let by_jwt = access

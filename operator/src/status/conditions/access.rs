@@ -17,12 +17,7 @@ pub(super) fn access_condition(conditions: &mut Conditions<'_>, cluster: &Cluste
 }
 
 fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, String) {
-    let mode = cluster
-        .spec
-        .auth
-        .access
-        .as_ref()
-        .map_or(AccessMode::Open, |access| access.mode);
+    let mode = cluster.spec.auth.access_mode();
     let AccessState { have, of, waiting, .. } = state;
     if mode == AccessMode::Open {
         let way = outside(cluster);

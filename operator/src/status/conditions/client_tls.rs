@@ -21,8 +21,7 @@ pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cl
 fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static str, String)> {
     let mode = cluster.spec.client_tls.mode;
     if mode == ClientTlsMode::Disabled {
-        let access = cluster.spec.auth.access.as_ref();
-        let has_tokens = access.is_some_and(|access| access.mode != AccessMode::Open);
+        let has_tokens = cluster.spec.auth.access_mode() != AccessMode::Open;
         let message = "tokens and spans travel in plaintext: write spec.clientTls.mode: SelfSigned, which restarts the nodes \
                        one by one";
         return has_tokens.then(|| (false, "TokensReadable", message.to_owned()));
