@@ -264,11 +264,7 @@ pub(crate) fn plan(
     let is_made = wanted.enabled == When::Always || !wanted.remote_write.is_empty();
     let processors = processors(&wanted.processors);
     for verdict in tenants.verdicts.iter().filter(|verdict| verdict.outcome.is_ok()) {
-        let is_it = |candidate: &&Candidate| {
-            let metadata = &candidate.tenant.metadata;
-            metadata.name.as_deref() == Some(&verdict.name) && metadata.namespace.as_deref() == Some(&verdict.namespace)
-        };
-        let Some(candidate) = candidates.iter().find(is_it) else {
+        let Some(candidate) = candidates.iter().find(|candidate| verdict.is_about(&candidate.tenant)) else {
             continue;
         };
         let written = &candidate.tenant.spec.span_metrics;

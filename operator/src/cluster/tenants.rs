@@ -67,6 +67,13 @@ pub struct Verdict {
     pub is_leaving: bool,
 }
 
+impl Verdict {
+    /// Whether this is the verdict on `tenant`.
+    pub(crate) fn is_about(&self, tenant: &TracingTenant) -> bool {
+        tenant.metadata.name.as_ref() == Some(&self.name) && tenant.metadata.namespace.as_ref() == Some(&self.namespace)
+    }
+}
+
 /// All tenants of a cluster.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Tenants {
@@ -326,13 +333,11 @@ fn effective(limits: &Limits, multitenancy: bool) -> TenantEffective {
 }
 
 impl Tenants {
-    /// Ids of accepted tenants that are not being deleted.
-    pub fn accepted(&self) -> BTreeSet<&str> {
-        let counts = self
-            .verdicts
+    /// Accepted tenants that are not being deleted.
+    pub fn active(&self) -> impl Iterator<Item = &Verdict> {
+        self.verdicts
             .iter()
-            .filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving);
-        counts.map(|verdict| verdict.tenant_id.as_str()).collect()
+            .filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving)
     }
 }
 
@@ -342,9 +347,8 @@ pub(crate) fn oldest_first<'a>(
     cluster: &'a Cluster,
     candidates: &'a [Candidate],
 ) -> Vec<(&'a Verdict, &'a TracingTenant)> {
-    let verdicts = cluster.tenants.verdicts.iter();
-    let counting = verdicts.filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving);
-    let by_uid: HashMap<&str, &Verdict> = counting.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
+    let active = cluster.tenants.active();
+    let by_uid: HashMap<&str, &Verdict> = active.map(|verdict| (verdict.uid.as_str(), verdict)).collect();
     let found = candidates.iter().filter_map(|candidate| {
         let uid = candidate.tenant.metadata.uid.as_deref()?;
         Some((*by_uid.get(uid)?, &candidate.tenant))

@@ -200,8 +200,7 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
     };
     let map = |metadata| config_map_of(metadata, [(CA_KEY, pem.clone())]);
     maps.push(map(metadata(cluster, names::cluster_ca(&cluster.name))));
-    let accepted = cluster.tenants.verdicts.iter();
-    for verdict in accepted.filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving) {
+    for verdict in cluster.tenants.active() {
         let mut labels: BTreeMap<String, String> = names::labels(&cluster.name);
         labels.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
         maps.push(map(ObjectMeta {

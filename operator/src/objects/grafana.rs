@@ -190,9 +190,9 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
         let token = (cluster.namespace.as_str(), names::cluster_token(&cluster.name, READ));
         return vec![make(None, token, name, correlations)];
     }
-    let verdicts = cluster.tenants.verdicts.iter();
+    let verdicts = cluster.tenants.active();
     let sources = verdicts
-        .filter(|verdict| verdict.outcome.is_ok() && !verdict.is_leaving && verdict.grafana.enabled)
+        .filter(|verdict| verdict.grafana.enabled)
         .map(|verdict| {
             let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
             let name = verdict

@@ -123,19 +123,14 @@ pub(crate) async fn write_tenant_statuses(
     for candidate in candidates {
         let tenant = &candidate.tenant;
         let mut verdicts = cluster.tenants.verdicts.iter();
-        let verdict = verdicts.find(|verdict| {
-            tenant.name_any() == verdict.name && tenant.namespace().as_deref() == Some(&verdict.namespace)
-        });
+        let verdict = verdicts.find(|verdict| verdict.is_about(tenant));
         let step = tenant_finalizer::decide(tenant, verdict, Some(observed), observed.now);
         if tenant_finalizer::apply(&context.client, tenant, step).await? {
             context.counters.writes.fetch_add(1, Ordering::Relaxed);
         }
     }
     for verdict in &cluster.tenants.verdicts {
-        let found = candidates.iter().find(|candidate| {
-            let tenant = &candidate.tenant;
-            tenant.name_any() == verdict.name && tenant.namespace().as_deref() == Some(&verdict.namespace)
-        });
+        let found = candidates.iter().find(|candidate| verdict.is_about(&candidate.tenant));
         let Some(tenant) = found.map(|candidate| &candidate.tenant) else {
             continue;
         };

@@ -142,7 +142,7 @@ fn a_tenant_that_goes_with_its_data_keeps_it_as_short_as_can_be() {
     let tenants = resolved(HEADER, &[leaving, left]);
     assert_eq!(tenants.patches["a"].retention, Some(settings::Period::hours(1)));
     assert!(!tenants.patches.contains_key("b"));
-    assert!(tenants.accepted().is_empty());
+    assert_eq!(tenants.active().count(), 0);
 }
 
 #[test]
