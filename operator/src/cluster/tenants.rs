@@ -7,9 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crds::cluster::policy::Limits as WantedLimits;
 use crds::cluster::security::AuthMode;
-use crds::tenant::{TenantDeletionPolicy, TenantEffective, TenantGrafana};
+use crds::tenant::{TenantDeletionPolicy, TenantEffective, TenantGrafana, TenantLimits};
 use crds::{Period, Size, TracingClusterSpec, TracingTenant};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -108,7 +107,16 @@ pub(crate) fn resolve(
     problems: &mut Vec<Problem>,
 ) -> Tenants {
     let maximum = spec.retention.maximum.as_ref().and_then(|maximum| read(maximum).ok());
-    let mut defaults = match limits(&spec.limits) {
+    let written = spec.limits.clone();
+    let written = TenantLimits {
+        ingest_bytes_per_second: written.ingest_bytes_per_second,
+        ingest_burst_bytes: written.ingest_burst_bytes,
+        max_trace_bytes: Some(written.max_trace_bytes),
+        max_live_traces: written.max_live_traces,
+        max_search_range: written.max_search_range,
+        query_concurrency: written.query_concurrency,
+    };
+    let mut defaults = match limits(&written) {
         Ok(patch) => Limits::default().patched(&patch),
         Err((field, message)) => {
             problems.push(Problem {
@@ -245,31 +253,14 @@ fn wanted(
     is_leaving: bool,
 ) -> Result<(LimitsPatch, Option<String>), (Rejection, String)> {
     let written = &tenant.spec.limits;
-    let mut patch = limits(&WantedLimits {
-        ingest_bytes_per_second: written.ingest_bytes_per_second.clone(),
-        ingest_burst_bytes: written.ingest_burst_bytes.clone(),
-        max_trace_bytes: written
-            .max_trace_bytes
-            .clone()
-            .unwrap_or_else(|| Size(defaults.trace_bytes_max.bytes().to_string())),
-        max_live_traces: written.max_live_traces,
-        max_search_range: written.max_search_range.clone(),
-        query_concurrency: written.query_concurrency,
-    })
-    .map_err(|(field, message)| (Rejection::Invalid, format!("spec.limits.{field}: {message}")))?;
-    if written.max_trace_bytes.is_none() {
-        patch.trace_bytes_max = None;
-    }
+    let mut patch =
+        limits(written).map_err(|(field, message)| (Rejection::Invalid, format!("spec.limits.{field}: {message}")))?;
     // A burst below the rate would refuse requests that the rate allows.
     if let (Some(Some(rate)), None) = (patch.ingest_rate, &written.ingest_burst_bytes) {
         patch.ingest_burst = Some(defaults.ingest_burst.max(rate));
     }
-    let wish = match &tenant.spec.retention.default {
-        Some(wish) => {
-            Some(read(wish).map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?)
-        }
-        None => None,
-    };
+    let wish = tenant.spec.retention.default.as_ref().map(read).transpose();
+    let wish = wish.map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?;
     let mut note = None;
     patch.retention = wish;
     let in_effect = wish.unwrap_or(defaults.retention);
@@ -287,26 +278,21 @@ fn wanted(
 }
 
 /// Converts limits to the node's settings. Errors: the field with an invalid quantity, and the reason.
-fn limits(written: &WantedLimits) -> Result<LimitsPatch, (&'static str, String)> {
-    let size = |field: &'static str, size: &Option<Size>| match size {
-        None => Ok(None),
-        Some(size) => match size.bytes() {
-            Ok(bytes) => Ok(Some(ByteSize(bytes))),
-            Err(error) => Err((field, error.to_string())),
-        },
+fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)> {
+    let size = |field: &'static str, size: &Option<Size>| {
+        let bytes = size.as_ref().map(|size| size.bytes().map(ByteSize)).transpose();
+        bytes.map_err(|error| (field, error.to_string()))
     };
     let count = |number: Option<i32>| number.map(|number| u32::try_from(number).unwrap_or(1));
     let rate = size("ingestBytesPerSecond", &written.ingest_bytes_per_second)?;
     let burst = size("ingestBurstBytes", &written.ingest_burst_bytes)?;
+    let range = written.max_search_range.as_ref().map(read).transpose();
     Ok(LimitsPatch {
         ingest_rate: rate.map(Some),
         ingest_burst: burst.or_else(|| rate.map(|rate| rate.max(Limits::default().ingest_burst))),
-        trace_bytes_max: size("maxTraceBytes", &Some(written.max_trace_bytes.clone()))?,
+        trace_bytes_max: size("maxTraceBytes", &written.max_trace_bytes)?,
         live_traces_max: count(written.max_live_traces),
-        search_range_max: match &written.max_search_range {
-            None => None,
-            Some(range) => Some(read(range).map_err(|message| ("maxSearchRange", message))?),
-        },
+        search_range_max: range.map_err(|message| ("maxSearchRange", message))?,
         queries_concurrent_max: count(written.query_concurrency),
         ..LimitsPatch::default()
     })
