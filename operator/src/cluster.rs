@@ -79,7 +79,8 @@ pub struct Lookups {
 }
 
 /// A validation error.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: {message}")]
 pub struct Problem {
     /// Path of the field.
     pub field: String,

@@ -255,13 +255,8 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     let cluster = match validate(resource, &Lookups::default(), environment) {
         Ok(cluster) => cluster,
         Err(problems) => {
-            let first = problems
-                .first()
-                .map(|problem| format!("{}: {}", problem.field, problem.message));
-            let message = format!(
-                "the bucket cannot be emptied: {}; correct it, or {alternative}",
-                first.unwrap_or_default()
-            );
+            let first = problems.first().map(ToString::to_string).unwrap_or_default();
+            let message = format!("the bucket cannot be emptied: {first}; correct it, or {alternative}");
             return Ok(Blocker::Stuck(message));
         }
     };

@@ -36,10 +36,7 @@ use numbers::{certificates, datasources, effective, endpoints, members, number, 
 
 /// The status of an invalid resource, listing its problems.
 pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) -> TracingClusterStatus {
-    let text: Vec<String> = problems
-        .iter()
-        .map(|problem| format!("{}: {}", problem.field, problem.message))
-        .collect();
+    let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
     let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
     stuck(resource, "Invalid", reason, &text.join("; "), now)
 }

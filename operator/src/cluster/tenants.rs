@@ -119,10 +119,7 @@ pub(crate) fn resolve(
     let mut defaults = match limits(&written) {
         Ok(patch) => Limits::default().patched(&patch),
         Err((field, message)) => {
-            problems.push(Problem {
-                field: format!("spec.limits.{field}"),
-                message,
-            });
+            problems.push(Problem::new(format!("spec.limits.{field}"), message));
             Limits::default()
         }
     };

@@ -40,12 +40,7 @@ pub(super) fn configure(settings: &mut NodeSettings, cluster: &Cluster) {
 
 /// Checks the settings after `spec.config` was merged into them.
 pub(super) fn check(settings: &NodeSettings, cluster: &Cluster, problems: &mut Vec<Problem>) {
-    let mut add = |field: String, message: &str| {
-        problems.push(Problem {
-            field,
-            message: message.to_owned(),
-        })
-    };
+    let mut add = |field: String, message: &str| problems.push(Problem::new(field, message));
     let spec = &cluster.spec;
     let wanted: Vec<_> = all_ports(cluster)
         .into_iter()

@@ -78,11 +78,8 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     if !cluster.is_single {
         peers(&mut settings, cluster);
         if !cluster.has_certificates() {
-            problems.push(Problem {
-                field: "spec.tls.mode".to_owned(),
-                message: "Disabled is for one node: several nodes need TLS between each other, so write SelfSigned, CertManager or Secret"
-                    .to_owned(),
-            });
+            let message = "Disabled is for one node: several nodes need TLS between each other, so write SelfSigned, CertManager or Secret";
+            problems.push(Problem::new("spec.tls.mode", message));
         }
     }
     settings.tenancy.multitenancy_enabled = spec.auth.mode == AuthMode::Header;
@@ -131,10 +128,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     if let Err(error) = settings.validate() {
         // Missing certificates are reported above, in terms of the resource.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");
-        problems.extend(other.map(|problem| Problem {
-            field: spec_field(&problem.field),
-            message: problem.message.clone(),
-        }));
+        problems.extend(other.map(|problem| Problem::new(spec_field(&problem.field), &problem.message)));
     }
     if problems.is_empty() {
         Ok(settings)
@@ -157,11 +151,8 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     let groups = u32::try_from(cluster.groups.len()).unwrap_or(1).max(1);
     let ordinals = 0..SEEDS.div_ceil(groups);
     let seeds = ordinals.flat_map(|ordinal| {
-        let pods = cluster
-            .groups
-            .iter()
-            .map(move |group| names::pod(&cluster.name, &group.name, ordinal));
-        pods.collect::<Vec<_>>()
+        let groups = cluster.groups.iter();
+        groups.map(move |group| names::pod(&cluster.name, &group.name, ordinal))
     });
     settings.cluster.join = seeds.map(|pod| with_port(host(&pod))).collect();
     settings.cluster.founder = Some(names::founder(&cluster.name, &cluster.spec.topology.zones));
@@ -283,13 +274,11 @@ fn overlaid(
         return settings;
     }
     let overlay = Value::Object(overlay.clone());
-    for (path, whose) in RESERVED_SETTINGS {
+    for (path, alternative) in RESERVED_SETTINGS {
         let pointer = format!("/{}", path.replace('.', "/"));
         if overlay.pointer(&pointer).is_some() {
-            problems.push(Problem {
-                field: format!("spec.config.{path}"),
-                message: format!("cannot be set here: {whose}"),
-            });
+            let message = format!("cannot be set here: {alternative}");
+            problems.push(Problem::new(format!("spec.config.{path}"), message));
         }
     }
     let mut merged = serde_json::to_value(&settings).expect("settings are maps of text, numbers and booleans");
@@ -297,10 +286,8 @@ fn overlaid(
     match serde_json::from_value(merged) {
         Ok(settings) => settings,
         Err(error) => {
-            problems.push(Problem {
-                field: "spec.config".to_owned(),
-                message: format!("{error}; the node's example.yaml shows every setting"),
-            });
+            let message = format!("{error}; the node's example.yaml shows every setting");
+            problems.push(Problem::new("spec.config", message));
             settings
         }
     }
