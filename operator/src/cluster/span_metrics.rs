@@ -9,7 +9,6 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crds::TracingClusterSpec;
-use crds::cluster::grafana::SecretKey;
 use crds::cluster::observability::When;
 use crds::cluster::span_metrics::{
     HistogramForm, MetricsProcessor, RemoteWrite, RemoteWriteMessage, TenantSpanMetrics,
@@ -79,48 +78,28 @@ impl fmt::Debug for SecretFiles {
 /// The files that a receiver needs, by their names in our Secret.
 fn files(scope: &str, namespace: &str, receiver: &RemoteWrite) -> Vec<(String, Source)> {
     let file = |what: &str| format!("{scope}.{}.{what}", receiver.name);
-    let secret = |what: &str, reference: &SecretKey| {
-        let source = Source::Secret {
-            namespace: namespace.to_owned(),
-            name: reference.name.clone(),
-            key: reference.key.clone(),
-        };
-        (file(what), source)
+    let secret = |what: &str, name: &str, key: &str| {
+        let (namespace, name, key) = (namespace.to_owned(), name.to_owned(), key.to_owned());
+        (file(what), Source::Secret { namespace, name, key })
     };
     let mut found = Vec::new();
-    found.extend(
-        receiver
-            .basic_auth
-            .iter()
-            .map(|basic| secret("password", &basic.password_secret_ref)),
-    );
-    found.extend(
-        receiver
-            .bearer_token_secret_ref
-            .iter()
-            .map(|token| secret("token", token)),
-    );
-    let headers = receiver.header_secret_refs.values().enumerate();
-    found.extend(headers.map(|(index, reference)| secret(&format!("header-{index}"), reference)));
-    if let Some(tls) = &receiver.tls {
-        found.extend(tls.ca_config_map_ref.iter().map(|authorities| {
-            let source = Source::ConfigMap {
-                namespace: namespace.to_owned(),
-                name: authorities.name.clone(),
-                key: authorities.key.clone(),
-            };
-            (file("ca.crt"), source)
-        }));
-        found.extend(tls.secret_ref.iter().flat_map(|pair| {
-            ["tls.crt", "tls.key"].map(|key| {
-                let reference = Source::Secret {
-                    namespace: namespace.to_owned(),
-                    name: pair.name.clone(),
-                    key: key.to_owned(),
-                };
-                (file(key), reference)
-            })
-        }));
+    if let Some(basic) = &receiver.basic_auth {
+        let password = &basic.password_secret_ref;
+        found.push(secret("password", &password.name, &password.key));
+    }
+    if let Some(token) = &receiver.bearer_token_secret_ref {
+        found.push(secret("token", &token.name, &token.key));
+    }
+    for (index, header) in receiver.header_secret_refs.values().enumerate() {
+        found.push(secret(&format!("header-{index}"), &header.name, &header.key));
+    }
+    let Some(tls) = &receiver.tls else { return found };
+    if let Some(map) = &tls.ca_config_map_ref {
+        let (namespace, name, key) = (namespace.to_owned(), map.name.clone(), map.key.clone());
+        found.push((file("ca.crt"), Source::ConfigMap { namespace, name, key }));
+    }
+    if let Some(pair) = &tls.secret_ref {
+        found.extend(["tls.crt", "tls.key"].map(|key| secret(key, &pair.name, key)));
     }
     found
 }
@@ -158,6 +137,12 @@ pub fn sources(
         found.extend(allowed.flat_map(|receiver| files(&tenant_id(tenant), of, receiver)));
     }
     found
+}
+
+/// The remote-write receivers of the cluster and of all its tenants.
+pub(crate) fn all_receivers(settings: &SpanMetricsSettings) -> impl Iterator<Item = &RemoteWriteSettings> {
+    let of_tenants = settings.tenants.values().flat_map(|tenant| &tenant.remote_write);
+    settings.remote_write.iter().chain(of_tenants.flatten())
 }
 
 /// Whether a tenant may name this URL.
@@ -253,12 +238,9 @@ pub(crate) fn plan(
     if wanted.enabled == When::Never {
         return SpanMetricsPlan::default();
     }
+    let has_files = |receiver| !files(CLUSTER, "", receiver).is_empty();
     let mut plan = SpanMetricsPlan {
-        has_secrets: !wanted.tenant_targets.is_empty()
-            || wanted
-                .remote_write
-                .iter()
-                .any(|one| !files(CLUSTER, "", one).is_empty()),
+        has_secrets: !wanted.tenant_targets.is_empty() || wanted.remote_write.iter().any(has_files),
         ..SpanMetricsPlan::default()
     };
     let is_made = wanted.enabled == When::Always || !wanted.remote_write.is_empty();

@@ -12,6 +12,7 @@ use super::client_tls::encrypt;
 use super::monitoring::authorize;
 use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, labelled, metadata, opaque_secret};
 use crate::cluster::Cluster;
+use crate::cluster::span_metrics::all_receivers;
 use crate::ledger::READ;
 use crate::names;
 
@@ -21,16 +22,7 @@ pub(super) fn secret(cluster: &Cluster) -> Option<Secret> {
     if !cluster.span_metrics.has_secrets {
         return None;
     }
-    let settings = &cluster.settings.span_metrics;
-    let of_tenants = settings
-        .tenants
-        .values()
-        .flat_map(|tenant| tenant.remote_write.iter().flatten());
-    let files = settings
-        .remote_write
-        .iter()
-        .chain(of_tenants)
-        .flat_map(|one| one.files());
+    let files = all_receivers(&cluster.settings.span_metrics).flat_map(|receiver| receiver.files());
     let named: BTreeSet<&str> = files
         .filter_map(|file| file.file_name().and_then(|name| name.to_str()))
         .collect();

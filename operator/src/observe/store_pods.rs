@@ -13,6 +13,7 @@ use kube::Client;
 use kube::api::{Api, ListParams};
 
 use crate::cluster::Cluster;
+use crate::cluster::span_metrics::all_receivers;
 use crate::objects::endpoint::{Endpoint, StorePods, endpoint};
 use crate::refusal::tolerate;
 
@@ -67,18 +68,12 @@ pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePod
 
 /// The ports to which nodes send metrics and from which they fetch the keys of issuers, with the pods behind them.
 pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<(i32, StorePods)>, kube::Error> {
-    let settings = &cluster.settings.span_metrics;
-    let of_tenants = settings
-        .tenants
-        .values()
-        .flat_map(|tenant| tenant.remote_write.iter().flatten());
-    let receivers = settings.remote_write.iter().chain(of_tenants);
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let issuers = issuers.filter_map(|issuer| {
         let url = reqwest::Url::parse(issuer.jwks_url.as_ref().unwrap_or(&issuer.issuer)).ok()?;
         Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     });
-    let endpoints: BTreeSet<(String, u16)> = receivers
+    let endpoints: BTreeSet<(String, u16)> = all_receivers(&cluster.settings.span_metrics)
         .filter_map(|receiver| receiver.host_and_port())
         .map(|(host, port)| (host.to_owned(), port))
         .chain(issuers)
