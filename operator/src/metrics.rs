@@ -4,7 +4,7 @@
 //! cluster_namespace and cluster_name, because Prometheus sets `namespace` to the operator's own.
 
 use std::fmt::Write as _;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use crds::TracingCluster;
 use crds::cluster::rollouts::RolloutVerdict;
@@ -15,32 +15,23 @@ use crate::context::Counters;
 /// All metrics in the Prometheus text format.
 pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<Item = &'a TracingCluster>) -> String {
     let mut page = Page::default();
-    let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    for (name, help, value) in [
-        ("reconcile_total", "Reconciliations started.", load(&counters.runs)),
+    for (name, help, counter) in [
+        ("reconcile_total", "Reconciliations started.", &counters.runs),
         (
             "reconcile_errors_total",
             "Reconciliations that failed.",
-            load(&counters.failures),
+            &counters.failures,
         ),
-        (
-            "writes_total",
-            "Objects written, statuses included.",
-            load(&counters.writes),
-        ),
+        ("writes_total", "Objects written, statuses included.", &counters.writes),
     ] {
-        page.family(name, "counter", help).add(name, "", value);
+        page.family(name, "counter", help);
+        page.add("", counter.load(Ordering::Relaxed));
     }
-    page.family(
-        "leader",
-        "gauge",
-        "1 on the replica that holds the lease, 0 on standbys.",
-    )
-    .add("leader", "", u64::from(leads));
+    page.gauge("leader", "1 on the replica that holds the lease, 0 on standbys.");
+    page.add("", u64::from(leads));
     let clusters: Vec<LabelledCluster<'_>> = clusters.into_iter().map(LabelledCluster::of).collect();
-    page.family(
+    page.gauge(
         "cluster_condition",
-        "gauge",
         "Conditions of each TracingCluster as they are now, always 1.",
     );
     for (cluster, condition) in each(&clusters, |status| &status.conditions) {
@@ -48,63 +39,47 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
             "condition=\"{}\",status=\"{}\",reason=\"{}\"",
             condition.type_, condition.status, condition.reason
         );
-        page.add("cluster_condition", &cluster.with(&labels), 1);
+        page.add(&cluster.with(&labels), 1);
     }
-    page.family(
-        "cluster_operation",
-        "gauge",
-        "The running operation of a cluster, always 1.",
-    );
+    page.gauge("cluster_operation", "The running operation of a cluster, always 1.");
     for (cluster, operation) in each(&clusters, |status| status.operation.as_slice()) {
-        let labels = format!("operation=\"{:?}\"", operation.kind);
-        page.add("cluster_operation", &cluster.with(&labels), 1);
+        page.add(&cluster.with(&format!("operation=\"{:?}\"", operation.kind)), 1);
     }
-    page.family("cluster_pods", "gauge", "Existing pods.");
+    page.gauge("cluster_pods", "Existing pods.");
     for cluster in &clusters {
-        page.add("cluster_pods", &cluster.labels, whole(cluster.status.replicas));
+        page.add(&cluster.labels, whole(cluster.status.replicas));
     }
-    page.family("cluster_ready_pods", "gauge", "Pods that serve.");
+    page.gauge("cluster_ready_pods", "Pods that serve.");
     for cluster in &clusters {
-        page.add(
-            "cluster_ready_pods",
-            &cluster.labels,
-            whole(cluster.status.ready_replicas),
-        );
+        page.add(&cluster.labels, whole(cluster.status.ready_replicas));
     }
-    page.family("cluster_shards", "gauge", "Shards by health.");
+    page.gauge("cluster_shards", "Shards by health.");
     for (cluster, ring) in each(&clusters, |status| status.ring.as_slice()) {
         for (state, shards) in [
             ("healthy", ring.healthy),
             ("under_replicated", ring.under_replicated),
             ("unavailable", ring.unavailable),
         ] {
-            page.add(
-                "cluster_shards",
-                &cluster.with(&format!("state=\"{state}\"")),
-                whole(shards),
-            );
+            page.add(&cluster.with(&format!("state=\"{state}\"")), whole(shards));
         }
     }
-    page.family(
+    page.gauge(
         "certificate_expiry_timestamp_seconds",
-        "gauge",
         "When a certificate of a cluster expires, as Unix time.",
     );
     for (cluster, certificate) in each(&clusters, |status| &status.certificates) {
         if let Some(end) = &certificate.not_after {
             let end = u64::try_from(end.0.as_second()).unwrap_or_default();
-            let labels = cluster.with(&format!("certificate=\"{}\"", certificate.name));
-            page.add("certificate_expiry_timestamp_seconds", &labels, end);
+            page.add(&cluster.with(&format!("certificate=\"{}\"", certificate.name)), end);
         }
     }
     add_rollouts(&mut page, &clusters);
-    page.0
+    page.text
 }
 
 fn add_rollouts(page: &mut Page, clusters: &[LabelledCluster<'_>]) {
-    page.family(
+    page.gauge(
         "rollout_failing",
-        "gauge",
         "1 if the traces of a workload's latest rollout show a regression.",
     );
     // Two tenants may name one workload. A status lists the worst verdict first.
@@ -115,11 +90,7 @@ fn add_rollouts(page: &mut Page, clusters: &[LabelledCluster<'_>]) {
             rollout.namespace, rollout.workload
         ));
         if seen.insert(labels.clone()) {
-            page.add(
-                "rollout_failing",
-                &labels,
-                u64::from(rollout.verdict == RolloutVerdict::Fail),
-            );
+            page.add(&labels, u64::from(rollout.verdict == RolloutVerdict::Fail));
         }
     }
 }
@@ -166,23 +137,29 @@ fn whole(number: i32) -> u64 {
 }
 
 #[derive(Default)]
-struct Page(String);
+struct Page {
+    text: String,
+    /// The metric family that samples are added to.
+    family: &'static str,
+}
 
 impl Page {
-    fn family(&mut self, name: &str, kind: &str, help: &str) -> &mut Self {
-        let _ = write!(
-            self.0,
-            "# HELP tracing_operator_{name} {help}\n# TYPE tracing_operator_{name} {kind}\n"
-        );
-        self
+    fn family(&mut self, name: &'static str, kind: &str, help: &str) {
+        self.family = name;
+        let _ = writeln!(self.text, "# HELP tracing_operator_{name} {help}");
+        let _ = writeln!(self.text, "# TYPE tracing_operator_{name} {kind}");
     }
 
-    fn add(&mut self, name: &str, labels: &str, value: u64) {
+    fn gauge(&mut self, name: &'static str, help: &str) {
+        self.family(name, "gauge", help);
+    }
+
+    fn add(&mut self, labels: &str, value: u64) {
         let labels = match labels {
             "" => String::new(),
             labels => format!("{{{labels}}}"),
         };
-        let _ = writeln!(self.0, "tracing_operator_{name}{labels} {value}");
+        let _ = writeln!(self.text, "tracing_operator_{}{labels} {value}", self.family);
     }
 }
 
