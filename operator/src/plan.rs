@@ -306,7 +306,7 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
             save_only(at_step(*updated, step, observed), message)
         }
         Next::Done(mut finished) => {
-            let message = messages::done(&finished.operation);
+            let message = format!("done: {}", messages::describe_operation(&finished.operation));
             finished.end();
             save_only(*finished, message)
         }
@@ -374,12 +374,8 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     if let Some((pod, format)) = upgrade::finalize_due(view) {
         let command = Command::Finalize { format };
         saved.finalized_version = Some(view.cluster.version.clone());
-        return with_action(
-            saved,
-            "Finalize",
-            PlannedAction::SendCommand { pod, command },
-            view.observed,
-        );
+        let action = PlannedAction::SendCommand { pod, command };
+        return with_action(saved, "Finalize", action, view.observed);
     }
     if let Some(action) = scale::surplus_pods(view, &saved) {
         return with_action(saved, "ShrinkSet", action, view.observed);
@@ -395,18 +391,17 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
         .or_else(|| waits.clone())
         .or_else(|| view.unsettled())
         .or_else(|| held.clone());
+    let message = message.unwrap_or_else(|| "every node is up to date".to_owned());
+    let requeue_after = if view.is_settled() && waits.is_none() {
+        REQUEUE_IDLE
+    } else {
+        poll_interval(view.observed)
+    };
     Decision {
-        saved,
-        action: None,
-        message: message.unwrap_or_else(|| "every node is up to date".to_owned()),
         stalled,
         held,
-        requeue_after: if view.is_settled() && waits.is_none() {
-            REQUEUE_IDLE
-        } else {
-            poll_interval(view.observed)
-        },
         is_due: waits.is_some(),
+        ..Decision::new(saved, message, requeue_after)
     }
 }
 
@@ -443,6 +438,11 @@ struct Target {
 }
 
 impl Due {
+    fn stall(reason: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::Blocked(Stall { reason, message })
+    }
+
     fn begin(kind: OperationKind, message: impl Into<String>) -> Self {
         Self::about(kind, Target::default(), message)
     }

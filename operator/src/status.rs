@@ -29,6 +29,7 @@ use serde::Serialize;
 use crate::apply::Applied;
 use crate::cluster::Problem;
 use crate::plan::{ClusterView, Plan};
+use crate::version;
 pub use conditions::Conditions;
 use conditions::conditions_of;
 pub use numbers::synced;
@@ -103,20 +104,11 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         ..TracingClusterStatus::default()
     };
     decision.saved.write(&mut status);
-    let versions: Vec<&str> = observed
-        .nodes
-        .values()
-        .map(|node| node.version.as_str())
-        .filter(|text| !text.is_empty())
-        .collect();
-    status.version = versions
-        .iter()
-        .min_by_key(|text| crate::version::order(text))
-        .map(|text| (*text).to_owned())
-        .or(before.version.clone());
-    let is_behind = versions
-        .iter()
-        .any(|version| !crate::version::is_same(version, &cluster.version));
+    let oldest = observed.versions().min_by_key(|text| version::order(text));
+    status.version = oldest.map(str::to_owned).or(before.version.clone());
+    let is_behind = observed
+        .versions()
+        .any(|text| !version::is_same(text, &cluster.version));
     status.target_version = is_behind.then(|| cluster.version.clone());
     ring(&view, &mut status, observed.now);
     status.storage = storage(observed, before.storage.as_ref());

@@ -103,6 +103,11 @@ impl SavedState {
         self.groups.values().sum()
     }
 
+    /// The member that the running operation acts on, if any.
+    pub(crate) fn target_member(&self) -> Option<RaftId> {
+        self.operation.target_id.as_ref()?.parse().ok().map(RaftId)
+    }
+
     /// Takes the lock.
     pub(crate) fn begin(&mut self, kind: OperationKind, target: Option<String>, now: Timestamp) {
         self.operation = Operation {
@@ -261,6 +266,12 @@ impl Observed {
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.
     pub fn has_nodes_to_ask(&self) -> bool {
         self.pods.values().any(|pod| pod.ip.is_some())
+    }
+
+    /// The version of each node that has reported one.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &str> {
+        let versions = self.nodes.values().map(|node| node.version.as_str());
+        versions.filter(|version| !version.is_empty())
     }
 
     /// Pods that speak TLS with clients.

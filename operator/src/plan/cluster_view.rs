@@ -90,7 +90,7 @@ impl<'a> ClusterView<'a> {
         }
         let nodes = &self.observed.nodes;
         if nodes.is_empty() {
-            let is_ready = |slot: &Slot| self.pod(&slot.pod).is_some_and(|pod| pod.is_ready);
+            let is_ready = |slot: &Slot| self.is_pod_ready(&slot.pod);
             let message = "pods are ready, and no node answers the operator: look at NetworkPolicies between them";
             return self.slots.iter().any(is_ready).then(|| message.to_owned());
         }
@@ -107,6 +107,10 @@ impl<'a> ClusterView<'a> {
 
     pub fn pod(&self, pod: &str) -> Option<&'a ObservedPod> {
         self.observed.pods.get(pod)
+    }
+
+    pub fn is_pod_ready(&self, pod: &str) -> bool {
+        self.pod(pod).is_some_and(|pod| pod.is_ready)
     }
 
     pub fn claim(&self, pod: &str) -> Option<&'a ObservedClaim> {
@@ -151,28 +155,32 @@ impl<'a> ClusterView<'a> {
         !self.cluster.is_single && was_standalone(self.cluster, self.observed)
     }
 
+    /// The ring's members; none if the ring is unknown.
+    pub fn members(&self) -> impl Iterator<Item = &'a Member> + use<'a> {
+        self.ring.into_iter().flat_map(|ring| &ring.members)
+    }
+
+    /// Whether the ring lists a member in this pod, with whichever disk.
+    pub fn has_member_in(&self, pod: &str) -> bool {
+        self.members().any(|member| member.pod == pod)
+    }
+
     pub fn member(&self, id: RaftId) -> Option<&'a Member> {
-        self.ring?.members.iter().find(|member| member.raft_id == id)
+        self.members().find(|member| member.raft_id == id)
     }
 
     /// The member in a pod: the one with the node's incarnation or, if the node does not answer, the newest one there.
     pub fn member_in(&self, pod: &str) -> Option<&'a Member> {
-        let members = self.ring?.members.iter().filter(|member| member.pod == pod);
+        let mut members = self.members().filter(|member| member.pod == pod);
         match self.node(pod) {
-            Some(node) => members
-                .into_iter()
-                .find(|member| member.incarnation == node.incarnation),
+            Some(node) => members.find(|member| member.incarnation == node.incarnation),
             None => members.max_by_key(|member| member.raft_id),
         }
     }
 
     /// Members whose pod answers with another disk, including members that are already marked as lost.
     pub fn members_without_disk(&self) -> impl Iterator<Item = &'a Member> + '_ {
-        let members = self.ring.into_iter().flat_map(|ring| &ring.members);
-        members.filter(|member| {
-            let node = self.node(&member.pod);
-            node.is_some_and(|node| node.incarnation != member.incarnation)
-        })
+        self.members().filter(|member| !self.has_disk(member))
     }
 
     /// The pod of the ring's leader.
@@ -186,8 +194,7 @@ impl<'a> ClusterView<'a> {
     }
 
     pub fn voters(&self) -> impl Iterator<Item = &'a Member> + '_ {
-        let members = self.ring.into_iter().flat_map(|ring| &ring.members);
-        members.filter(|member| member.role == Role::Voter)
+        self.members().filter(|member| member.role == Role::Voter)
     }
 
     /// False only if the member's pod answers with another disk.

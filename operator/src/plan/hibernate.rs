@@ -31,19 +31,14 @@ pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
             ..with_action(saved, "Hibernate", action, view.observed)
         };
     }
-    let left = view.observed.pods.len();
-    Decision {
-        saved,
-        action: None,
-        message: match left {
-            0 => {
-                "hibernated: volumes and bucket are kept, and spec.hibernated: false starts the nodes again".to_owned()
-            }
-            left => format!("{left} nodes are stopping"),
+    match view.observed.pods.len() {
+        0 => {
+            let message = "hibernated: volumes and bucket are kept, and spec.hibernated: false starts the nodes again";
+            Decision::new(saved, message, REQUEUE_IDLE)
+        }
+        left => Decision {
+            is_due: true,
+            ..Decision::new(saved, format!("{left} nodes are stopping"), REQUEUE_BUSY)
         },
-        stalled: None,
-        is_due: left > 0,
-        held: None,
-        requeue_after: if left > 0 { REQUEUE_BUSY } else { REQUEUE_IDLE },
     }
 }

@@ -55,8 +55,3 @@ pub(super) fn describe_operation(operation: &Operation) -> String {
         OperationKind::RotateCA => "the certificate authority is renewed".to_owned(),
     }
 }
-
-/// The message for a finished operation.
-pub(super) fn done(operation: &Operation) -> String {
-    format!("done: {}", describe_operation(operation))
-}

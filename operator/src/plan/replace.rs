@@ -15,51 +15,34 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     let Some(ring) = view.ring() else {
         return without_ring(view);
     };
-    let gone: Vec<&Member> = view.members_without_disk().chain(without_volume(view)).collect();
-    let mut blocked = None;
-    for member in gone {
+    let begin = |pod: &str, member: Option<RaftId>, why: &str| {
         let target = Target {
-            pod: Some(member.pod.clone()),
-            member: Some(member.raft_id),
-            uid: view.claim(&member.pod).map(|claim| claim.uid.clone()),
+            pod: Some(pod.to_owned()),
+            member,
+            uid: view.claim(pod).map(|claim| claim.uid.clone()),
         };
-        if is_forced(view.cluster, &member.pod) {
-            let message = format!(
-                "{} is replaced as requested; spans that only this node held are lost",
-                member.pod
-            );
-            return Due::about(OperationKind::Replace, target, message);
+        Due::about(OperationKind::Replace, target, format!("{pod} {why}"))
+    };
+    let mut blocked = None;
+    for member in view.members_without_disk().chain(without_volume(view)) {
+        let (pod, id) = (&member.pod, Some(member.raft_id));
+        if is_forced(view.cluster, pod) {
+            let why = "is replaced as requested; spans that only this node held are lost";
+            return begin(pod, id, why);
         }
         match replacement_blocker(view, ring, member) {
-            None => {
-                let message = format!("{} has lost its volume and becomes a new node", member.pod);
-                return Due::about(OperationKind::Replace, target, message);
-            }
-            Some(reason) => {
-                blocked = blocked.or(Some(volume_lost(view, member, &reason)));
-            }
+            None => return begin(pod, id, "has lost its volume and becomes a new node"),
+            Some(reason) => blocked = blocked.or(Some(volume_lost(view, member, &reason))),
         }
     }
     if let Some(pod) = super::bootstrap::stale_claim(view) {
-        let target = Target {
-            pod: Some(pod.to_owned()),
-            member: None,
-            uid: view.claim(pod).map(|claim| claim.uid.clone()),
-        };
-        let message = format!("{pod} is back with the volume of a node that has left, and gets a new one");
-        return Due::about(OperationKind::Replace, target, message);
+        let why = "is back with the volume of a node that has left, and gets a new one";
+        return begin(pod, None, why);
     }
-    if let Some(pod) = empty_without_volume(view) {
-        let target = Target {
-            pod: Some(pod.to_owned()),
-            member: None,
-            uid: view.claim(pod).map(|claim| claim.uid.clone()),
-        };
-        return Due::about(
-            OperationKind::Replace,
-            target,
-            format!("{pod} has lost its volume before it joined"),
-        );
+    // A pod that has not joined holds no data.
+    let mut pods = view.slots().iter().map(|slot| &slot.pod);
+    if let Some(pod) = pods.find(|pod| !view.has_member_in(pod) && is_lost_too_long(view, pod)) {
+        return begin(pod, None, "has lost its volume before it joined");
     }
     blocked.map_or(Due::No, Due::Blocked)
 }
@@ -111,28 +94,21 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
     if gone.is_empty() {
         return Due::No;
     }
-    Due::Blocked(super::Stall {
-        reason: "QuorumLost",
-        message: format!(
-            "the ring has no majority, and the volumes of {gone:?} are lost: bring back enough of them. If they are gone for good, the cluster can be rebuilt from its bucket, without the unflushed spans on the other volumes (keep a copy of one for \
+    let message = format!(
+        "the ring has no majority, and the volumes of {gone:?} are lost: bring back enough of them. If they are gone for good, the cluster can be rebuilt from its bucket, without the unflushed spans on the other volumes (keep a copy of one for \
              `vivace salvage`): kubectl delete pvc,pod -l {}={},{}={}, and then follow this condition",
-            names::CLUSTER,
-            view.cluster.name,
-            names::COMPONENT,
-            names::STORAGE
-        ),
-    })
+        names::CLUSTER,
+        view.cluster.name,
+        names::COMPONENT,
+        names::STORAGE
+    );
+    Due::stall("QuorumLost", message)
 }
 
 /// Whether a pod's volume has been lost for `autoReplaceAfter`, or the user has forced its removal.
 pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
-    let after = view
-        .cluster
-        .spec
-        .persistence
-        .auto_replace_after
-        .duration()
-        .unwrap_or_default();
+    let persistence = &view.cluster.spec.persistence;
+    let after = persistence.auto_replace_after.duration().unwrap_or_default();
     let since = view.observed.saved.lost_since.get(pod).copied();
     // The saved time may refer to an earlier volume.
     let since = since.max(since.and(view.claim(pod)).and_then(|claim| claim.created_at));
@@ -143,19 +119,9 @@ pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
     view.is_volume_lost(pod) && view.node(pod).is_none() && (is_long || is_forced(view.cluster, pod))
 }
 
-/// A pod that lost its volume before it joined, and so holds no data.
-fn empty_without_volume<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
-    let ring = view.ring()?;
-    let slots = view.slots().iter().map(|slot| slot.pod.as_str());
-    slots
-        .into_iter()
-        .find(|pod| !ring.members.iter().any(|member| member.pod == *pod) && is_lost_too_long(view, pod))
-}
-
 /// Unreachable members whose volume has been lost for long enough.
 fn without_volume<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Member> {
-    let members = view.ring().into_iter().flat_map(|ring| &ring.members);
-    members
+    view.members()
         .filter(|member| !member.reachable && view.slot(&member.pod).is_some() && is_lost_too_long(view, &member.pod))
 }
 
@@ -164,20 +130,18 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let Some(pod) = operation.target.as_deref() else {
         return Next::done(saved);
     };
-    let id = operation.target_id.as_deref().and_then(|id| id.parse().ok());
-    let Some(id) = id.map(RaftId) else {
+    let Some(id) = saved.target_member() else {
         // The pod holds no member, so it only needs a new volume; its node then joins on its own.
         let claim = view.claim(pod).map(|claim| claim.uid.as_str());
         let is_old = claim.is_some() && claim == operation.target_uid.as_deref();
         let is_left_behind = super::bootstrap::stale_claim(view) == Some(pod);
-        let Some(ring) = view.ring() else {
+        if view.ring().is_none() {
             return Next::wait_for_leader();
-        };
-        let is_member = ring.members.iter().any(|member| member.pod == pod);
+        }
         if is_old && is_left_behind {
             return delete_claim_and_pod(view, pod);
         }
-        if view.node(pod).is_some() || !is_old || is_member {
+        if view.node(pod).is_some() || !is_old || view.has_member_in(pod) {
             return Next::done(saved);
         }
         return delete_lost_claim(view, saved, pod);
@@ -195,9 +159,8 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         // The volume has come back by itself.
         return Next::done(saved);
     }
-    let new = ring
-        .members
-        .iter()
+    let new = view
+        .members()
         .filter(|member| member.pod == pod && member.raft_id != id)
         .find(|member| node.is_some_and(|node| node.incarnation == member.incarnation));
 

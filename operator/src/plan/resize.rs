@@ -3,7 +3,7 @@
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction, Stall};
+use super::{ClusterView, Due, Next, PlannedAction};
 use crate::names;
 use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 
@@ -46,12 +46,11 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         return Due::No;
     }
     if has_small && view.observed.expandable == Some(false) {
-        return Due::Blocked(Stall {
-            reason: "VolumeResizeFailed",
-            message: "the storage class does not let volumes grow: set allowVolumeExpansion on it, or leave spec.persistence.size out. \
-                      Until then the nodes use the present size"
-                .to_owned(),
-        });
+        return Due::stall(
+            "VolumeResizeFailed",
+            "the storage class does not let volumes grow: set allowVolumeExpansion on it, or leave spec.persistence.size out. \
+                      Until then the nodes use the present size",
+        );
     }
     // The storage provider may take hours, so the lock is not held meanwhile.
     if let Some(pod) = growing(view).filter(|_| !has_small) {

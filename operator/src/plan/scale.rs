@@ -23,24 +23,17 @@ const DRAIN_MAX: Duration = Duration::from_secs(2 * 3600);
 const CLAIM_GRACE: Duration = Duration::from_secs(3600);
 
 pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
-    let cluster = view.cluster;
     let pods = view.observed.saved.pods();
-    if cluster.is_single && pods == view.replicas {
+    if pods >= view.replicas || view.ring().is_none() {
         return Due::No;
     }
-    if view.ring().is_none() {
-        return Due::No;
+    if let Some(stall) = next(view, &view.observed.saved).and_then(|next| volume_kept(view, &next.pod)) {
+        return Due::Blocked(stall);
     }
-    if pods < view.replicas {
-        if let Some(stall) = next(view, &view.observed.saved).and_then(|next| volume_kept(view, &next.pod)) {
-            return Due::Blocked(stall);
-        }
-        return Due::begin(
-            OperationKind::ScaleUp,
-            format!("from {pods} to {} nodes", view.replicas),
-        );
-    }
-    Due::No
+    Due::begin(
+        OperationKind::ScaleUp,
+        format!("from {pods} to {} nodes", view.replicas),
+    )
 }
 
 pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
@@ -145,13 +138,8 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
 /// last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
     let groups = &view.observed.saved.groups;
-    let most = view
-        .cluster
-        .groups
-        .iter()
-        .filter_map(|group| groups.get(&group.name))
-        .max()
-        .copied()?;
+    let sizes = view.cluster.groups.iter().filter_map(|group| groups.get(&group.name));
+    let most = *sizes.max()?;
     let last = view
         .slots()
         .iter()
@@ -176,51 +164,33 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let Some(leader) = view.leader() else {
         return Next::wait_for_leader();
     };
-    let id = saved
-        .operation
-        .target_id
-        .as_deref()
-        .and_then(|id| id.parse().ok())
-        .map(RaftId);
+    let id = saved.target_member();
     let Some(member) = id.and_then(|id| view.member(id)) else {
         // A node that joined in this pod meanwhile needs a new operation.
-        if view
-            .ring()
-            .is_some_and(|ring| ring.members.iter().any(|member| member.pod == pod))
-        {
+        if view.has_member_in(pod) {
             return Next::done(saved);
         }
         return shrink(view, saved, slot, id);
     };
-    if saved.pods() <= view.replicas && member.state != MemberState::Lost {
-        return match member.state {
-            MemberState::Leaving => Next::send(leader, "Undrain", Command::Undrain { member: member.raft_id }),
-            _ => Next::done(saved),
-        };
-    }
+    let id = member.raft_id;
     if member.state == MemberState::Lost {
         return Next::Wait(
             "Remove",
             format!("{pod} was declared lost; its shards are being re-replicated"),
         );
     }
-    let is_forced_out = is_forced(view.cluster, pod) && !member.reachable;
-    if is_forced_out {
-        let command = Command::Remove {
-            member: member.raft_id,
-            lost: true,
+    if saved.pods() <= view.replicas {
+        return match member.state {
+            MemberState::Leaving => Next::send(leader, "Undrain", Command::Undrain { member: id }),
+            _ => Next::done(saved),
         };
-        return Next::send(leader, "Remove", command);
+    }
+    if is_forced(view.cluster, pod) && !member.reachable {
+        return Next::send(leader, "Remove", Command::Remove { member: id, lost: true });
     }
     if member.state != MemberState::Leaving {
-        return Next::send(
-            leader,
-            "Drain",
-            Command::Drain {
-                member: member.raft_id,
-                mode: DrainMode::Remove,
-            },
-        );
+        let mode = DrainMode::Remove;
+        return Next::send(leader, "Drain", Command::Drain { member: id, mode });
     }
     if !member.is_drained() || member.role == Role::Voter {
         let left = format!(
@@ -246,11 +216,8 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     if caught_up * 2 <= voters {
         return Next::Wait("Drain", format!("{caught_up} of {voters} voters are caught up"));
     }
-    let command = Command::Remove {
-        member: member.raft_id,
-        lost: false,
-    };
-    Next::send(leader, "Remove", command)
+    let lost = false;
+    Next::send(leader, "Remove", Command::Remove { member: id, lost })
 }
 
 /// After the node has left the ring: marks its claim as retired, then shrinks its group.
@@ -289,10 +256,10 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, saved: &SavedState) -> Option
         // A ready pod counts as a member, because the ring view may be older than the pod, unless its claim is retired.
         let has_joined = |pod: &str| {
             let claim = view.claim(pod).and_then(|claim| claim.retired.as_deref());
-            claim.is_none_or(str::is_empty) && view.pod(pod).is_some_and(|pod| pod.is_ready)
+            claim.is_none_or(str::is_empty) && view.is_pod_ready(pod)
         };
         let is_empty = match view.ring() {
-            Some(ring) => going.all(|pod| !has_joined(&pod) && !ring.members.iter().any(|member| member.pod == pod)),
+            Some(_) => going.all(|pod| !has_joined(&pod) && !view.has_member_in(&pod)),
             None => cluster.is_single,
         };
         (set.replicas > pods && is_empty).then(|| PlannedAction::ShrinkSet {
@@ -322,7 +289,7 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
                 .is_some_and(|ordinal| ordinal >= pods && ordinal >= set.replicas)
         });
         let is_empty = match view.ring() {
-            Some(ring) => !ring.members.iter().any(|member| member.pod == pod),
+            Some(_) => !view.has_member_in(pod),
             None => cluster.is_single,
         };
         claim.retired.is_none() && !claim.is_terminating && is_beyond && is_empty && view.pod(pod).is_none()

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
 use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
-use jiff::Timestamp;
 
 use super::cluster_view::Slot;
 use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role};
 use crate::names;
-use crate::observe::state::SavedState;
+use crate::observe::state::{ObservedPod, SavedState};
 use crate::version;
 
 /// Time for a node to transfer its leaderships before it is restarted anyway. Its log is durable, so no data is lost.
@@ -97,12 +96,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         match deferral(view, outdated.len()) {
             Ok(None) => {}
             Ok(Some(_)) => return Due::No,
-            Err(message) => {
-                return Due::Blocked(Stall {
-                    reason: "MaintenanceWindowInvalid",
-                    message,
-                });
-            }
+            Err(message) => return Due::stall("MaintenanceWindowInvalid", message),
         }
         if let Some(reason) = gate::blocker(view, Some(&next.pod)) {
             return Due::Waits(format!(
@@ -121,10 +115,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
 
 /// `Upgrade` if the version changes, otherwise `Restart`.
 fn kind(view: &ClusterView<'_>) -> OperationKind {
-    let nodes = view.observed.nodes.values();
-    let mut versions = nodes
-        .map(|node| node.version.as_str())
-        .filter(|version| !version.is_empty());
+    let mut versions = view.observed.versions();
     match versions.all(|running| version::is_same(running, &view.cluster.version)) {
         true => OperationKind::Restart,
         false => OperationKind::Upgrade,
@@ -167,12 +158,8 @@ pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
 /// The stall for a version change that the skew policy forbids.
 fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
     let wanted = &view.cluster.version;
-    let running = view
-        .observed
-        .nodes
-        .values()
-        .map(|node| node.version.as_str())
-        .min_by_key(|text| version::order(text))?;
+    let versions = view.observed.nodes.values().map(|node| node.version.as_str());
+    let running = versions.min_by_key(|text| version::order(text))?;
     let finalized = view.observed.saved.finalized_version.as_deref();
     version::refused(running, wanted, finalized).map(|message| Stall {
         reason: "UpgradeBlocked",
@@ -211,7 +198,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     }
     match view.is_current(slot) {
         Some(false) => replace(view, saved, slot, &pod.uid),
-        _ => wait_until_ready(view, saved, slot, pod.ready_since, pod.is_ready, wait_or_stall),
+        _ => wait_until_ready(view, saved, slot, pod, wait_or_stall),
     }
 }
 
@@ -262,8 +249,7 @@ fn wait_until_ready(
     view: &ClusterView<'_>,
     saved: &SavedState,
     slot: &Slot,
-    ready_since: Option<Timestamp>,
-    is_ready: bool,
+    pod: &ObservedPod,
     wait_or_stall: impl Fn(String) -> Next,
 ) -> Next {
     let answers = view.node(&slot.pod).is_some();
@@ -275,7 +261,7 @@ fn wait_until_ready(
         // The pod's volume is lost. Release the lock for a replacement.
         return Next::done(saved);
     }
-    if !is_ready {
+    if !pod.is_ready {
         return wait_or_stall(format!("{} is not ready", slot.pod));
     }
     if !view.cluster.is_single {
@@ -294,7 +280,8 @@ fn wait_until_ready(
         }
     }
     let soak = Duration::from_secs(u64::try_from(view.cluster.spec.upgrade.min_ready_seconds).unwrap_or_default());
-    let ready_for = ready_since.and_then(|since| Duration::try_from(view.observed.now.duration_since(since)).ok());
+    let ready_for = pod.ready_since.map(|since| view.observed.now.duration_since(since));
+    let ready_for = ready_for.and_then(|elapsed| Duration::try_from(elapsed).ok());
     if ready_for.is_none_or(|ready_for| ready_for < soak) {
         return Next::Wait("Soak", format!("{} is watched for {} s", slot.pod, soak.as_secs()));
     }

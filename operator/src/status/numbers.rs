@@ -100,7 +100,7 @@ pub(super) fn members(
                     } else {
                         MemberState::Unreachable
                     },
-                    ready: view.pod(&slot.pod).is_some_and(|pod| pod.is_ready),
+                    ready: view.is_pod_ready(&slot.pod),
                     version: node.map(|node| node.version.clone()).or_else(|| former.version.clone()),
                     pvc: observed.claims.contains_key(&claim).then_some(claim),
                     lost_since: decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at)),
@@ -128,7 +128,7 @@ pub(super) fn members(
                     Some(admin::Role::Learner) => Role::Learner,
                     Some(admin::Role::Voter) => Role::Voter,
                 },
-                ready: view.pod(&slot.pod).is_some_and(|pod| pod.is_ready),
+                ready: view.is_pod_ready(&slot.pod),
                 version: node.map(|node| node.version.clone()),
                 // A small lag is normal and would change the status constantly.
                 lag: member.map(|member| {

@@ -31,9 +31,7 @@ pub(super) struct Health<'a> {
 impl<'a> Health<'a> {
     pub(super) fn new(view: &'a ClusterView<'a>, decision: &'a Decision, applied: &Applied<'_>) -> Self {
         let slots = || view.slots().iter();
-        let ready_pods = slots()
-            .filter(|slot| view.pod(&slot.pod).is_some_and(|pod| pod.is_ready))
-            .count();
+        let ready_pods = slots().filter(|slot| view.is_pod_ready(&slot.pod)).count();
         let has_all_shards = view.cluster.is_single || view.ring().is_some_and(|ring| ring.shards.unavailable == 0);
         let is_available = has_all_shards && ready_pods > 0;
         let is_current = view.is_settled() || (decision.held.is_some() && view.unsettled().is_none());
