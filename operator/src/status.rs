@@ -93,7 +93,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         operator_version: Some(cluster.operator_version.clone()),
         effective: Some(effective(&view)),
         endpoints: Some(endpoints(cluster, observed.client_ca().as_ref())),
-        members: members(&view, observed, decision, &before.members),
+        members: members(&view, decision, &before.members),
         certificates: certificates(applied, &observed.client_tls),
         datasources: match applied.objects() {
             Some(objects) => datasources(objects, applied.grafana()),

@@ -1,11 +1,13 @@
 //! The numbers and names in a status. Pure.
 
+use crds::cluster::exposure::Otlp;
 use crds::cluster::status::{
     CertificateStatus, DatasourceStatus, Effective, Endpoints, MemberState, MemberStatus, RaftStatus, RingStatus, Role,
     ShardStatus, StorageStatus, TenantsStatus, TracingClusterStatus,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use crate::admin::{self, StorageView, limits_hash};
 use crate::apply::Applied;
@@ -52,58 +54,39 @@ pub(super) fn effective(view: &ClusterView<'_>) -> Effective {
 }
 
 pub(super) fn endpoints(cluster: &Cluster, ca: Option<&ClientCa>) -> Endpoints {
-    let otlp = &cluster.spec.receivers.otlp;
+    let Otlp { grpc, http } = &cluster.spec.receivers.otlp;
     let hosts = client_tls::hosts(cluster);
     let scheme = if ca.is_some() { "https" } else { "http" };
-    let exposed = &cluster.spec.exposure;
-    let mut external = Vec::new();
-    if let Some(name) = exposed.ingress.host.as_ref().filter(|_| exposed.ingress.enabled) {
-        let scheme = if exposed.ingress.tls_secret_name.is_some() {
-            "https"
-        } else {
-            "http"
-        };
-        external.push(format!("{scheme}://{name}"));
-    }
+    let ingress = &cluster.spec.exposure.ingress;
+    let host = ingress.host.iter().filter(|_| ingress.enabled);
+    let ingress_scheme = ingress.tls_secret_name.as_ref().map_or("http", |_| "https");
     Endpoints {
-        otlp_grpc: otlp
-            .grpc
+        otlp_grpc: grpc.enabled.then(|| format!("{}:{}", hosts.ingest, grpc.port)),
+        otlp_http: http
             .enabled
-            .then(|| format!("{}:{}", hosts.ingest, otlp.grpc.port)),
-        otlp_http: otlp
-            .http
-            .enabled
-            .then(|| format!("{scheme}://{}:{}", hosts.ingest, otlp.http.port)),
+            .then(|| format!("{scheme}://{}:{}", hosts.ingest, http.port)),
         query: Some(client_tls::query_url(cluster, ca)),
-        external,
+        external: host.map(|host| format!("{ingress_scheme}://{host}")).collect(),
     }
 }
 
-pub(super) fn members(
-    view: &ClusterView<'_>,
-    observed: &Observed,
-    decision: &Decision,
-    before: &[MemberStatus],
-) -> Vec<MemberStatus> {
+pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[MemberStatus]) -> Vec<MemberStatus> {
     let slots = view.slots().iter();
     slots
         .map(|slot| {
             let node = view.node(&slot.pod);
             let member = view.member_in(&slot.pod);
-            let claim = names::claim(&slot.pod);
+            let pvc = view.claim(&slot.pod).map(|_| names::claim(&slot.pod));
+            let lost_since = decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at));
             let former = before.iter().find(|member| member.pod == slot.pod);
             if let Some(former) = former.filter(|_| view.ring().is_none() && !view.cluster.is_single) {
                 // Only the leader knows the members and their roles.
                 return MemberStatus {
-                    state: if node.is_some() {
-                        former.state
-                    } else {
-                        MemberState::Unreachable
-                    },
+                    state: node.map_or(MemberState::Unreachable, |_| former.state),
                     ready: view.is_pod_ready(&slot.pod),
                     version: node.map(|node| node.version.clone()).or_else(|| former.version.clone()),
-                    pvc: observed.claims.contains_key(&claim).then_some(claim),
-                    lost_since: decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at)),
+                    pvc,
+                    lost_since,
                     ..former.clone()
                 };
             }
@@ -140,8 +123,8 @@ pub(super) fn members(
                 }),
                 shards: member.map(|member| i32::try_from(member.shards).unwrap_or(i32::MAX)),
                 wal_bytes: member.map(|member| whole(member.wal_bytes / WAL_STEP * WAL_STEP)),
-                pvc: observed.claims.contains_key(&claim).then_some(claim),
-                lost_since: decision.saved.lost_since.get(&slot.pod).map(|at| Time(*at)),
+                pvc,
+                lost_since,
             }
         })
         .collect()
@@ -166,24 +149,9 @@ pub(super) fn certificates(applied: &Applied<'_>, clients: &ClientTlsState) -> V
 
 /// Data sources that Grafana was given; `by_api` are those that were written by its own API.
 pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec<DatasourceStatus> {
-    let by_operator = objects.foreign.iter().any(|object| {
-        object
-            .types
-            .as_ref()
-            .is_some_and(|types| types.kind == "GrafanaDatasource")
-    });
-    let by_sidecar = objects.secrets.iter().any(|secret| {
-        secret
-            .metadata
-            .name
-            .as_ref()
-            .is_some_and(|name| name.ends_with("-datasources"))
-    }) || objects.config_maps.iter().any(|map| {
-        map.metadata
-            .name
-            .as_ref()
-            .is_some_and(|name| name.ends_with("-datasources"))
-    });
+    let mut kinds = objects.foreign.iter().filter_map(|object| object.types.as_ref());
+    let by_operator = kinds.any(|types| types.kind == "GrafanaDatasource");
+    let by_sidecar = objects.secrets.iter().any(is_for_sidecar) || objects.config_maps.iter().any(is_for_sidecar);
     let mut reported = Vec::new();
     for (target, is_used) in [("operator", by_operator), ("sidecar", by_sidecar)] {
         let sources = objects.datasources.iter().filter(|_| is_used);
@@ -198,6 +166,11 @@ pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec
     reported.extend(by_api.iter().cloned());
     reported.truncate(512);
     reported
+}
+
+/// Whether a Secret or ConfigMap holds the data sources for Grafana's sidecar.
+pub(super) fn is_for_sidecar(object: &impl ResourceExt) -> bool {
+    object.name_any().ends_with("-datasources")
 }
 
 pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {

@@ -17,6 +17,7 @@ use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
+use crate::status::numbers::whole;
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
@@ -110,44 +111,25 @@ pub fn of_tenant(
         }
         None => before.datasource_uid.clone(),
     };
-    let mut effective = None;
     let mut metrics = None;
     let mut rollouts = Vec::new();
     match &verdict.outcome {
-        Ok(limits) => {
-            effective = Some(limits.clone());
-            let message = verdict
-                .note
-                .clone()
-                .unwrap_or_else(|| format!("tenant {} of {}", verdict.tenant_id, cluster.name));
-            conditions.set(
-                "Accepted",
-                true,
-                if verdict.note.is_some() {
-                    "CutToMaximum"
-                } else {
-                    "Accepted"
-                },
-                message,
-            );
+        Ok(_) => {
+            let (reason, message) = match &verdict.note {
+                Some(note) => ("CutToMaximum", note.clone()),
+                None => ("Accepted", format!("tenant {} of {}", verdict.tenant_id, cluster.name)),
+            };
+            conditions.set("Accepted", true, reason, message);
             let text = format!("{have} of {of} nodes have its limits");
-            conditions.set(
-                "Synced",
-                is_synced,
-                if is_synced { "Synced" } else { "Pushing" },
-                text.clone(),
-            );
+            conditions.set("Synced", is_synced, if is_synced { "Synced" } else { "Pushing" }, &text);
             if applied.objects().is_some() {
-                let wants_source = verdict.grafana.enabled && datasource_uid.is_some();
-                conditions.set(
-                    "DatasourceReady",
-                    wants_source || !verdict.grafana.enabled,
-                    if wants_source { "Described" } else { "NotWanted" },
-                    datasource_uid.as_ref().map_or_else(
-                        || "it has no data source of its own".to_owned(),
-                        |uid| format!("uid {uid}"),
-                    ),
-                );
+                let is_enabled = verdict.grafana.enabled;
+                let (is_ready, reason, message) = match &datasource_uid {
+                    Some(uid) if is_enabled => (true, "Described", format!("uid {uid}")),
+                    Some(uid) => (true, "NotWanted", format!("uid {uid}")),
+                    None => (!is_enabled, "NotWanted", "it has no data source of its own".to_owned()),
+                };
+                conditions.set("DatasourceReady", is_ready, reason, message);
             } else {
                 conditions.keep("DatasourceReady");
             }
@@ -187,18 +169,17 @@ pub fn of_tenant(
         .filter_map(|node| node.stored_tenants()?.get(&verdict.tenant_id))
         // Most nodes list the tenant without its usage.
         .filter(|usage| **usage != TenantUse::default());
-    let number = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let usage = uses.max_by_key(|usage| usage.stored_bytes).map(|usage| TenantUsage {
         // Rounded, so that a quiet tenant's status does not change.
-        ingest_bytes_per_second: Some(number(usage.ingest_bytes_per_second >> 16 << 16)),
-        stored_bytes: Some(number(usage.stored_bytes >> 26 << 26)),
+        ingest_bytes_per_second: Some(whole(usage.ingest_bytes_per_second >> 16 << 16)),
+        stored_bytes: Some(whole(usage.stored_bytes >> 26 << 26)),
     });
     TracingTenantStatus {
         observed_generation: generation,
         tenant_id: Some(verdict.tenant_id.clone()),
         accepted_at: accepted_at(&before).or_else(|| verdict.outcome.is_ok().then_some(Time(observed.now))),
         conditions: conditions.finish(),
-        effective,
+        effective: verdict.outcome.clone().ok(),
         applied_on: verdict.outcome.is_ok().then(|| format!("{have}/{of}")),
         usage,
         span_metrics: metrics,

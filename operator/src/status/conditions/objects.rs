@@ -3,20 +3,16 @@
 use super::Conditions;
 use crate::apply::Applied;
 use crate::objects::{DiscoveredKinds, Objects};
-use crate::status::numbers::datasources;
+use crate::status::numbers::{datasources, is_for_sidecar};
 
 /// Whether Grafana has its data sources; nothing where no Grafana was found or named.
 pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep("GrafanaReady");
     };
-    let refused = applied
-        .failed()
-        .iter()
-        .map(String::as_str)
-        .find(|text| is_of_grafana(text));
+    let refused = applied.failed().iter().find(|text| is_of_grafana(text));
     let has_grafana = !datasources(objects, applied.grafana()).is_empty();
-    let unsynced = applied.grafana().iter().find_map(|source| source.message.as_deref());
+    let unsynced = applied.grafana().iter().find_map(|source| source.message.as_ref());
     if let Some(kind) = objects.missing.iter().find(|kind| is_of_grafana(kind)) {
         conditions.set("GrafanaReady", false, "KindNotServed", not_served(kind));
     } else if let Some(message) = refused.or(unsynced) {
@@ -40,8 +36,7 @@ fn is_of_grafana(text: &str) -> bool {
 /// Whether data sources lack the token that they need, because they are written to objects that are not secret.
 fn datasources_are_public(objects: &Objects) -> bool {
     let needs_token = objects.datasources.iter().any(|source| source.token.is_some());
-    let names = objects.config_maps.iter().filter_map(|map| map.metadata.name.as_ref());
-    needs_token && names.into_iter().any(|name| name.ends_with("-datasources"))
+    needs_token && objects.config_maps.iter().any(is_for_sidecar)
 }
 
 fn not_served(kind: &str) -> String {
