@@ -1,5 +1,6 @@
 //! The watches that trigger reconciliation: changes of clusters and of everything they depend on.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,40 +20,24 @@ use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::lookup::depends_on;
 use crate::orphans;
+use crate::refusal::tolerate;
 
 /// Discovers which optional third-party kinds the API server serves.
 pub async fn served(client: &Client) -> Result<DiscoveredKinds, kube::Error> {
-    let groups: std::collections::BTreeSet<String> = client
-        .list_api_groups()
-        .await?
-        .groups
-        .into_iter()
-        .map(|group| group.name)
-        .collect();
+    let groups = client.list_api_groups().await?.groups;
     let mut served = DiscoveredKinds::default();
-    let versions = DiscoveredKinds::ALL
-        .iter()
-        .filter_map(|kind| Some(kind.rsplit_once('/')?.0));
-    let versions: std::collections::BTreeSet<&str> = versions.collect();
+    let kinds = DiscoveredKinds::ALL.iter();
+    let versions: BTreeSet<&str> = kinds.filter_map(|kind| Some(kind.rsplit_once('/')?.0)).collect();
     for api_version in versions {
         let group = api_version.split('/').next().unwrap_or_default();
-        if !groups.contains(group) {
+        if !groups.iter().any(|served| served.name == group) {
             continue;
         }
-        match client.list_api_group_resources(api_version).await {
-            Ok(list) => {
-                let kinds = list
-                    .resources
-                    .iter()
-                    .map(|resource| format!("{api_version}/{}", resource.kind));
-                let kinds: Vec<String> = kinds.collect();
-                let found = DiscoveredKinds::ALL
-                    .into_iter()
-                    .filter(|kind| kinds.iter().any(|served| served == kind));
-                served.0.extend(found);
-            }
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
-            Err(error) => return Err(error),
+        let list = tolerate(&[404], client.list_api_group_resources(api_version).await)?;
+        for resource in list.iter().flat_map(|list| &list.resources) {
+            let kind = format!("{api_version}/{}", resource.kind);
+            let known = DiscoveredKinds::ALL.into_iter().find(|known| *known == kind);
+            served.0.extend(known);
         }
     }
     Ok(served)
@@ -84,11 +69,10 @@ pub async fn run(
                 .combine(predicates::finalizers),
             Default::default(),
         );
-    let to_cluster = |labels: &std::collections::BTreeMap<String, String>, namespace: Option<String>| {
-        let name = labels.get(names::CLUSTER)?;
-        Some(ObjectRef::<TracingCluster>::new(name).within(&namespace?))
+    let of_pod = |pod: Pod| {
+        let name = pod.labels().get(names::CLUSTER)?;
+        Some(ObjectRef::<TracingCluster>::new(name).within(&pod.namespace()?))
     };
-    let of_pod = move |pod: Pod| to_cluster(pod.labels(), pod.namespace());
     let of_tenant = |tenant: TracingTenant| {
         let reference = &tenant.spec.cluster_ref;
         let namespace = reference.namespace.clone().or_else(|| tenant.namespace())?;

@@ -19,7 +19,7 @@ pub(super) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
     if !wanted.create {
         return None;
     }
-    let mut annotations = identity(cluster);
+    let mut annotations = BTreeMap::from_iter(identity(cluster));
     annotations.extend(wanted.annotations.clone());
     let mut metadata = metadata(cluster, name(cluster));
     metadata.annotations = (!annotations.is_empty()).then_some(annotations);
@@ -31,23 +31,18 @@ pub(super) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
     })
 }
 
-/// The workload identity annotations.
-fn identity(cluster: &Cluster) -> BTreeMap<String, String> {
+/// The annotation for workload identity, if that is used.
+fn identity(cluster: &Cluster) -> Option<(String, String)> {
     let storage = &cluster.spec.storage;
-    let Some(credentials) = storage.credentials.as_ref() else {
-        return BTreeMap::new();
-    };
+    let credentials = storage.credentials.as_ref()?;
     if credentials.mode != CredentialsMode::WorkloadIdentity {
-        return BTreeMap::new();
+        return None;
     }
-    let annotation = match storage.r#type {
+    let (key, value) = match storage.r#type {
         StorageType::S3 => ("eks.amazonaws.com/role-arn", &credentials.role_arn),
         StorageType::GCS => ("iam.gke.io/gcp-service-account", &credentials.gcp_service_account),
         StorageType::Azure => ("azure.workload.identity/client-id", &credentials.azure_client_id),
-        StorageType::Filesystem => return BTreeMap::new(),
+        StorageType::Filesystem => return None,
     };
-    let (key, Some(value)) = annotation else {
-        return BTreeMap::new();
-    };
-    [(key.to_owned(), value.clone())].into()
+    Some((key.to_owned(), value.clone()?))
 }

@@ -72,13 +72,12 @@ fn put_back(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ignored: &mut 
         let mut containers = template.spec.iter().flat_map(|spec| &spec.containers);
         containers.find(|container| container.name == names::CONTAINER).cloned()
     };
-    let (Some(ours), Some(theirs)) = (node(ours), node(merged)) else {
+    let (Some(ours), Some(mut container)) = (node(ours), node(merged)) else {
         return;
     };
-    let mut container = theirs.clone();
     macro_rules! keep {
         ($($field:ident),*) => {
-            $(if theirs.$field != ours.$field {
+            $(if container.$field != ours.$field {
                 ignored.push(format!("spec.containers[node].{}", stringify!($field)));
                 container.$field.clone_from(&ours.$field);
             })*

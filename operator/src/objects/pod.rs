@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use crds::cluster::access::AccessIssuer;
 use crds::cluster::placement::{HostAntiAffinity, PullPolicy};
 use crds::cluster::security::TlsMode;
-use crds::cluster::storage::{CredentialsMode, StorageType};
+use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
     HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, NodeAffinity, NodeSelector,
@@ -102,14 +102,13 @@ pub(super) fn config_argument() -> String {
 /// The template of earlier operators, which mounted the remote-write Secret only if it was needed.
 fn without_receivers(mut template: PodTemplateSpec) -> PodTemplateSpec {
     if let Some(spec) = &mut template.spec {
-        spec.volumes
-            .iter_mut()
-            .for_each(|all| all.retain(|volume| volume.name != RECEIVERS));
-        let mounts = spec
-            .containers
-            .iter_mut()
-            .filter_map(|container| container.volume_mounts.as_mut());
-        mounts.for_each(|all| all.retain(|mount| mount.name != RECEIVERS));
+        if let Some(volumes) = &mut spec.volumes {
+            volumes.retain(|volume| volume.name != RECEIVERS);
+        }
+        let containers = spec.containers.iter_mut();
+        for mounts in containers.flat_map(|container| &mut container.volume_mounts) {
+            mounts.retain(|mount| mount.name != RECEIVERS);
+        }
     }
     template
 }
@@ -141,7 +140,7 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
     labels.extend(names::selector(&cluster.name));
     labels.insert(names::ZONE.to_owned(), group.name.clone());
     labels.insert(names::VERSION.to_owned(), cluster.version.clone());
-    if is_identity(cluster, StorageType::Azure, CredentialsMode::WorkloadIdentity) {
+    if has_workload_identity(cluster, StorageType::Azure) {
         labels.insert("azure.workload.identity/use".to_owned(), "true".to_owned());
     }
     // Only settings that need a restart are hashed; the limits in the same file are read again while the node runs.
@@ -279,13 +278,10 @@ fn probe(cluster: &Cluster, path: &str, period_seconds: i32, failures: i32) -> P
     }
 }
 
-fn is_identity(cluster: &Cluster, kind: StorageType, mode: CredentialsMode) -> bool {
+fn has_workload_identity(cluster: &Cluster, kind: StorageType) -> bool {
     let storage = &cluster.spec.storage;
-    storage.r#type == kind
-        && storage
-            .credentials
-            .as_ref()
-            .is_some_and(|credentials| credentials.mode == mode)
+    let mode = storage.credentials.as_ref().map(|credentials| credentials.mode);
+    storage.r#type == kind && mode == Some(CredentialsMode::WorkloadIdentity)
 }
 
 fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
@@ -313,13 +309,9 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
         variables.push(plain("VIVACE_ADVERTISE", format!("{host}:{}", names::PEER)));
         variables.extend(group.zone.clone().map(|zone| plain("VIVACE_ZONE", zone)));
     }
-    if is_identity(cluster, StorageType::S3, CredentialsMode::WorkloadIdentity)
-        && let Some(role) = cluster
-            .spec
-            .storage
-            .credentials
-            .as_ref()
-            .and_then(|credentials| credentials.role_arn.clone())
+    if has_workload_identity(cluster, StorageType::S3)
+        && let Some(credentials) = &cluster.spec.storage.credentials
+        && let Some(role) = credentials.role_arn.clone()
     {
         // The variables that EKS's webhook would add; with these it adds nothing, and without the webhook they are
         // needed.
@@ -403,21 +395,13 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         volumes.push(secret(client_tls::VOLUME, client_tls::secret(cluster.locator())));
     }
     if let Some(reference) = client_tls::mounted_client_ca(cluster) {
-        let item = KeyToPath {
-            path: format!("{}/{}", reference.name, reference.key),
-            key: reference.key,
-            mode: None,
-        };
-        volumes.push(config_map(client_tls::CLIENT_CA, reference.name, Some(vec![item])));
+        let items = only_key(&reference, format!("{}/{}", reference.name, reference.key));
+        volumes.push(config_map(client_tls::CLIENT_CA, reference.name, items));
     }
     volumes.extend(issuer_authorities(cluster, mode));
     if let Some(reference) = &storage.tls.ca_config_map_ref {
-        let item = KeyToPath {
-            key: reference.key.clone(),
-            path: "ca.crt".to_owned(),
-            mode: None,
-        };
-        volumes.push(config_map("storage-ca", reference.name.clone(), Some(vec![item])));
+        let items = only_key(reference, "ca.crt".to_owned());
+        volumes.push(config_map("storage-ca", reference.name.clone(), items));
     }
     // Always mounted, so that adding the first receiver with a secret restarts no pod.
     let mut receivers = secret(RECEIVERS, names::span_metrics(&cluster.name));
@@ -425,7 +409,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         source.optional = Some(true);
     }
     volumes.push(receivers);
-    if is_identity(cluster, StorageType::S3, CredentialsMode::WorkloadIdentity) {
+    if has_workload_identity(cluster, StorageType::S3) {
         volumes.push(Volume {
             name: "token".to_owned(),
             projected: Some(ProjectedVolumeSource {
@@ -445,20 +429,21 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
     volumes
 }
 
+/// The `items` of a volume that mounts one key of a ConfigMap at `path`.
+fn only_key(reference: &ConfigMapKey, path: String) -> Option<Vec<KeyToPath>> {
+    let key = reference.key.clone();
+    Some(vec![KeyToPath { key, path, mode: None }])
+}
+
 /// The CA bundles of token issuers. They are optional: nodes start without them and load them later.
 fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let sources = issuers.filter_map(|issuer| {
         let reference = issuer.ca_config_map_ref.as_ref()?;
-        let item = KeyToPath {
-            key: reference.key.clone(),
-            path: issuer_ca_name(issuer),
-            mode: None,
-        };
         Some(VolumeProjection {
             config_map: Some(ConfigMapProjection {
                 name: reference.name.clone(),
-                items: Some(vec![item]),
+                items: only_key(reference, issuer_ca_name(issuer)),
                 optional: Some(true),
             }),
             ..VolumeProjection::default()

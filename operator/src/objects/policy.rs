@@ -26,9 +26,10 @@ const DNS: [i32; 2] = [53, 5353];
 const OPERATOR: (&str, &str) = (names::NAME, "vivace-operator");
 const KUBERNETES_NAMESPACE: &str = "kubernetes.io/metadata.name";
 
-fn selected(pairs: impl IntoIterator<Item = (String, String)>) -> LabelSelector {
+fn selected(pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> LabelSelector {
+    let pairs = pairs.into_iter().map(|(key, value)| (key.into(), value.into()));
     LabelSelector {
-        match_labels: Some(pairs.into_iter().collect()),
+        match_labels: Some(pairs.collect()),
         match_expressions: None,
     }
 }
@@ -69,11 +70,8 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
         ..NetworkPolicyPeer::default()
     };
     let operator = NetworkPolicyPeer {
-        namespace_selector: Some(selected([(
-            KUBERNETES_NAMESPACE.to_owned(),
-            given.operator_namespace.clone(),
-        )])),
-        pod_selector: Some(selected([(OPERATOR.0.to_owned(), OPERATOR.1.to_owned())])),
+        namespace_selector: Some(selected([(KUBERNETES_NAMESPACE, &given.operator_namespace)])),
+        pod_selector: Some(selected([OPERATOR])),
         ip_block: None,
     };
     // An empty list allows all sources.
@@ -147,7 +145,7 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
     }
     rules.extend(unseen.into_iter().map(|namespace| NetworkPolicyEgressRule {
         to: Some(vec![NetworkPolicyPeer {
-            namespace_selector: Some(selected([(KUBERNETES_NAMESPACE.to_owned(), namespace.clone())])),
+            namespace_selector: Some(selected([(KUBERNETES_NAMESPACE, namespace)])),
             ..NetworkPolicyPeer::default()
         }]),
         ports: None,
@@ -157,12 +155,8 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
         ports: Some(ports.into_iter().map(port).collect()),
     });
     let credentials = cluster.spec.storage.credentials.as_ref();
-    let signs = cluster
-        .spec
-        .span_metrics
-        .remote_write
-        .iter()
-        .any(|receiver| receiver.sigv4.is_some());
+    let receivers = &cluster.spec.span_metrics.remote_write;
+    let signs = receivers.iter().any(|receiver| receiver.sigv4.is_some());
     if signs || credentials.is_some_and(|credentials| credentials.mode != CredentialsMode::Static) {
         // Metadata services: of the machine (all clouds), of EKS Pod Identity, of GKE.
         let block = |cidr: &str| NetworkPolicyPeer {

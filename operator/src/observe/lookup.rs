@@ -51,10 +51,8 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
         ..Lookups::default()
     };
     let storage = &resource.spec.storage;
-    if let Some(credentials) = storage
-        .credentials
-        .as_ref()
-        .filter(|credentials| credentials.mode == CredentialsMode::Static)
+    if let Some(credentials) = &storage.credentials
+        && credentials.mode == CredentialsMode::Static
         && let Some(reference) = &credentials.secret_ref
     {
         let secret = Api::<Secret>::namespaced(client.clone(), &namespace)
@@ -168,9 +166,11 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
     let credentials = spec
         .storage
         .credentials
-        .as_ref()
-        .and_then(|credentials| credentials.secret_ref.as_ref());
-    let written = credentials.map(|reference| &reference.name);
+        .iter()
+        .flat_map(|credentials| &credentials.secret_ref);
+    let mut referenced = credentials
+        .chain(&spec.tls.secret_ref)
+        .chain(&spec.client_tls.secret_ref);
     let own = [
         names::ca(&name),
         names::peer_tls(&name),
@@ -178,17 +178,7 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
         names::client_tls(&name),
         names::access(&name),
     ];
-    written.is_some_and(|written| written == secret)
-        || spec
-            .tls
-            .secret_ref
-            .as_ref()
-            .is_some_and(|reference| reference.name == secret)
-        || spec
-            .client_tls
-            .secret_ref
-            .as_ref()
-            .is_some_and(|reference| reference.name == secret)
+    referenced.any(|reference| reference.name == secret)
         || spec.grafana.api.iter().any(|api| api.token_secret_ref.name == secret)
         || own.iter().any(|own| own == secret)
         || secret.starts_with(&names::cluster_token(&name, ""))

@@ -75,15 +75,10 @@ pub async fn read(
         .pods
         .iter()
         .filter(|(name, pod)| pod.is_ready && observed.nodes.contains_key(*name));
+    let ca = ClientCa(observed.client_tls.ca.clone());
     let endpoint = serving.find_map(|(name, pod)| {
         let node = client_address(cluster.locator(), name, pod)?;
-        query_endpoint(
-            &context.nodes,
-            &ClientCa(observed.client_tls.ca.clone()),
-            &node,
-            names::QUERY,
-        )
-        .ok()
+        query_endpoint(&context.nodes, &ca, &node, names::QUERY).ok()
     });
     update(&mut subscribers, &context.client, endpoint.as_ref(), observed.now).await;
     subscribers
@@ -97,43 +92,31 @@ fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &Observed
     };
     let mut subscribers = if cluster.spec.auth.mode == AuthMode::Header {
         let tenants = oldest_first(cluster, &observed.lookups.candidates).into_iter();
-        let subscribers = tenants.map(|(verdict, tenant)| Subscriber {
-            uid: verdict.uid.clone(),
-            workloads: tenant
-                .spec
-                .rollouts
-                .workloads
-                .iter()
-                .map(|name| (verdict.namespace.clone(), name.clone()))
-                .collect(),
-            tenant: Some(verdict.tenant_id.clone()),
-            token: token(&verdict.namespace, names::tenant_token(&verdict.name, READ)),
-            rollouts: tenant
-                .status
-                .iter()
-                .flat_map(|status| status.rollouts.clone())
-                .collect(),
-            problem: None,
+        let subscribers = tenants.map(|(verdict, tenant)| {
+            let workloads = tenant.spec.rollouts.workloads.iter();
+            let rollouts = tenant.status.as_ref().map(|status| status.rollouts.clone());
+            Subscriber {
+                uid: verdict.uid.clone(),
+                workloads: workloads
+                    .map(|name| (verdict.namespace.clone(), name.clone()))
+                    .collect(),
+                tenant: Some(verdict.tenant_id.clone()),
+                token: token(&verdict.namespace, names::tenant_token(&verdict.name, READ)),
+                rollouts: rollouts.unwrap_or_default(),
+                problem: None,
+            }
         });
         subscribers.collect()
     } else {
-        let workloads = cluster
-            .spec
-            .rollouts
-            .workloads
-            .iter()
-            .filter_map(|name| name.split_once('/'));
+        let workloads = cluster.spec.rollouts.workloads.iter();
+        let workloads = workloads.filter_map(|name| name.split_once('/'));
+        let workloads = workloads.map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
+        let rollouts = resource.status.as_ref().map(|status| status.rollouts.clone());
         vec![Subscriber {
             uid: cluster.uid.clone(),
-            workloads: workloads
-                .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
-                .collect(),
+            workloads: workloads.collect(),
             token: token(&cluster.namespace, names::cluster_token(&cluster.name, READ)),
-            rollouts: resource
-                .status
-                .iter()
-                .flat_map(|status| status.rollouts.clone())
-                .collect(),
+            rollouts: rollouts.unwrap_or_default(),
             ..Subscriber::default()
         }]
     };
@@ -260,10 +243,8 @@ impl Subscriber {
             workloads
                 .any(|(namespace, name)| *namespace == rollout.namespace && (name == "*" || *name == rollout.workload))
         };
-        let (namespaces, late): (BTreeSet<&String>, _) = (
-            self.workloads.iter().map(|(namespace, _)| namespace).collect(),
-            Err("no answer in time".to_owned()),
-        );
+        let namespaces: BTreeSet<&String> = self.workloads.iter().map(|(namespace, _)| namespace).collect();
+        let late = Err("no answer in time".to_owned());
         for namespace in namespaces {
             let latest = match revisions.get(namespace).unwrap_or(&late) {
                 Ok(latest) => latest,

@@ -98,19 +98,11 @@ async fn pending(client: &Client, claim: &PersistentVolumeClaim, now: Timestamp)
     {
         return Some(Pending::NoClass(class.to_owned()));
     }
-    let namespace = claim.namespace().unwrap_or_default();
+    let (namespace, name) = (claim.namespace().unwrap_or_default(), claim.name_any());
     for reason in ["ProvisioningFailed", "FailedBinding"] {
-        let said = latest_event_message(
-            client,
-            &namespace,
-            "PersistentVolumeClaim",
-            &claim.name_any(),
-            reason,
-            now,
-        )
-        .await;
-        if let Some(words) = said {
-            return Some(Pending::Provisioner(words));
+        let message = latest_event_message(client, &namespace, "PersistentVolumeClaim", &name, reason, now).await;
+        if let Some(message) = message {
+            return Some(Pending::Provisioner(message));
         }
     }
     None
@@ -165,6 +157,7 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
 fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
     let status = claim.status.as_ref();
     let capacity = status.and_then(|status| units(status.capacity.as_ref()?.get("storage")?));
+    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
     let annotation = |key: &str| claim.annotations().get(key).cloned();
     ObservedClaim {
         created_at: claim.creation_timestamp().map(|at| at.0),
@@ -175,12 +168,8 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         requested_bytes: requested(claim).unwrap_or_default(),
         capacity_bytes: capacity,
         is_lost: status.and_then(|status| status.phase.as_deref()) == Some("Lost"),
-        is_resize_pending: status
-            .and_then(|status| status.conditions.as_ref())
-            .is_some_and(|conditions| {
-                let mut pending = conditions.iter();
-                pending.any(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True")
-            }),
+        is_resize_pending: conditions
+            .any(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True"),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         retired: annotation(names::RETIRED),
         retired_at: annotation(names::RETIRED_AT).and_then(|at| at.parse().ok()),

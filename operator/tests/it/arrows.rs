@@ -35,7 +35,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("deletion", "api apply cluster names objects ownership refusal status validate"),
     ("orphans", "api apply context observe status"),
     ("controller", "api apply cluster context deletion name_conflicts names observe orphans ownership plan refusal status token validate"),
-    ("watching", "context controller names objects observe orphans"),
+    ("watching", "context controller names objects observe orphans refusal"),
     ("plugin", "ledger names objects"),
 ];
 
