@@ -103,8 +103,6 @@ pub struct ObjectInputs {
     pub has_sidecar_label: bool,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
-    /// Namespace of the operator.
-    pub operator_namespace: String,
     /// The object store's own pods, as far as known.
     pub store: StorePods,
     /// The nodes' access settings; `None` while a node is too old to parse them.

@@ -70,7 +70,7 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
         ..NetworkPolicyPeer::default()
     };
     let operator = NetworkPolicyPeer {
-        namespace_selector: Some(selected([(KUBERNETES_NAMESPACE, &given.operator_namespace)])),
+        namespace_selector: Some(selected([(KUBERNETES_NAMESPACE, &cluster.operator_namespace)])),
         pod_selector: Some(selected([OPERATOR])),
         ip_block: None,
     };

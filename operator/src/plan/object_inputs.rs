@@ -41,7 +41,6 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         served: external_state.served,
         has_sidecar_label: external_state.has_sidecar_label,
         restarted_at: saved.restarted_at.clone(),
-        operator_namespace: cluster.operator_namespace.clone(),
         store: external_state.store,
         access: access.settings.clone(),
         rebuild: rebuild_asked(cluster, observed),

@@ -62,10 +62,7 @@ pub(crate) fn input(text: &str) -> Input {
     let namespace = cluster.namespace().unwrap_or_default();
     let files = span_metrics::sources(&cluster.name_any(), &namespace, &cluster.spec, &lookups.candidates).into_keys();
     lookups.span_metrics_files = SecretFiles(files.map(|file| (file, ByteString(b"secret".to_vec()))).collect());
-    let mut given = ObjectInputs {
-        operator_namespace: "vivace-system".to_owned(),
-        ..ObjectInputs::default()
-    };
+    let mut given = ObjectInputs::default();
     for word in text.lines().next().unwrap().trim_start_matches("# ").split_whitespace() {
         match word.split_once('=') {
             Some(("pods", pods)) => given.pods = pods.split(',').map(|pods| pods.parse().unwrap()).collect(),
