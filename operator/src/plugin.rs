@@ -15,16 +15,9 @@ use crds::{TracingCluster, TracingTenant};
 use kube::ResourceExt as _;
 
 /// Aligns rows in columns; the first row is the header.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| cell.chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
+fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
     let mut text = String::new();
     for row in rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
@@ -34,14 +27,6 @@ pub fn table(rows: &[Vec<String>]) -> String {
     text
 }
 
-fn row<const N: usize>(cells: [String; N]) -> Vec<String> {
-    cells.to_vec()
-}
-
-fn head<const N: usize>(cells: [&str; N]) -> Vec<String> {
-    cells.map(str::to_owned).to_vec()
-}
-
 fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -49,18 +34,17 @@ fn or_dash<T: ToString>(value: Option<T>) -> String {
 /// Renders a cluster's status, problems first.
 pub fn status(cluster: &TracingCluster) -> String {
     let status = cluster.status.clone().unwrap_or_default();
+    let name = format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let fact = |label: &str, value: String| [label.to_owned(), value];
     let mut facts = vec![
-        row([
-            "Cluster".to_owned(),
-            format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any()),
-        ]),
-        row(["Status".to_owned(), or_dash(status.phase.clone())]),
-        row([
-            "Nodes".to_owned(),
+        fact("Cluster", name),
+        fact("Status", or_dash(status.phase.as_ref())),
+        fact(
+            "Nodes",
             format!("{} of {} ready", status.ready_replicas, status.replicas),
-        ]),
-        row(["Version".to_owned(), or_dash(status.version.clone())]),
-        row(["Id".to_owned(), or_dash(status.cluster_id.clone())]),
+        ),
+        fact("Version", or_dash(status.version.as_ref())),
+        fact("Id", or_dash(status.cluster_id.as_ref())),
     ];
     if let Some(operation) = &status.operation {
         let mut text = format!(
@@ -72,11 +56,11 @@ pub fn status(cluster: &TracingCluster) -> String {
         if let Some(trouble) = &operation.trouble {
             text.push_str(&format!(", which failed: {trouble}"));
         }
-        facts.push(row(["Operation".to_owned(), text]));
+        facts.push(fact("Operation", text));
     }
     if let Some(endpoints) = &status.endpoints {
-        facts.push(row(["Spans".to_owned(), or_dash(endpoints.otlp_grpc.clone())]));
-        facts.push(row(["Queries".to_owned(), or_dash(endpoints.query.clone())]));
+        facts.push(fact("Spans", or_dash(endpoints.otlp_grpc.clone())));
+        facts.push(fact("Queries", or_dash(endpoints.query.clone())));
     }
     let mut conditions = status.conditions.clone();
     // Reconciling, Stalled, Paused and Hibernated are present only while true; any other condition is a problem when
@@ -84,12 +68,11 @@ pub fn status(cluster: &TracingCluster) -> String {
     let is_trouble =
         |kind: &str, is_true: bool| is_true == ["Reconciling", "Stalled", "Paused", "Hibernated"].contains(&kind);
     conditions.sort_by_key(|condition| !is_trouble(&condition.type_, condition.status == "True"));
-    let mut rows = vec![head(["CONDITION", "STATUS", "REASON", "MESSAGE"])];
-    rows.extend(
-        conditions
-            .into_iter()
-            .map(|said| row([said.type_, said.status, said.reason, said.message])),
-    );
+    let header = ["CONDITION", "STATUS", "REASON", "MESSAGE"];
+    let mut rows = vec![header.map(str::to_owned)];
+    for condition in conditions {
+        rows.push([condition.type_, condition.status, condition.reason, condition.message]);
+    }
     format!(
         "{}\n{}\n{}{}",
         table(&facts),
@@ -132,16 +115,17 @@ pub fn ring(cluster: &TracingCluster) -> String {
     let status = cluster.status.clone().unwrap_or_default();
     let leader = status.raft.as_ref().and_then(|raft| raft.leader.clone());
     let unseen_since = status.raft.as_ref().and_then(|raft| raft.unseen_since.clone());
-    let mut rows = vec![head([
+    let header = [
         "NODE", "ZONE", "STATE", "ROLE", "READY", "VERSION", "SHARDS", "LAG", "LOG",
-    ])];
+    ];
+    let mut rows = vec![header.map(str::to_owned)];
     rows.extend(status.members.into_iter().map(|member| {
         let role = if Some(&member.pod) == leader.as_ref() {
             "Leader".to_owned()
         } else {
             format!("{:?}", member.role)
         };
-        row([
+        [
             member.pod,
             or_dash(member.zone),
             format!("{:?}", member.state),
@@ -151,7 +135,7 @@ pub fn ring(cluster: &TracingCluster) -> String {
             or_dash(member.shards),
             or_dash(member.lag),
             or_dash(member.wal_bytes.map(|bytes| format!("{} MiB", bytes >> 20))),
-        ])
+        ]
     }));
     let mut text = table(&rows);
     if let Some(ring) = status.ring {
@@ -171,7 +155,7 @@ pub fn ring(cluster: &TracingCluster) -> String {
 
 /// The tenants of a cluster.
 pub fn tenants(tenants: &[TracingTenant]) -> String {
-    let mut rows = vec![head([
+    let header = [
         "NAMESPACE",
         "NAME",
         "TENANT",
@@ -180,12 +164,13 @@ pub fn tenants(tenants: &[TracingTenant]) -> String {
         "NODES",
         "READY",
         "WHY",
-    ])];
+    ];
+    let mut rows = vec![header.map(str::to_owned)];
     rows.extend(tenants.iter().map(|tenant| {
         let status = tenant.status.clone().unwrap_or_default();
         let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready");
         let effective = status.effective.unwrap_or_default();
-        row([
+        [
             tenant.namespace().unwrap_or_default(),
             tenant.name_any(),
             or_dash(status.tenant_id),
@@ -194,7 +179,7 @@ pub fn tenants(tenants: &[TracingTenant]) -> String {
             or_dash(status.applied_on),
             or_dash(ready.map(|ready| ready.status.clone())),
             or_dash(ready.map(|ready| ready.reason.clone())),
-        ])
+        ]
     }));
     table(&rows)
 }
