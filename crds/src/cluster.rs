@@ -314,15 +314,10 @@ fn cluster_rules() -> Vec<Rule> {
                 value("self", "autoscaling.minReplicas", "3")
             ),
         ),
-        rule(
-            FORBIDDEN,
-            ".topology.zoneKey",
+        immutable(
+            "topology.zoneKey",
+            "'topology.kubernetes.io/zone'",
             "is fixed at creation: pods are bound to their zones by it",
-            format!(
-                "{} == {}",
-                value("self", "topology.zoneKey", "'topology.kubernetes.io/zone'"),
-                value("oldSelf", "topology.zoneKey", "'topology.kubernetes.io/zone'")
-            ),
         ),
         rule(
             FORBIDDEN,
@@ -365,16 +360,7 @@ fn cluster_rules() -> Vec<Rule> {
             "!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence) || \
              !has(oldSelf.persistence.size) || !quantity(self.persistence.size).isLessThan(quantity(oldSelf.persistence.size))",
         ),
-        rule(
-            FORBIDDEN,
-            ".persistence.accessModes",
-            "is fixed at creation",
-            format!(
-                "{} == {}",
-                value("self", "persistence.accessModes", "['ReadWriteOnce']"),
-                value("oldSelf", "persistence.accessModes", "['ReadWriteOnce']")
-            ),
-        ),
+        immutable("persistence.accessModes", "['ReadWriteOnce']", "is fixed at creation"),
         rule(
             FORBIDDEN,
             ".auth.access",
