@@ -22,20 +22,9 @@ pub struct Period(pub String);
 pub struct Size(pub String);
 
 /// Text that is not a quantity. It can only come from an object that no schema has seen.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a quantity: write a whole number and a unit, as in 14d or 50Gi")]
 pub struct QuantityError(pub String);
-
-impl std::error::Error for QuantityError {}
-
-impl fmt::Display for QuantityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not a quantity: write a whole number and a unit, as in 14d or 50Gi",
-            self.0
-        )
-    }
-}
 
 /// At most this many digits: 999,999 weeks still fit in 64 bits of nanoseconds' seconds, and in CEL's integers.
 const PERIOD_PATTERN: &str = "^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$";

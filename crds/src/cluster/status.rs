@@ -5,8 +5,6 @@
 //! [`GroupStatus`] is the other saved state: the desired pod count of each zone, so that unobserved pods are never
 //! mistaken for unwanted ones.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
@@ -48,17 +46,11 @@ impl<T> Absent for Vec<T> {
     }
 }
 
-impl<K, V> Absent for BTreeMap<K, V> {
-    fn absent(&self) -> bool {
-        self.is_empty()
-    }
-}
-
 /// Fields that are always serialized.
-macro_rules! always_said {
+macro_rules! always_serialized {
     ($($type:ty),*) => { $(impl Absent for $type { fn absent(&self) -> bool { false } })* };
 }
-always_said!(i32, i64, bool, String, OperationKind, MemberState, Role);
+always_serialized!(i32, i64, bool, String, OperationKind, MemberState, Role);
 
 part! {
     /// The observed state of a cluster.
