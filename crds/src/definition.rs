@@ -16,7 +16,7 @@ use crate::{TracingCluster, TracingTenant};
 const TEXT_MAX: u64 = 1_024;
 const LIST_MAX: u64 = 64;
 const MAP_MAX: u64 = 64;
-/// Descriptions of other people's types are cut to their first sentence when they are longer than this.
+/// Descriptions of third-party types are cut to their first sentence when they are longer than this.
 const DESCRIPTION_MAX: usize = 600;
 
 /// Both definitions, as they are applied.
@@ -66,7 +66,7 @@ fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> Custo
     let mut value = serde_json::to_value(&definition).expect("a definition is plain data");
     for version in value["spec"]["versions"].as_array_mut().into_iter().flatten() {
         let schema = &mut version["schema"]["openAPIV3Schema"];
-        put_right(schema);
+        correct(schema);
         without_defaults(&mut schema["properties"]["status"]);
         // Without it kstatus takes a resource that the operator has not seen yet for one that is ready.
         schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
@@ -80,7 +80,7 @@ fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> Custo
     serde_json::from_value(value).expect("only keywords that a schema knows were changed")
 }
 
-fn put_right(schema: &mut Value) {
+fn correct(schema: &mut Value) {
     let Some(schema) = schema.as_object_mut() else {
         return;
     };
@@ -93,8 +93,8 @@ fn put_right(schema: &mut Value) {
     require_keys(schema);
     for key in ["properties", "additionalProperties", "items"] {
         match (key, schema.get_mut(key)) {
-            ("properties", Some(Value::Object(properties))) => properties.values_mut().for_each(put_right),
-            (_, Some(inner)) => put_right(inner),
+            ("properties", Some(Value::Object(properties))) => properties.values_mut().for_each(correct),
+            (_, Some(inner)) => correct(inner),
             (_, None) => {}
         }
     }
@@ -139,10 +139,10 @@ fn describe(schema: &mut Map<String, Value>) {
         None => None,
     };
     if let Some(default) = default {
-        let said = format!("Default: {default}.");
+        let sentence = format!("Default: {default}.");
         text = match text.find("Change:") {
-            Some(at) => format!("{}{said} {}", &text[..at], &text[at..]),
-            None => format!("{text} {said}"),
+            Some(at) => format!("{}{sentence} {}", &text[..at], &text[at..]),
+            None => format!("{text} {sentence}"),
         };
     }
     schema.insert("description".to_owned(), Value::String(text));

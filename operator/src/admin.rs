@@ -175,9 +175,9 @@ pub enum StorageProblem {
 
 impl StorageProblem {
     /// Classifies an error message from the object store, or a node's message about it.
-    pub(crate) fn of(words: &str) -> Option<Self> {
-        let has = |needles: &[&str]| needles.iter().any(|needle| words.contains(needle));
-        if names_prefix_owner(words) {
+    pub(crate) fn of(message: &str) -> Option<Self> {
+        let has = |needles: &[&str]| needles.iter().any(|needle| message.contains(needle));
+        if names_prefix_owner(message) {
             return None;
         }
         if has(&["NoSuchBucket", "bucket does not exist", "ContainerNotFound"]) {
@@ -200,8 +200,8 @@ impl StorageProblem {
 }
 
 /// Whether a node's error says that another cluster owns the prefix, which proves that the bucket is readable.
-pub(crate) fn names_prefix_owner(words: &str) -> bool {
-    words.contains("of the object store belongs to cluster")
+pub(crate) fn names_prefix_owner(message: &str) -> bool {
+    message.contains("of the object store belongs to cluster")
 }
 
 /// The ring as one node knows it.
@@ -225,7 +225,7 @@ pub struct RingView {
     #[serde(default)]
     pub shards: Shards,
     /// Tenants that have spans: the leader names those of all blocks, and each node those that have only live spans there. Older
-    /// versions do not say it.
+    /// versions do not report them.
     #[serde(default)]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
@@ -255,7 +255,7 @@ pub struct Member {
     /// Replication lag, in log entries.
     #[serde(default)]
     pub lag: u64,
-    /// Shards it holds a copy of.
+    /// Shards of which the member holds a copy.
     #[serde(default)]
     pub shards: u32,
     /// Shards whose copy here is not complete.
@@ -331,7 +331,7 @@ pub struct Shard {
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Signals {
-    /// How old these numbers are.
+    /// Age of these measurements.
     pub age_seconds: u64,
     pub ingest_bytes_per_second: u64,
     /// Spans per second that were refused because the node is full, not because a tenant is over its limit.

@@ -35,7 +35,7 @@ pub struct Context {
 
 impl Context {
     /// Registers a watch cache.
-    pub(crate) fn show(&self, clusters: Store<TracingCluster>) {
+    pub(crate) fn add_store(&self, clusters: Store<TracingCluster>) {
         let mut stores = self.stores.write().unwrap_or_else(PoisonError::into_inner);
         stores.push(clusters);
     }

@@ -191,9 +191,12 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     for claim in claimed.iter().filter(|claim| owner.owns(&claim.metadata)) {
         tolerate(&[404], claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
     }
-    let has_begun = resource.status.as_ref().is_some_and(|status| status.bootstrapped);
+    let is_bootstrapped = resource.status.as_ref().is_some_and(|status| status.bootstrapped);
     kept_secrets::delete(client, &owner).await?;
-    if policy != DeletionPolicy::DeleteAll || resource.spec.storage.r#type == StorageType::Filesystem || !has_begun {
+    if policy != DeletionPolicy::DeleteAll
+        || resource.spec.storage.r#type == StorageType::Filesystem
+        || !is_bootstrapped
+    {
         return Ok(Blocker::Nothing);
     }
     let emptied = Box::pin(purge_bucket(client, resource, environment)).await?;

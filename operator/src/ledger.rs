@@ -97,7 +97,9 @@ pub(crate) fn settings_name(secret_id: String) -> String {
 /// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
 /// get no token.
 pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
-    let asked = |notes: &BTreeMap<String, String>, key: &str| notes.get(key).filter(|value| !value.is_empty()).cloned();
+    let asked = |annotations: &BTreeMap<String, String>, key: &str| {
+        annotations.get(key).filter(|value| !value.is_empty()).cloned()
+    };
     let own = |name: &str, tenants: &[String], roles: &[Role]| Grant {
         namespace: cluster.namespace.clone(),
         secret: names::cluster_token(&cluster.name, name),
@@ -121,7 +123,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     }
     let tenants = is_multitenant.then(|| oldest_first(cluster, candidates));
     for (verdict, tenant) in tenants.into_iter().flatten() {
-        let notes = tenant.annotations();
+        let annotations = tenant.annotations();
         let of_tenant = |name: &str, role: Role| Grant {
             namespace: verdict.namespace.clone(),
             secret: names::tenant_token(&verdict.name, name),
@@ -137,8 +139,8 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             is_kept: tenant.spec.deletion_policy == TenantDeletionPolicy::Retain,
             tenants: vec![verdict.tenant_id.clone()],
             roles: vec![role],
-            renew: asked(notes, names::RENEW_TOKEN),
-            revoke: asked(notes, names::REVOKE_TOKEN),
+            renew: asked(annotations, names::RENEW_TOKEN),
+            revoke: asked(annotations, names::REVOKE_TOKEN),
         };
         grants.extend([of_tenant(WRITE, Role::Write), of_tenant(READ, Role::Read)]);
     }
@@ -333,7 +335,7 @@ impl Ledger {
                 |token: &Token| *holders.entry(token.digest()).or_insert_with(|| secret_id.clone()) == secret_id;
             let is_new = entry.token.is_none() && entry.next.is_none();
             let found = found.get(&secret_id);
-            let trouble = match found {
+            let problem = match found {
                 Some(ExistingSecret::Taken) => Some(TokenProblem::Taken),
                 Some(ExistingSecret::Foreign(None)) => Some(TokenProblem::Unusable),
                 Some(ExistingSecret::Foreign(Some(token))) if !is_free(token) => Some(TokenProblem::Duplicate),
@@ -357,7 +359,7 @@ impl Ledger {
             };
             let is_foreign = matches!(found, Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken));
             entry.follow(grant, is_foreign, fresh);
-            problems.extend(trouble.map(|trouble| (secret_id, trouble)));
+            problems.extend(problem.map(|problem| (secret_id, problem)));
         }
         self.forget_ended(GRANTS_MAX.saturating_sub(grants.len()));
         problems
@@ -376,7 +378,7 @@ impl Ledger {
 
     /// The nodes' access settings.
     pub fn settings(&self, mode: AccessMode, grants: &[Grant]) -> AccessSettings {
-        let told = |grant: &Grant, name: String, token_sha256: Vec<TokenDigest>, expires: Option<Timestamp>| {
+        let in_settings = |grant: &Grant, name: String, token_sha256: Vec<TokenDigest>, expires: Option<Timestamp>| {
             (!token_sha256.is_empty()).then(|| settings::Grant {
                 name: settings_name(name),
                 token_sha256,
@@ -388,7 +390,7 @@ impl Ledger {
         };
         let in_force = grants.iter().filter_map(|grant| {
             let entry = self.0.get(&grant.secret_id())?;
-            told(grant, grant.secret_id(), entry.digests(), None)
+            in_settings(grant, grant.secret_id(), entry.digests(), None)
         });
         let ended = grants.iter().filter_map(|grant| {
             let ended = &self.0.get(&grant.secret_id())?.ended;
@@ -396,7 +398,7 @@ impl Ledger {
             let end = ended.iter().map(|ended| ended.until).max()?;
             // In whole seconds, for readability.
             let end = Timestamp::from_second(end.as_second()).unwrap_or(end);
-            told(grant, format!("{}:former", grant.secret_id()), digests, Some(end))
+            in_settings(grant, format!("{}:former", grant.secret_id()), digests, Some(end))
         });
         AccessSettings {
             mode: match mode {

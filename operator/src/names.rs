@@ -24,7 +24,7 @@ pub const PEER: i32 = 7946;
 /// Port of the admin API.
 pub const ADMIN: i32 = 3300;
 
-/// Labels of Kubernetes.
+/// Kubernetes' recommended labels.
 pub const NAME: &str = "app.kubernetes.io/name";
 pub const INSTANCE: &str = "app.kubernetes.io/instance";
 pub const COMPONENT: &str = "app.kubernetes.io/component";
@@ -303,7 +303,7 @@ pub fn span_metrics_tokens(cluster: &str) -> String {
     format!("{cluster}-span-metrics-tokens")
 }
 
-/// Name of a pod that its peers and the operator use.
+/// A pod's DNS name, which its peers and the operator use.
 pub fn host(pod: &str, cluster: &str, namespace: &str) -> String {
     format!("{pod}.{}.{namespace}.svc", peers(cluster))
 }

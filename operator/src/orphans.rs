@@ -24,9 +24,9 @@ use crate::status::tenant_status::{self, ClusterAbsence};
 
 /// Requeue interval for a terminating tenant, since no watch reports its cluster's deletion. The check usually hits the
 /// cache.
-const DELETED: Duration = Duration::from_secs(15);
+const REQUEUE_TERMINATING: Duration = Duration::from_secs(15);
 /// Requeue interval for all other tenants.
-const OTHERS: Duration = Duration::from_secs(300);
+const REQUEUE_IDLE: Duration = Duration::from_secs(300);
 
 /// Reconciles one tenant.
 pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Result<Action, Error> {
@@ -34,8 +34,8 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     let reference = &tenant.spec.cluster_ref;
     let namespace = reference.namespace.as_ref().unwrap_or(&own);
     let again = match tenant.metadata.deletion_timestamp {
-        Some(_) => DELETED,
-        None => OTHERS,
+        Some(_) => REQUEUE_TERMINATING,
+        None => REQUEUE_IDLE,
     };
     if context.has_cluster(&reference.name, namespace) {
         return Ok(Action::requeue(again));
@@ -45,7 +45,7 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     match clusters.get_metadata_opt(&reference.name).await {
         Ok(None) => {}
         // Another operator watches that namespace.
-        Err(Error::Api(status)) if status.code == 403 => return Ok(Action::requeue(OTHERS)),
+        Err(Error::Api(status)) if status.code == 403 => return Ok(Action::requeue(REQUEUE_IDLE)),
         found => return found.map(|_| Action::requeue(again)),
     }
     let tenants = Api::<TracingTenant>::namespaced(context.client.clone(), &own);
@@ -72,8 +72,8 @@ async fn release(context: &Context, tenant: &TracingTenant, absence: ClusterAbse
     let now = Timestamp::now();
     let step = tenant_finalizer::decide(tenant, None, None, now);
     let is_deleted = tenant.metadata.deletion_timestamp.is_some();
-    let goes_with_spans = tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
-    if is_deleted && goes_with_spans && step == FinalizerStep::Remove {
+    let deletes_spans = tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
+    if is_deleted && deletes_spans && step == FinalizerStep::Remove {
         warn_spans_not_deleted(context, tenant).await;
     }
     // Before the status write, because this patch is conditional on the resource version that was read.
@@ -101,5 +101,5 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
 
 pub(crate) fn on_error(tenant: Arc<TracingTenant>, error: &Error, _: Arc<Context>) -> Action {
     tracing::warn!(tenant = tenant.name_any(), namespace = tenant.namespace(), %error, "reconciliation of an orphaned tenant failed");
-    Action::requeue(DELETED)
+    Action::requeue(REQUEUE_TERMINATING)
 }

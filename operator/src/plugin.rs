@@ -65,9 +65,9 @@ pub fn status(cluster: &TracingCluster) -> String {
     let mut conditions = status.conditions.clone();
     // Reconciling, Stalled, Paused and Hibernated are present only while true; any other condition is a problem when
     // False.
-    let is_trouble =
+    let is_problem =
         |kind: &str, is_true: bool| is_true == ["Reconciling", "Stalled", "Paused", "Hibernated"].contains(&kind);
-    conditions.sort_by_key(|condition| !is_trouble(&condition.type_, condition.status == "True"));
+    conditions.sort_by_key(|condition| !is_problem(&condition.type_, condition.status == "True"));
     let header = ["CONDITION", "STATUS", "REASON", "MESSAGE"];
     let mut rows = vec![header.map(str::to_owned)];
     for condition in conditions {

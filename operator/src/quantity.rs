@@ -32,7 +32,7 @@ pub fn millis(quantity: &Quantity) -> Option<u64> {
         "Pi" => 1_000 << 50,
         _ => return None,
     };
-    // More than nine digits behind the point say nothing that Kubernetes keeps.
+    // Kubernetes keeps at most nine decimal places.
     let fraction = fraction.get(..fraction.len().min(9))?;
     let parse = |digits: &str| {
         if digits.is_empty() {

@@ -3,7 +3,7 @@
 use kube::Error;
 
 /// Longest quoted message, leaving room for the remedy after it.
-const WORDS_MAX: usize = 700;
+const MESSAGE_CHARS_MAX: usize = 700;
 
 /// An error's human-readable message.
 pub(crate) fn message(error: &Error) -> String {
@@ -11,7 +11,7 @@ pub(crate) fn message(error: &Error) -> String {
         Error::Api(status) if !status.message.is_empty() => status.message.clone(),
         other => other.to_string(),
     };
-    text.chars().take(WORDS_MAX).collect()
+    text.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 /// Turns a refusal with one of these HTTP status codes into `None`.
@@ -62,6 +62,6 @@ mod tests {
             assert_eq!(is_permanent(&refused(code, message)), wanted, "{code} {message}");
         }
         assert_eq!(message(&refused(422, "as it is")), "as it is");
-        assert_eq!(message(&refused(422, &"x".repeat(5_000))).len(), WORDS_MAX);
+        assert_eq!(message(&refused(422, &"x".repeat(5_000))).len(), MESSAGE_CHARS_MAX);
     }
 }

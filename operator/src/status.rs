@@ -42,7 +42,7 @@ pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) 
     stuck(resource, "Invalid", reason, &text.join("; "), now)
 }
 
-/// The status after the API server refused a request or a Secret was unusable; `words` is the cause.
+/// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
 pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
         "{cause}. Nothing else is changed until that is corrected, in this resource or in the named object; the operator retries every minute"

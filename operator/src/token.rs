@@ -1,4 +1,4 @@
-//! A token that clients show to the nodes.
+//! Bearer tokens for the nodes.
 //!
 //! Owns [`Token`]. Invariant: it is written into Secrets and requests alone; printing one for debugging shows nothing of it.
 
@@ -17,7 +17,6 @@ const RANDOM_CHARS: usize = 43;
 const CHARS_MIN: usize = 32;
 const CHARS_MAX: usize = 8_000;
 
-/// A token that clients show to the nodes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(String);

@@ -57,7 +57,7 @@ pub async fn run(
     let clusters: Api<TracingCluster> = scoped(&client, namespace);
     let selected = labels.map_or_else(config, |labels| config().labels(labels));
     let (reader, writer) = reflector::store();
-    context.show(reader.clone());
+    context.add_store(reader.clone());
     // Status updates do not trigger a run.
     let changed = watcher(clusters, selected)
         .default_backoff()

@@ -27,7 +27,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// An image that starts this program. A static program brings nothing with it, another one its libraries.
+    /// An image that starts this program. The shared libraries of a dynamically linked program are included.
     pub fn of(name: &str, program: &Path) -> anyhow::Result<Self> {
         let file = program
             .file_name()
@@ -48,7 +48,7 @@ impl Image {
         })
     }
 
-    /// Writes it as a tar with an OCI layout.
+    /// Writes the image as a tar with an OCI layout.
     pub fn write(&self, to: &Path) -> anyhow::Result<()> {
         let layer = self.layer()?;
         let config = json!({
@@ -131,9 +131,9 @@ fn digest(bytes: &[u8]) -> String {
 
 /// Paths of the libraries a program is linked with, the loader included; none for a static one.
 fn libraries(program: &Path) -> anyhow::Result<Vec<String>> {
-    let said = Command::new("ldd").arg(program).output().context("cannot run ldd")?;
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    Ok(said.lines().filter_map(library).map(str::to_owned).collect())
+    let output = Command::new("ldd").arg(program).output().context("cannot run ldd")?;
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    Ok(output.lines().filter_map(library).map(str::to_owned).collect())
 }
 
 /// The path in a line of ldd: `name => path (address)` or `path (address)`.
@@ -143,7 +143,7 @@ fn library(line: &str) -> Option<&str> {
     path.starts_with('/').then_some(path)
 }
 
-/// A file in a tar.
+/// Appends a file to a tar.
 fn put(tar: &mut Vec<u8>, name: &str, mode: u32, bytes: &[u8]) {
     header(tar, name, mode, bytes.len(), b'0');
     tar.extend_from_slice(bytes);

@@ -101,9 +101,9 @@ impl StandaloneAdmin {
         let erasing = erasing.filter_map(|(tenant, patch)| patch.erase.as_ref().map(|_| tenant.as_str()));
         let tenants: Vec<&str> = tenants.chain(erasing).chain(["any-other-tenant"]).collect();
         for tenant in tenants {
-            let (_, said) = self.get(node, &format!("/status/overrides/{tenant}")).await?;
+            let (_, overrides) = self.get(node, &format!("/status/overrides/{tenant}")).await?;
             let wanted = format!("retention: {}", limits.of(tenant).retention);
-            if !said.lines().any(|line| line == wanted) || erase_in(&said) != limits.erase_of(tenant) {
+            if !overrides.lines().any(|line| line == wanted) || erase_in(&overrides) != limits.erase_of(tenant) {
                 return Ok(false);
             }
         }
@@ -115,8 +115,8 @@ impl StandaloneAdmin {
         let mut tenants: BTreeMap<String, TenantUse> = BTreeMap::new();
         loop {
             let last = tenants.last_key_value().map_or("", |(last, _)| last);
-            let (is_there, page) = self.get(node, &format!("/status/tenants?after={last}")).await?;
-            if !is_there {
+            let (is_served, page) = self.get(node, &format!("/status/tenants?after={last}")).await?;
+            if !is_served {
                 return Ok(None);
             }
             let known = tenants.len();
@@ -191,11 +191,11 @@ fn version_in(text: &str) -> Option<String> {
 
 /// Reads the store's health from the node's overview, which has one line per problem.
 fn storage_in(overview: &str, is_ready: bool) -> StorageView {
-    let trouble = overview.lines().find_map(|line| line.strip_prefix("storage: "));
-    match trouble {
-        Some(words) => StorageView::Unusable {
-            problem: StorageProblem::of(words).unwrap_or(StorageProblem::Unreachable),
-            message: words.to_owned(),
+    let problem = overview.lines().find_map(|line| line.strip_prefix("storage: "));
+    match problem {
+        Some(message) => StorageView::Unusable {
+            problem: StorageProblem::of(message).unwrap_or(StorageProblem::Unreachable),
+            message: message.to_owned(),
         },
         // A node checks its store before it becomes ready.
         None if is_ready => StorageView::Usable { used_bytes: None },

@@ -40,7 +40,7 @@ pub async fn sync(
         for source in datasources {
             let result = match &opened {
                 Ok(session) => session.put(source).await,
-                Err(trouble) => Err(trouble.clone()),
+                Err(problem) => Err(problem.clone()),
             };
             reported.push(DatasourceStatus {
                 target: grafana.url.clone(),
@@ -131,14 +131,14 @@ impl Session {
     }
 
     fn refused(&self, status: StatusCode, body: &Value) -> Problem {
-        let said = body["message"].as_str().unwrap_or_default();
+        let message = body["message"].as_str().unwrap_or_default();
         match status {
-            StatusCode::UNAUTHORIZED => format!("{} does not take the token: {said}; make a new one", self.url),
+            StatusCode::UNAUTHORIZED => format!("{} does not take the token: {message}; make a new one", self.url),
             StatusCode::FORBIDDEN => format!(
-                "{} forbids it: {said}; the data source is provisioned by somebody else, or the token may not write data sources",
+                "{} forbids it: {message}; the data source is provisioned by somebody else, or the token may not write data sources",
                 self.url
             ),
-            _ => format!("{} answers {status}: {said}", self.url),
+            _ => format!("{} answers {status}: {message}", self.url),
         }
     }
 
@@ -207,8 +207,8 @@ pub fn wanted(owner: &str, source: &Datasource) -> Value {
     wanted
 }
 
-/// Whether Grafana has the desired data source. Secrets cannot be read back; that they are there is all that can be
-/// seen.
+/// Whether Grafana has the desired data source. Secure fields cannot be read back, so only their presence is
+/// compared.
 pub fn is_same(wanted: &Value, found: &Value) -> bool {
     let plain = ["uid", "name", "type", "access", "url", "isDefault", "jsonData"];
     let has_basic_auth = |source: &Value| source["basicAuth"].as_bool().unwrap_or_default();

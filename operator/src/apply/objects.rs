@@ -67,7 +67,7 @@ pub(super) async fn apply(
     }
     let selector = ListParams::default().labels(&names::list_selector(&cluster.name));
     let mut live: BTreeMap<(String, String, String), DynamicObject> = BTreeMap::new();
-    let mut unseen = BTreeSet::new();
+    let mut unlisted = BTreeSet::new();
     for (kind, namespace) in &places {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource_type(kind));
         match api.list(&selector).await {
@@ -81,7 +81,7 @@ pub(super) async fn apply(
             // Third-party kinds may vanish or be forbidden. A kind that cannot be listed is not written, or it would be
             // rewritten on every run.
             Err(error) if is_optional(kind, namespace, cluster) => {
-                unseen.insert((kind.clone(), namespace.clone()));
+                unlisted.insert((kind.clone(), namespace.clone()));
                 applied.failed.push(format!("{kind}: {}", message(&error)));
             }
             Err(error) => return Err(error),
@@ -90,7 +90,7 @@ pub(super) async fn apply(
     for object in wanted {
         let kind = kind_of(&object);
         let namespace = object.namespace().unwrap_or_else(|| cluster.namespace.clone());
-        if unseen.contains(&(kind.clone(), namespace.clone())) {
+        if unlisted.contains(&(kind.clone(), namespace.clone())) {
             continue;
         }
         let key = (kind.clone(), namespace.clone(), object.name_any());
@@ -126,8 +126,8 @@ pub(super) async fn apply(
         }
     }
     for ((kind, namespace, name), object) in live {
-        let is_made_here = object.annotations().contains_key(names::APPLIED);
-        if kind == SET || !is_made_here || !owner.owns(&object.metadata) {
+        let was_applied = object.annotations().contains_key(names::APPLIED);
+        if kind == SET || !was_applied || !owner.owns(&object.metadata) {
             continue;
         }
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));
@@ -175,7 +175,7 @@ async fn delete(api: &Api<DynamicObject>, object: &DynamicObject) -> Result<(), 
     tolerate(&[404], api.delete(&object.name_any(), &params).await).map(drop)
 }
 
-/// Whether anything was written.
+/// Applies an object unless the live one matches it; returns whether it wrote.
 async fn apply_one(
     api: &Api<DynamicObject>,
     mut object: DynamicObject,
@@ -245,8 +245,8 @@ fn is_subset(wanted: &Value, found: &Value) -> bool {
                 .find(|key| wanted.iter().all(|entry| entry.get(key).is_some()));
             match key.filter(|_| !wanted.is_empty()) {
                 Some(key) => wanted.iter().all(|entry| {
-                    let twin = found.iter().find(|found| found.get(key) == entry.get(key));
-                    twin.is_some_and(|twin| is_subset(entry, twin))
+                    let counterpart = found.iter().find(|found| found.get(key) == entry.get(key));
+                    counterpart.is_some_and(|counterpart| is_subset(entry, counterpart))
                 }),
                 None => {
                     wanted.len() == found.len()

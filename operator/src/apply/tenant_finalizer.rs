@@ -20,7 +20,7 @@ use crate::observe::state::Observed;
 use crate::refusal::tolerate;
 
 /// Margin after the shortest retention: several of the retention runs that remove expired blocks from the catalog.
-const ROUNDS: Duration = Duration::from_secs(15 * 60);
+const RETENTION_MARGIN: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FinalizerStep {
@@ -36,23 +36,23 @@ pub fn decide(
     observed: Option<&Observed>,
     now: Timestamp,
 ) -> FinalizerStep {
-    let is_held = tenant
+    let has_finalizer = tenant
         .finalizers()
         .iter()
         .any(|finalizer| finalizer == names::FINALIZER);
-    let goes_with_spans = tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
-    let counts = verdict.is_some_and(|verdict| verdict.outcome.is_ok());
+    let deletes_spans = tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
+    let is_accepted = verdict.is_some_and(|verdict| verdict.outcome.is_ok());
     let Some(deleted) = tenant.metadata.deletion_timestamp.as_ref() else {
-        return match (is_held, goes_with_spans && counts) {
+        return match (has_finalizer, deletes_spans && is_accepted) {
             (false, true) => FinalizerStep::Add,
             (true, false) => FinalizerStep::Remove,
             _ => FinalizerStep::Keep,
         };
     };
-    if !is_held {
+    if !has_finalizer {
         return FinalizerStep::Keep;
     }
-    let (true, Some(verdict), Some(observed)) = (goes_with_spans && counts, verdict, observed) else {
+    let (true, Some(verdict), Some(observed)) = (deletes_spans && is_accepted, verdict, observed) else {
         return FinalizerStep::Remove;
     };
     let waited = Duration::try_from(now.duration_since(deleted.0)).unwrap_or_default();
@@ -62,7 +62,7 @@ pub fn decide(
         // answer.
         _ => observed.saved.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),
     };
-    if waited >= SHORTEST.0 + ROUNDS && !is_stored {
+    if waited >= SHORTEST.0 + RETENTION_MARGIN && !is_stored {
         FinalizerStep::Remove
     } else {
         FinalizerStep::Keep

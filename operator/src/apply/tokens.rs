@@ -45,7 +45,7 @@ pub(super) async fn write(
         match result {
             Ok(()) if writes.is_in_force => ledger.mark_published(&secret_id, now),
             Ok(()) => {}
-            Err(words) => drop(state.problems.insert(secret_id, TokenProblem::Refused(words))),
+            Err(message) => drop(state.problems.insert(secret_id, TokenProblem::Refused(message))),
         }
     }
     if ledger != read.ledger || read.stored.is_none() {

@@ -29,7 +29,7 @@ pub enum StoredTenants {
 /// When a tenant was accepted first. Its namespace may have lost its label since.
 pub fn accepted_at(status: &TracingTenantStatus) -> Option<Time> {
     let mut conditions = status.conditions.iter();
-    // Earlier operators did not note it.
+    // Earlier operators did not record `acceptedAt`.
     let accepted = conditions.find(|condition| condition.type_ == "Accepted" && condition.status == "True");
     let since = accepted.map(|condition| condition.last_transition_time.clone());
     status.accepted_at.clone().or(since)

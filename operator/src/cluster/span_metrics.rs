@@ -164,7 +164,7 @@ fn host(url: &str) -> Option<String> {
     Some(host.to_ascii_lowercase())
 }
 
-/// `*` stands for any characters.
+/// Glob match, in which `*` stands for any characters.
 fn matches(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
@@ -218,8 +218,7 @@ fn processors(wanted: &[MetricsProcessor]) -> Option<Vec<Processor>> {
     (!wanted.is_empty()).then(|| processors.collect())
 }
 
-/// The default processors.
-fn usual() -> Vec<Processor> {
+fn default_processors() -> Vec<Processor> {
     vec![Processor::SpanMetrics, Processor::ServiceGraphs]
 }
 
@@ -272,7 +271,7 @@ pub(crate) fn plan(
     settings.interval = Period(super::period("spec.spanMetrics.interval", &wanted.interval, problems));
     settings.remote_write = wanted.remote_write.iter().map(|one| receiver(CLUSTER, one)).collect();
     settings.defaults.processors = match wanted.enabled {
-        When::Always => Some(processors.unwrap_or_else(usual)),
+        When::Always => Some(processors.unwrap_or_else(default_processors)),
         // Without a receiver, no metrics are generated.
         _ if wanted.remote_write.is_empty() => None,
         _ => processors,
@@ -305,7 +304,7 @@ fn tenant(
     let patch = TenantGeneratorSettings {
         processors: match written.enabled {
             When::Never => Some(Vec::new()),
-            When::Always => Some(own.or_else(|| of_cluster.cloned()).unwrap_or_else(usual)),
+            When::Always => Some(own.or_else(|| of_cluster.cloned()).unwrap_or_else(default_processors)),
             When::Auto if has_receivers => own.or_else(|| of_cluster.cloned()),
             When::Auto => own,
         },

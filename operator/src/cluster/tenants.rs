@@ -256,11 +256,11 @@ fn wanted(
     if let (Some(Some(rate)), None) = (patch.ingest_rate, &written.ingest_burst_bytes) {
         patch.ingest_burst = Some(defaults.ingest_burst.max(rate));
     }
-    let wish = tenant.spec.retention.default.as_ref().map(read).transpose();
-    let wish = wish.map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?;
+    let requested = tenant.spec.retention.default.as_ref().map(read).transpose();
+    let requested = requested.map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?;
     let mut note = None;
-    patch.retention = wish;
-    let in_effect = wish.unwrap_or(defaults.retention);
+    patch.retention = requested;
+    let in_effect = requested.unwrap_or(defaults.retention);
     if let Some(maximum) = maximum.filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
         note = Some(format!(

@@ -30,7 +30,7 @@ use crate::token::Token;
 /// When this annotation changes, the object is deleted and recreated.
 pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";
 
-/// Longest name that Grafana has room for.
+/// Longest name of a data source in Grafana.
 const NAME_MAX: usize = 190;
 
 /// One data source.
@@ -131,7 +131,7 @@ impl Datasource {
     }
 }
 
-/// A secret of a data source.
+/// One entry of a data source's `secureJsonData`.
 struct SecretField {
     /// For a header, the field of jsonData with its name, and the name.
     header: Option<(String, &'static str)>,
@@ -349,7 +349,7 @@ fn json_data(
     data
 }
 
-/// Replaces every text in `value`, but for keys.
+/// Replaces every string in `value`, except for keys.
 fn each_text(value: &mut Value, replace: &dyn Fn(&str) -> String) {
     match value {
         Value::String(text) => *text = replace(text),

@@ -23,15 +23,15 @@ pub(super) fn authorize(endpoint: &mut Value, cluster: &Cluster, given: &ObjectI
 }
 
 pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut OptionalObjects<'_>) {
-    let watched = &cluster.spec.observability;
-    let interval = watched.service_monitor.interval.duration().unwrap_or_default();
+    let observability = &cluster.spec.observability;
+    let interval = observability.service_monitor.interval.duration().unwrap_or_default();
     let interval = format!("{}s", interval.as_secs().max(5));
     let mut endpoint = json!({"port": "http-query", "path": "/metrics", "interval": interval});
     authorize(&mut endpoint, cluster, given, METRICS);
     let mut selector = names::labels(&cluster.name);
     selector.retain(|key, _| [names::NAME, names::INSTANCE].contains(&key.as_str()));
 
-    if optional.wants(watched.service_monitor.enabled, DiscoveredKinds::SERVICE_MONITOR) {
+    if optional.wants(observability.service_monitor.enabled, DiscoveredKinds::SERVICE_MONITOR) {
         // Scrape through the headless Service, which lists every pod once, ready or not.
         let mut spec = json!({
             "selector": {"matchLabels": selector},
@@ -44,10 +44,10 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
             "targetLabels": [names::INSTANCE],
         });
         authorize(&mut spec["endpoints"][0], cluster, given, METRICS);
-        let metadata = labelled(cluster, &cluster.name, &watched.service_monitor.labels);
+        let metadata = labelled(cluster, &cluster.name, &observability.service_monitor.labels);
         optional.add(DiscoveredKinds::SERVICE_MONITOR, metadata, spec);
     }
-    let pods = match watched.pod_monitor.enabled {
+    let pods = match observability.pod_monitor.enabled {
         When::Auto if given.served.has(DiscoveredKinds::SERVICE_MONITOR) => When::Never,
         when => when,
     };
@@ -56,13 +56,13 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
             "selector": {"matchLabels": names::selector(&cluster.name)},
             "podMetricsEndpoints": [endpoint],
         });
-        let metadata = labelled(cluster, &cluster.name, &watched.pod_monitor.labels);
+        let metadata = labelled(cluster, &cluster.name, &observability.pod_monitor.labels);
         optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
     }
-    if optional.wants(watched.prometheus_rule.enabled, DiscoveredKinds::PROMETHEUS_RULE) {
+    if optional.wants(observability.prometheus_rule.enabled, DiscoveredKinds::PROMETHEUS_RULE) {
         let rules = alerts(cluster);
         let spec = json!({"groups": [{"name": format!("{}-{}", cluster.namespace, cluster.name), "rules": rules}]});
-        let metadata = labelled(cluster, &cluster.name, &watched.prometheus_rule.labels);
+        let metadata = labelled(cluster, &cluster.name, &observability.prometheus_rule.labels);
         optional.add(DiscoveredKinds::PROMETHEUS_RULE, metadata, spec);
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
 const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/OPERATIONS.md");
 /// The catalog checkpoint alerts when it is older than both this age and this many retention intervals.
 const COPY_AGE_MAX: Duration = Duration::from_secs(3_600);
-const COPY_BEATS_MAX: u32 = 3;
+const COPY_INTERVALS_MAX: u32 = 3;
 /// A certificate that ends within this time was not renewed when it should have been.
 const EXPIRY_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
@@ -89,10 +89,10 @@ struct Alert {
 
 /// The alerting rules, without those that the spec disables.
 fn alerts(cluster: &Cluster) -> Vec<Value> {
-    let watched = &cluster.spec.observability.prometheus_rule;
-    let runbook = watched.runbook.as_deref().unwrap_or(RUNBOOK);
+    let spec = &cluster.spec.observability.prometheus_rule;
+    let runbook = spec.runbook.as_deref().unwrap_or(RUNBOOK);
     let all = of_nodes(cluster).into_iter().chain(of_access(cluster));
-    let is_enabled = |alert: &Alert| !watched.disabled_alerts.iter().any(|name| name == alert.name);
+    let is_enabled = |alert: &Alert| !spec.disabled_alerts.iter().any(|name| name == alert.name);
     let rules = all.chain(of_status(cluster)).filter(is_enabled).map(|alert| {
         json!({
             "alert": alert.name,
@@ -116,8 +116,8 @@ fn alerts(cluster: &Cluster) -> Vec<Value> {
 /// Alerts on the nodes' own metrics.
 fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
     let of = cluster.promql_matchers();
-    let beat = cluster.settings.retention.interval.duration();
-    let copy_age_max = COPY_AGE_MAX.max(beat * COPY_BEATS_MAX).as_secs();
+    let interval = cluster.settings.retention.interval.duration();
+    let copy_age_max = COPY_AGE_MAX.max(interval * COPY_INTERVALS_MAX).as_secs();
     let mut alerts = vec![
         Alert {
             name: "VivaceNodeDown",

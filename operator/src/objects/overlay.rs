@@ -14,7 +14,7 @@ use crate::names;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ignored(pub Vec<String>);
 
-/// Volumes that are ours.
+/// Volumes that the overlay may not replace.
 const VOLUMES: [&str; 3] = ["data", "config", "tls"];
 
 /// Our template with the overlay merged in.

@@ -94,7 +94,7 @@ fn issuer_ca_name(issuer: &AccessIssuer) -> String {
     format!("{}.crt", issuer.name)
 }
 
-/// The argument that says where the settings are.
+/// The node's `--config` argument.
 pub(super) fn config_argument() -> String {
     format!("--config={CONFIG}/{}", config_map::FILE)
 }

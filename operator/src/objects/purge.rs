@@ -15,7 +15,7 @@ use crate::names;
 const TRIES: i32 = 6;
 const DEADLINE_SECONDS: i64 = 24 * 3_600;
 
-/// The Job. It mounts the nodes' settings, which have to be there.
+/// Builds the Job. It mounts the nodes' ConfigMap, which must exist ([`settings()`]).
 pub fn build(cluster: &Cluster) -> Job {
     let group = cluster
         .groups

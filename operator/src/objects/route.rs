@@ -20,7 +20,7 @@ const OTLP_SERVICE: &str = "/opentelemetry.proto.collector.trace.v1.TraceService
 /// Path of the gRPC service of Tempo's streaming queries.
 const QUERY_SERVICE: &str = "/tempopb.StreamingQuerier";
 
-/// Queries and OTLP over HTTP under one host name. gRPC is left to the Gateway API: an Ingress has no common way to say it.
+/// Queries and OTLP over HTTP under one host name. gRPC is left to the Gateway API: Ingress has no portable way to declare it.
 pub(super) fn ingress(cluster: &Cluster) -> Option<Ingress> {
     let wanted = &cluster.spec.exposure.ingress;
     let host = wanted.host.clone().filter(|_| wanted.enabled)?;
@@ -91,20 +91,20 @@ pub(super) fn gateway(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let otlp = &cluster.spec.receivers.otlp;
     let (ingest, query) = (names::ingest(&cluster.name), names::query(&cluster.name));
     let mut rules: Vec<Value> = Vec::new();
-    let mut lead = |path: &str, service: &str, port: i32| {
+    let mut add_rule = |path: &str, service: &str, port: i32| {
         rules.push(json!({
             "matches": [{"path": {"type": "PathPrefix", "value": path}}],
             "backendRefs": [{"name": service, "port": port}],
         }));
     };
     if otlp.http.enabled {
-        lead(TRACES, &ingest, otlp.http.port);
+        add_rule(TRACES, &ingest, otlp.http.port);
     }
     if otlp.grpc.enabled {
-        lead(OTLP_SERVICE, &ingest, otlp.grpc.port);
+        add_rule(OTLP_SERVICE, &ingest, otlp.grpc.port);
     }
-    lead(QUERY_SERVICE, &query, names::QUERY_HTTP2);
-    lead("/", &query, names::QUERY);
+    add_rule(QUERY_SERVICE, &query, names::QUERY_HTTP2);
+    add_rule("/", &query, names::QUERY);
     let mut spec = json!({"parentRefs": wanted.parent_refs, "rules": rules});
     if !wanted.hostnames.is_empty() {
         spec["hostnames"] = json!(wanted.hostnames);
@@ -112,7 +112,7 @@ pub(super) fn gateway(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     optional.add(DiscoveredKinds::HTTP_ROUTE, metadata(cluster, &cluster.name), spec);
 }
 
-/// OpenShift's routes, one for each port: they pass TLS on, and so they know the host name of a request and no path.
+/// OpenShift's routes, one for each port: with TLS passthrough they match only the host name, not the path.
 pub(super) fn openshift(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let wanted = &cluster.spec.exposure.route;
     if !wanted.enabled || !optional.wants(When::Always, DiscoveredKinds::ROUTE) {

@@ -18,7 +18,7 @@ use super::{client_tls, metadata};
 use crate::cluster::{Cluster, ports};
 use crate::names;
 
-/// Has OpenShift put a certificate for the Service into a Secret.
+/// Annotation that makes OpenShift write the Service's serving certificate into a Secret.
 const SERVING_CERTIFICATE: &str = "service.beta.openshift.io/serving-cert-secret-name";
 /// HTTP/2 without TLS.
 const H2C: &str = "kubernetes.io/h2c";
@@ -88,7 +88,7 @@ fn with_protocols(cluster: &Cluster, mut ports: Vec<ServicePort>, others: Vec<Po
 pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let exposed = &cluster.spec.exposure.service;
     let mut both = ingest_ports(cluster);
-    // A person may have given the number to OTLP.
+    // The spec may have assigned a query port's number to OTLP.
     let is_free = |port: &ServicePort| both.iter().all(|other| other.port != port.port);
     let queries: Vec<ServicePort> = query_ports(cluster).into_iter().filter(is_free).collect();
     both.extend(queries);
@@ -142,7 +142,7 @@ fn service(cluster: &Cluster, name: &str, ports: Vec<ServicePort>) -> Service {
             type_: Some("ClusterIP".to_owned()),
             selector: Some(selector),
             ports: Some(ports),
-            // Both families where there are both, the one there is elsewhere.
+            // Dual-stack where the Kubernetes cluster supports it, single-stack elsewhere.
             ip_family_policy: Some("PreferDualStack".to_owned()),
             ..ServiceSpec::default()
         }),

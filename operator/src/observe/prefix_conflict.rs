@@ -39,10 +39,10 @@ fn location(cluster: &TracingCluster) -> Option<(String, String)> {
 
 /// The lower rank wins a conflict: a bootstrapped cluster first, then the older one.
 pub(crate) fn rank(cluster: &TracingCluster) -> (bool, Timestamp, String, String) {
-    let has_begun = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
+    let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
     let created = cluster.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
     (
-        !has_begun,
+        !is_bootstrapped,
         created,
         cluster.namespace().unwrap_or_default(),
         cluster.name_any(),

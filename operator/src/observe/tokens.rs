@@ -95,12 +95,12 @@ pub(super) async fn read_secrets(
         .filter(|grant| !found.contains_key(&grant.secret_id()))
         .map(|grant| (grant.namespace.clone(), grant.secret.clone()))
         .collect();
-    let looks = others.into_iter().map(|(namespace, name)| {
+    let reads = others.into_iter().map(|(namespace, name)| {
         let secrets = Api::<Secret>::namespaced(client.clone(), &namespace);
         async move { secrets.get_opt(&name).await }
     });
-    let looks: Vec<_> = futures::stream::iter(looks).buffered(CALLS_MAX).collect().await;
-    for secret in looks {
+    let reads: Vec<_> = futures::stream::iter(reads).buffered(CALLS_MAX).collect().await;
+    for secret in reads {
         found.extend(secret?.map(|secret| (secret_id(&secret), secret)));
     }
     Ok(found)

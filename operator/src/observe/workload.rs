@@ -216,15 +216,18 @@ fn termination_message(pod: &Pod) -> Option<String> {
     let ours = statuses.iter().find(|status| status.name == names::CONTAINER)?;
     let ended = |state: &Option<k8s_openapi::api::core::v1::ContainerState>| {
         let terminated = state.as_ref()?.terminated.as_ref()?;
-        let said = terminated.message.as_deref().unwrap_or_default().trim();
-        let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
+        let message = terminated.message.as_deref().unwrap_or_default().trim();
+        let last = message
+            .lines()
+            .rfind(|line| !line.trim().is_empty())
+            .unwrap_or_default();
         (terminated.exit_code != 0).then(|| truncated(last))
     };
     let waiting = ours.state.as_ref().and_then(|state| {
         let waiting = state.waiting.as_ref()?;
         let reason = waiting.reason.as_deref().unwrap_or_default();
-        let is_trouble = !["ContainerCreating", "PodInitializing", "CrashLoopBackOff"].contains(&reason);
-        is_trouble.then(|| truncated(&format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default())))
+        let is_failure = !["ContainerCreating", "PodInitializing", "CrashLoopBackOff"].contains(&reason);
+        is_failure.then(|| truncated(&format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default())))
     });
     waiting
         .or_else(|| ended(&ours.state))

@@ -46,7 +46,7 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
             "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or delete this TracingCluster and create it \
              with another spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
         ),
-        Pending::Provisioner(words) => format!("volume claim {name} gets no volume: {words}"),
+        Pending::Provisioner(message) => format!("volume claim {name} gets no volume: {message}"),
     })
 }
 

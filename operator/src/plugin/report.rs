@@ -67,7 +67,7 @@ pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value
         .iter()
         .map(|event| json!({"reason": event.reason, "message": event.message, "type": event.type_}))
         .collect();
-    let mut said = json!({
+    let mut report = json!({
         "cluster": {
             "metadata": {
                 "name": metadata.name,
@@ -84,9 +84,9 @@ pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value
         "pods": pods,
         "events": events,
     });
-    hidden.remove_from(&mut said);
-    said["cluster"]["spec"] = spec;
-    said
+    hidden.remove_from(&mut report);
+    report["cluster"]["spec"] = spec;
+    report
 }
 
 /// The spec's schema, which lists the values of enum fields.
@@ -132,12 +132,12 @@ fn public(value: &Value, schema: &Value, key: &str, hidden: &mut Hidden) -> Valu
     }
 }
 
-/// Names that messages may repeat.
+/// The redacted values of the spec, which messages may repeat.
 #[derive(Debug, Default)]
 struct Hidden(BTreeSet<String>);
 
 impl Hidden {
-    /// Notes a name, or the host in a URL.
+    /// Records a name, or the host in a URL.
     fn add(&mut self, text: &str) {
         let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
         let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -147,7 +147,7 @@ impl Hidden {
         self.0.extend(names.map(str::to_owned));
     }
 
-    /// Notes the registry of an image. Without one the first part is a folder, which has no dot and no port.
+    /// Records the registry of an image. Without one the first part is a folder, which has no dot and no port.
     fn add_registry(&mut self, image: &str) {
         if let Some((registry, _)) = image.split_once('/')
             && registry.contains(['.', ':'])
@@ -156,7 +156,7 @@ impl Hidden {
         }
     }
 
-    /// Takes the names out of every text, and whatever looks like an address.
+    /// Redacts the recorded names, and whatever looks like an address, in every string.
     fn remove_from(&self, value: &mut Value) {
         match value {
             Value::Object(fields) => fields.values_mut().for_each(|field| self.remove_from(field)),

@@ -81,11 +81,11 @@ impl<'a> Conditions<'a> {
 
     /// Carries over the conditions that were not set in this run, except `left_out`.
     pub(super) fn keep_others(&mut self, left_out: &[&str]) {
-        let is_said = |old: &Condition| self.list.iter().any(|said| said.type_ == old.type_);
+        let is_set = |old: &Condition| self.list.iter().any(|new| new.type_ == old.type_);
         let others = self
             .before
             .iter()
-            .filter(|old| !is_said(old) && !left_out.contains(&old.type_.as_str()));
+            .filter(|old| !is_set(old) && !left_out.contains(&old.type_.as_str()));
         let others: Vec<Condition> = others.map(|old| self.in_full(old)).collect();
         self.list.extend(others);
     }
@@ -100,9 +100,9 @@ impl<'a> Conditions<'a> {
 
     /// Deduplicates messages: the most specific condition keeps the text, and the others refer to it.
     pub fn finish(mut self) -> Vec<Condition> {
-        let said = self.list.clone();
+        let original = self.list.clone();
         for condition in &mut self.list {
-            let same = said
+            let same = original
                 .iter()
                 .filter(|other| other.message == condition.message && !other.message.is_empty());
             // The first one of the highest rank.

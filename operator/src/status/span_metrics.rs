@@ -175,10 +175,10 @@ pub(super) fn tenant_status(
 
 /// Hysteresis: keeps `before` while `number` is less than two steps from it, so that a value on a boundary does not
 /// flap.
-fn keep_while_close(said: &mut i64, before: i64, number: u64) {
+fn keep_while_close(reported: &mut i64, before: i64, number: u64) {
     let step = step(before.unsigned_abs());
     if step > 1 && whole(number).abs_diff(before) < 2 * step {
-        *said = before;
+        *reported = before;
     }
 }
 

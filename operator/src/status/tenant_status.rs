@@ -40,8 +40,8 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     let mut wait = false;
     for name in &names {
         let namespaced_name = format!("{}/{name}", verdict.namespace);
-        if let Some(trouble) = access.problems.get(&namespaced_name) {
-            return Some((false, trouble.reason(), format!("Secret {name} {trouble}")));
+        if let Some(problem) = access.problems.get(&namespaced_name) {
+            return Some((false, problem.reason(), format!("Secret {name} {problem}")));
         }
         wait |= !access.issued.contains(&namespaced_name);
     }

@@ -194,7 +194,7 @@ fn spec_field(field: &str) -> String {
         ("cluster.voters", "spec.raft.voters"),
     ];
     let found = known.iter().find(|(start, _)| field.starts_with(start));
-    found.map_or_else(|| format!("spec.config.{field}"), |(_, said)| (*said).to_owned())
+    found.map_or_else(|| format!("spec.config.{field}"), |(_, path)| (*path).to_owned())
 }
 
 /// Derives the disk budgets from one node's volume.

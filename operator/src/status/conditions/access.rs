@@ -36,7 +36,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
         return (false, "NodesTooOld", message.to_owned());
     }
     let secrets = state.problems.iter();
-    let secrets = secrets.map(|(secret_id, trouble)| format!("; Secret {secret_id} {trouble}"));
+    let secrets = secrets.map(|(secret_id, problem)| format!("; Secret {secret_id} {problem}"));
     let grants = state.jwt.grants.iter();
     let grants = grants.map(|(name, problem)| format!("; grant {name} lets nobody in: {problem}"));
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
@@ -50,17 +50,17 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
             )
         })
     });
-    let trouble = issuers.chain(secrets).chain(grants).next().unwrap_or_default();
+    let problem = issuers.chain(secrets).chain(grants).next().unwrap_or_default();
     if mode == AccessMode::Observe {
         let message = "everybody is served; write Required when vivace_access_requests_total{outcome=\"would_refuse\"} of the \
                        nodes stands still";
-        return (false, "Observing", format!("{message}{trouble}"));
+        return (false, "Observing", format!("{message}{problem}"));
     }
     if have < of {
         return (
             false,
             "Pushing",
-            format!("{have} of {of} nodes ask for the tokens that are wanted{trouble}"),
+            format!("{have} of {of} nodes ask for the tokens that are wanted{problem}"),
         );
     }
     let waits = if *waiting > 0 {
@@ -68,7 +68,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     } else {
         String::new()
     };
-    (true, "Required", format!("every node asks for a token{waits}{trouble}"))
+    (true, "Required", format!("every node asks for a token{waits}{problem}"))
 }
 
 /// How the nodes are reached from outside Kubernetes.

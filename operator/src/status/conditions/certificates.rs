@@ -29,7 +29,7 @@ pub(super) fn evaluate(
         return None;
     }
     let is_by_issuer = cluster.spec.tls.mode == TlsMode::CertManager;
-    let has_no_maker = is_by_issuer && !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE);
+    let lacks_cert_manager = is_by_issuer && !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE);
     Some(match (cluster.spec.tls.mode, applied.certificates().leaf_not_after) {
         (TlsMode::SelfSigned, Some(end)) if end > observed.now => {
             (true, "Valid", format!("until {end}, renewed before"))
@@ -38,7 +38,7 @@ pub(super) fn evaluate(
             let message = "the nodes' certificate is missing or has expired; look at the operator's log";
             (false, "Missing", message.to_owned())
         }
-        (_, _) if has_no_maker => {
+        (_, _) if lacks_cert_manager => {
             let message = "there is no cert-manager that would make the nodes' certificate: install it, or write spec.tls.mode: SelfSigned";
             (false, "KindNotServed", message.to_owned())
         }

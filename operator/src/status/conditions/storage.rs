@@ -43,9 +43,13 @@ pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&st
     if is_usable || failure_message.is_some_and(names_prefix_owner) {
         return (true, "Usable", "the object store answers the nodes".to_owned());
     }
-    match failure_message.and_then(|words| Some((StorageProblem::of(words)?, words))) {
-        Some((problem, words)) if words.contains(BY_NODE) => (false, storage_reason(problem), words.to_owned()),
-        Some((problem, words)) => (false, storage_reason(problem), format!("{words}; {}", remedy(problem))),
+    match failure_message.and_then(|message| Some((StorageProblem::of(message)?, message))) {
+        Some((problem, message)) if message.contains(BY_NODE) => (false, storage_reason(problem), message.to_owned()),
+        Some((problem, message)) => (
+            false,
+            storage_reason(problem),
+            format!("{message}; {}", remedy(problem)),
+        ),
         None => (
             false,
             NOT_CHECKED,
