@@ -465,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_store_answered_is_understood() {
+    fn object_store_errors_are_classified() {
         for (words, problem) in [
             (
                 "error: NoSuchBucket: The specified bucket does not exist",

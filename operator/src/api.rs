@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_gets_no_answer_asks_again_and_who_watches_waits() {
+    async fn requests_time_out_and_watches_do_not() {
         for (path, ends) in [("/api/v1/pods", true), ("/api/v1/pods?limit=5&watch=true", false)] {
             let silent = service_fn(async |_: Request<Body>| std::future::pending::<Result<(), BoxError>>().await);
             let request = Request::get(path).body(Body::empty()).unwrap();

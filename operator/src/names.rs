@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_gets_one_of_its_own() {
+    fn invalid_names_get_distinct_valid_ones() {
         // A valid name stays unchanged, so its object is kept.
         for text in ["tempo", "trc-0f", "a"] {
             assert_eq!(object(text), text);

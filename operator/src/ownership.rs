@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_namespace_of_others_it_says_whose_namespace_it_is_for() {
+    fn ownership_in_another_namespace_needs_the_namespace_label() {
         let owner = Owner {
             name: "shop".to_owned(),
             namespace: "a".to_owned(),

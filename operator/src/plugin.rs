@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_comes_first_and_columns_stand_below_each_other() {
+    fn problems_come_first_and_columns_are_aligned() {
         let text = status(&cluster());
         let (ready, available) = (text.find("Ready  ").unwrap(), text.find("Available").unwrap());
         assert!(ready < available, "{text}");
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_is_said_to_be() {
+    fn a_stale_ring_view_is_marked() {
         let mut cluster = cluster();
         assert!(!ring(&cluster).contains("since"));
         let since = "2026-11-22T10:00:00Z";
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_metrics_is_told_how_they_lead_to_traces() {
+    fn span_metrics_add_the_hint_for_exemplars() {
         let mut cluster = cluster();
         let status_of = cluster.status.as_mut().unwrap();
         let source = serde_json::json!({"target": "sidecar", "tenant": "*", "uid": "trc-1", "state": "Synced"});

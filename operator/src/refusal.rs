@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_somebody_has_to_change_lasts() {
+    fn only_refusals_that_need_intervention_are_permanent() {
         for (code, message, wanted) in [
             (422, "Service \"main\" is invalid", true),
             (403, "exceeded quota", true),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_minor_up_and_back_until_it_is_final() {
+    fn upgrades_go_one_minor_version_and_downgrades_end_at_finalization() {
         for (running, wanted, finalized, is_allowed) in [
             ("0.4.1", "0.4.1", None, true),
             ("0.4.1", "0.5.0", None, true),

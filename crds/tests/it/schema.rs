@@ -35,7 +35,7 @@ fn schemas() -> Vec<(String, Value)> {
 }
 
 #[test]
-fn the_checked_in_yaml_is_what_the_types_say() {
+fn checked_in_yaml_matches_the_types() {
     for folder in ["yaml", "../charts/vivace/files/crds"] {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
         for (name, yaml) in crd_yaml() {
@@ -181,7 +181,7 @@ fn paths_lead_somewhere() {
 }
 
 #[test]
-fn every_example_is_taken() {
+fn every_example_is_admitted() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/vivace/examples");
     let admissions: Vec<(String, Admission)> = definitions()
         .iter()

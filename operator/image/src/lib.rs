@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_are_read_off_what_ldd_says() {
+    fn library_paths_are_parsed_from_ldd_output() {
         for (line, wanted) in [
             ("\tlinux-vdso.so.1 (0x00007f)", None),
             (

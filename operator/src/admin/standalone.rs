@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_found_in_what_nodes_say() {
+    fn the_version_is_parsed_from_the_version_page() {
         assert_eq!(version_in("vivace 0.1.0 (abc1234)\n").as_deref(), Some("0.1.0"));
         assert_eq!(
             version_in("tempo, version 1.2.3-rc.1 (branch: x)").as_deref(),

@@ -284,7 +284,7 @@ mod tests {
     use super::is_subset;
 
     #[test]
-    fn what_a_server_adds_is_no_reason_to_write() {
+    fn fields_added_by_the_api_server_are_no_drift() {
         for (wanted, found, same) in [
             (json!({"a": 1}), json!({"a": 1, "b": 2}), true),
             (json!({"a": 1}), json!({"a": 2}), false),

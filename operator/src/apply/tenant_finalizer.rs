@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_that_counts_and_goes_with_its_spans_is_held() {
+    fn only_an_accepted_tenant_with_policy_delete_gets_the_finalizer() {
         let now = "2026-11-22T00:00:00Z".parse().unwrap();
         let ours = names::FINALIZER;
         for (policy, finalizers, is_ok, wanted) in [
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_when_its_spans_have_had_time_to_be_forgotten() {
+    fn the_finalizer_is_removed_once_the_spans_have_expired() {
         let observed = Observed::default();
         let deleted = Some("2026-11-22T00:00:00Z");
         let held = tenant("Delete", names::FINALIZER, deleted);

@@ -95,7 +95,7 @@ impl Scenario {
 }
 
 #[test]
-fn a_token_is_in_force_before_anybody_has_it() {
+fn nodes_accept_a_token_before_it_is_published() {
     let mut story = Scenario::of(&[SHOP]);
     story.update();
     assert_eq!(story.taken(SHOP), [1]);
@@ -109,7 +109,7 @@ fn a_token_is_in_force_before_anybody_has_it() {
 }
 
 #[test]
-fn a_former_token_is_taken_for_a_week() {
+fn a_replaced_token_stays_valid_for_a_week() {
     let mut story = Scenario::of(&[SHOP]);
     story.look();
     story.grants[0].renew = Some("a".to_owned());
@@ -184,7 +184,7 @@ fn revoking_ends_former_tokens_and_with_a_renewal_all_of_them() {
 }
 
 #[test]
-fn who_deletes_a_secret_gets_another_token() {
+fn deleting_a_secret_issues_a_new_token() {
     let mut story = Scenario::of(&[SHOP]);
     story.look();
     story.found.clear();
@@ -225,7 +225,7 @@ fn a_cluster_that_comes_back_has_the_tokens_that_its_clients_have() {
 }
 
 #[test]
-fn secrets_of_others_are_followed() {
+fn user_supplied_tokens_are_adopted() {
     let mut story = Scenario::of(&[SHOP]);
     let foreign = |number| ExistingSecret::Foreign(Some(token(number)));
     story.found.insert(SHOP.to_owned(), foreign(50));
@@ -245,7 +245,7 @@ fn secrets_of_others_are_followed() {
 }
 
 #[test]
-fn nobody_gets_in_by_a_neighbours_token() {
+fn a_token_copied_from_another_grant_is_rejected() {
     let mut story = Scenario::of(&[SHOP]);
     story.look();
     // Comes first in the list, and second with the token.

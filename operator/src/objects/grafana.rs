@@ -573,7 +573,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_streamed_where_people_show_who_they_are() {
+    fn oauth_pass_through_disables_streaming() {
         let [on, off] = [true, false].map(|is_on| json!({"search": is_on, "metrics": is_on}));
         for (overlay, wanted) in [
             (json!({}), &on),
@@ -588,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_grafana_have_as_many_dollars_as_the_way_needs() {
+    fn grafana_variables_are_escaped_only_for_provisioning_files() {
         for (text, once, twice) in [
             ("up{$__tags}", "up{$__tags}", "up{$$__tags}"),
             ("up{$$__tags}", "up{$__tags}", "up{$$__tags}"),

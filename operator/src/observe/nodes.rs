@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_that_missed_somebody_is_repeated() {
+    fn nodes_are_polled_again_if_one_or_the_leader_did_not_answer() {
         let pods: BTreeMap<String, ObservedPod> = [("a", true), ("b", true), ("c", false)]
             .map(|(name, is_ready)| (name.to_owned(), pod(is_ready)))
             .into();

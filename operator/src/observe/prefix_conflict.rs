@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_older_of_two_under_one_prefix_counts() {
+    fn the_older_of_two_clusters_keeps_a_shared_prefix() {
         let s3 = |prefix: &str| format!("type: S3, s3: {{bucket: b}}, prefix: {prefix}");
         let old = cluster("old", "2026-01-01T00:00:00Z", &s3("x/y"));
         for (storage, wanted) in [
@@ -112,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_that_are_not_written_are_different() {
+    fn default_prefixes_do_not_conflict() {
         let clusters = ["one", "two"].map(|name| cluster(name, "2026-01-01T00:00:00Z", "type: S3, s3: {bucket: b}"));
         assert_eq!(conflicting_cluster(&clusters[0], &clusters), None);
         assert_eq!(conflicting_cluster(&clusters[1], &clusters), None);
     }
 
     #[test]
-    fn one_that_has_begun_counts_before_an_older_one_that_has_not() {
+    fn a_bootstrapped_cluster_wins_over_an_older_one() {
         let storage = "type: S3, s3: {bucket: b}, prefix: x";
         let old = cluster("old", "2026-01-01T00:00:00Z", storage);
         let mut young = cluster("young", "2026-01-02T00:00:00Z", storage);

@@ -92,7 +92,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
         /// Clients that reload their trust bundle once in a third of a certificate's life are never cut off.
         #[test]
-        fn clients_have_time_to_follow(
+        fn clients_have_time_to_trust_a_new_ca(
             ca_days in 400_u32..2_000,
             days in 30_u32..91,
             renew_days in 1_u32..30,

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_said() {
+    fn an_invalid_window_is_reported() {
         for cron in [
             "0 24 * * *",
             "60 0 * * *",

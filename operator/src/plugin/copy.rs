@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_a_prefix_of_its_own_and_the_others_blocks() {
+    fn the_copy_has_its_own_prefix_and_restores_from_the_source() {
         for (storage, source) in [
             ("type: S3, s3: {bucket: traces}", "shop/main"),
             ("type: S3, prefix: a/b, s3: {bucket: traces}", "a/b"),

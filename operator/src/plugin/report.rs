@@ -287,7 +287,7 @@ status:
     }
 
     #[test]
-    fn it_names_no_bucket_host_or_address() {
+    fn the_report_names_no_bucket_host_or_address() {
         let text = said();
         let found: Vec<&str> = text
             .lines()
@@ -301,7 +301,7 @@ status:
 
     /// A report without these values would be useless.
     #[test]
-    fn what_names_nothing_is_shown() {
+    fn harmless_values_are_not_redacted() {
         let text = said();
         for shown in [
             "\"small\"",

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn each_transition_is_told_once() {
+    fn each_transition_is_one_event() {
         let reasons = |before: &TracingClusterStatus, after: &TracingClusterStatus| {
             between(before, after)
                 .into_iter()
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_that_does_not_count_is_told_once() {
+    fn a_rejected_tenant_gets_one_event() {
         let status = |reason: &str| {
             let mut conditions = Conditions::new(&[], None, jiff::Timestamp::UNIX_EPOCH);
             conditions.set("Accepted", reason == "Accepted", reason, "why");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn who_came_and_who_went_is_the_rings_to_say() {
+    fn join_and_removal_events_follow_the_ring() {
         let status = |kind: OperationKind, ids: &[&str], retired: &[&str]| {
             let member = |id: &&str| MemberStatus {
                 pod: format!("main-node-{id}"),

@@ -104,7 +104,7 @@ fn memory_stays_within_the_limit_for_every_size() {
 }
 
 #[test]
-fn who_decides_the_number_of_nodes() {
+fn the_autoscaling_mode_selects_the_source_of_replicas() {
     let replicas = |spec: &str, status: &str| {
         validate(&cluster(spec, status), &Lookups::default(), &environment())
             .unwrap()

@@ -220,7 +220,7 @@ fn a_renewed_token_is_written_through_grafanas_api() {
 
 /// Whether a TracingTenant of another namespace is accepted, given the cluster's spec and the nodes' reports.
 #[test]
-fn spans_that_are_there_are_given_to_nobody_by_themselves() {
+fn existing_spans_are_given_to_a_tenant_only_by_adoption() {
     let (_, _, mut observed) = at_rest();
     let refusal = |auth: &str, tenant: &str, observed: &Observed| {
         let text = format!(
@@ -398,7 +398,7 @@ fn the_only_tenant_names_accounts_too() {
 
 /// One tenant's spec neither stops the nodes' settings nor takes the room of others.
 #[test]
-fn a_tenant_that_names_too_many_is_alone_with_it() {
+fn too_many_grants_affect_only_their_tenant() {
     let claims = (0..8).map(|index| format!("c{index}: {}", "a".repeat(256)));
     let reader = format!("{{issuer: sso, claims: {{{}}}}}", claims.collect::<Vec<_>>().join(", "));
     let readers = vec![reader; 16].join(", ");

@@ -22,7 +22,7 @@ fn has(whole: &Value, part: &Value) -> bool {
 }
 
 #[test]
-fn every_word_of_a_nodes_status_is_understood() {
+fn every_field_of_a_nodes_status_is_parsed() {
     let said: Value = serde_json::from_str(STATUS).unwrap();
     let status: NodeStatus = serde_json::from_str(STATUS).unwrap();
     let understood = serde_json::to_value(&status).unwrap();
@@ -30,7 +30,7 @@ fn every_word_of_a_nodes_status_is_understood() {
 }
 
 #[test]
-fn every_command_is_said_as_nodes_understand_it() {
+fn every_command_is_serialized_as_nodes_expect() {
     let commands: Vec<Value> = serde_json::from_str(COMMANDS).unwrap();
     for said in commands {
         let command: Command = serde_json::from_value(said.clone()).unwrap();

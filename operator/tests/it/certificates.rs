@@ -165,7 +165,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
 }
 
 #[tokio::test]
-async fn everybody_believes_everybody_whenever_the_operator_is_killed() {
+async fn nodes_trust_each_other_whenever_the_operator_is_killed() {
     for is_deleted in [false, true] {
         let writes = Box::pin(change(usize::MAX, is_deleted)).await;
         assert!(writes >= 4, "{writes}");

@@ -70,7 +70,7 @@ async fn keep(client: &Client, cluster: &Cluster, observed: &mut Observed) -> Re
 
 /// For seven years, with an operator that is killed now and then, clients that read the CA once in three weeks are never cut off.
 #[tokio::test]
-async fn clients_go_on_to_believe_the_nodes() {
+async fn clients_keep_trusting_the_nodes() {
     let exposure =
         "{ingress: {enabled: true, host: traces.example.com}, route: {enabled: true, queryHost: routed.example.com}}";
     let text = format!("{CLUSTER}{SELF_SIGNED}  exposure: {exposure}\n");
@@ -198,7 +198,7 @@ fn another_ca_is_written_through_grafanas_api() {
 }
 
 #[test]
-fn only_who_asks_for_tls_has_nodes_restarted() {
+fn nodes_restart_only_if_client_tls_is_enabled() {
     let hash = |more: &str| {
         let input = input(&format!("{CLUSTER}{more}"));
         hash_of(&build(&validated(&input), &input.given).stateful_sets[0])
@@ -217,7 +217,7 @@ fn only_who_asks_for_tls_has_nodes_restarted() {
 }
 
 #[test]
-fn nodes_that_run_are_told_when_they_can_follow() {
+fn client_tls_is_deferred_until_running_nodes_support_it() {
     let (_, _, mut observed) = at_rest();
     assert!(must_defer_client_tls(&observed), "there is no certificate");
     observed.client_tls.has_certificate = true;

@@ -280,7 +280,7 @@ const WITH_SECRET: &str =
 /// Pods from earlier operators (without the remote-write Secret's mount, or with user and group ids) are not restarted
 /// until there is another reason.
 #[test]
-fn nobody_is_restarted_for_what_is_not_needed() {
+fn optional_template_additions_restart_no_pod() {
     goes_on(false);
     goes_on(true);
 }

@@ -34,7 +34,7 @@ const WANTED: [(&str, &str); 8] = [
 ];
 
 #[tokio::test]
-async fn what_others_made_is_left_alone_and_named() {
+async fn foreign_objects_are_left_alone_and_reported() {
     for (path, called) in WANTED {
         let kubernetes = Kubernetes::new().await;
         kubernetes.put(
@@ -91,7 +91,7 @@ async fn of_two_clusters_that_want_one_name_the_older_has_it() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_taken_from_a_running_cluster_is_said_and_comes_back() {
+async fn a_name_conflict_of_a_running_cluster_is_reported_and_recovers() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(&format!("{CLUSTERS}/shop"), cluster());
     kubernetes.runs("a", "shop", 8).await;

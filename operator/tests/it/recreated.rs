@@ -50,7 +50,7 @@ fn remembered(kubernetes: &Kubernetes, place: &str) -> Value {
 }
 
 #[tokio::test]
-async fn whoever_keeps_the_volumes_keeps_the_secrets() {
+async fn secrets_are_retained_with_the_volumes() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, cluster(json!({})));
     kubernetes.runs("a", "shop", 8).await;
@@ -180,7 +180,7 @@ async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
 
 /// The operator was away while the cluster went, or the cluster never was.
 #[tokio::test]
-async fn a_tenant_without_a_cluster_is_let_go_of() {
+async fn an_orphaned_tenant_loses_its_finalizer() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(TENANT, tenant(json!([FINALIZER, "somebody/else"])));
     look(&kubernetes).await;

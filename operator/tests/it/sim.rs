@@ -536,7 +536,7 @@ fn seeds(usual: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn nothing_bad_happens_and_everything_comes_to_rest() {
+fn random_runs_keep_the_invariants_and_converge() {
     for seed in seeds(120) {
         let world = Run::new(seed, None).run();
         if std::env::var_os("SIM_SEED").is_some() {
@@ -584,7 +584,7 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
-fn a_cluster_sleeps_and_comes_back_as_it_was() {
+fn a_hibernated_cluster_wakes_unchanged() {
     let mut run = Run::new(1, None);
     run.come_to_rest();
     let (pods, saved, before) = (run.world.pod_names(), run.world.saved.clone(), run.world.disk_count());
@@ -610,7 +610,7 @@ fn a_cluster_sleeps_and_comes_back_as_it_was() {
 }
 
 #[test]
-fn a_ring_is_not_made_again_where_one_lived() {
+fn an_existing_ring_is_not_bootstrapped_again() {
     for status_is_lost in [false, true] {
         let mut run = Run::new(1, None);
         run.come_to_rest();
@@ -632,7 +632,7 @@ fn a_ring_is_not_made_again_where_one_lived() {
 }
 
 #[test]
-fn a_lost_cluster_is_made_again_when_a_person_says_so() {
+fn a_lost_cluster_is_rebuilt_after_approval() {
     for status_is_lost in [false, true] {
         let mut run = Run::new(1, None);
         run.come_to_rest();
@@ -659,7 +659,7 @@ fn a_lost_cluster_is_made_again_when_a_person_says_so() {
 }
 
 #[test]
-fn a_lost_majority_has_a_way_back_that_is_said() {
+fn a_lost_quorum_is_reported_with_its_recovery() {
     let mut run = Run::new(1, None);
     run.come_to_rest();
     for pod in run.world.voting().iter().take(2) {
@@ -680,7 +680,7 @@ fn a_lost_majority_has_a_way_back_that_is_said() {
 }
 
 #[test]
-fn a_volume_that_was_kept_waits_for_a_person_and_holds_up_nobody() {
+fn a_retained_volume_stalls_only_the_scale_up() {
     let (mut cluster, hashes, mut observed) = at_rest();
     let (group, pods) = observed.saved.groups.iter().min_by_key(|(_, pods)| **pods).unwrap();
     let claim = names::claim(&names::pod("main", group, *pods));

@@ -76,7 +76,7 @@ fn prometheus_fetches_metrics_of_each_tenant_with_its_token() {
 
 /// A TracingTenant that is refused would otherwise send the metrics of another one into its own account.
 #[test]
-fn only_the_resource_that_counts_says_what_receivers_are_shown() {
+fn only_the_accepted_tenant_supplies_receiver_credentials() {
     let text = [
         CLUSTER.to_owned(),
         tenant("other/shop", "web", RECEIVER),

@@ -171,7 +171,7 @@ fn verdict() -> Verdict {
 }
 
 #[tokio::test]
-async fn who_looks_twice_writes_once() {
+async fn an_unchanged_status_is_not_written_again() {
     let mut operator = Operator::new().await;
     assert!(operator.look().await.0);
     assert_eq!(operator.condition("Ready").status, "True", "{:#?}", operator.said());
@@ -213,7 +213,7 @@ async fn a_paused_cluster_is_as_it_was_written_last() {
 }
 
 #[tokio::test]
-async fn a_tenants_data_source_is_said_for_as_long_as_it_is_there() {
+async fn a_tenants_data_source_is_reported_while_it_exists() {
     const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/main";
     const TENANT: &str = "tracing.vivace.dev/v1alpha1/a/tracingtenants/shop";
     let kubernetes = Kubernetes::new().await;
@@ -246,7 +246,7 @@ async fn a_tenants_data_source_is_said_for_as_long_as_it_is_there() {
 
 /// A remote-write receiver's error appears in the status.
 #[tokio::test]
-async fn a_receiver_that_refuses_metrics_has_its_words_in_a_condition() {
+async fn a_receivers_error_appears_in_a_condition() {
     let mut operator = Operator::new().await;
     operator.look().await;
     assert!(!by_type(&operator.said().conditions).contains_key("SpanMetricsWritten"));
@@ -285,7 +285,7 @@ async fn a_receiver_that_refuses_metrics_has_its_words_in_a_condition() {
 }
 
 #[tokio::test]
-async fn a_missing_secret_is_said_to_whom_it_belongs() {
+async fn a_missing_secret_is_reported_on_the_resource_that_names_it() {
     let mut operator = Operator::new().await;
     let text = "span_metrics: {remote_write: [{name: main, url: 'http://a/w', bearer_file: /s/_.main.token}], \
                 tenants: {shop: {remote_write: [{name: own, url: 'http://a/w', bearer_file: /s/shop.own.token}]}}}";
@@ -306,7 +306,7 @@ async fn a_missing_secret_is_said_to_whom_it_belongs() {
 
 /// A scrape names no tenant but by its token.
 #[tokio::test]
-async fn who_wants_a_scrape_of_several_tenants_is_told_what_it_needs() {
+async fn scraping_several_tenants_reports_that_it_needs_tokens() {
     let mut operator = Operator::new().await;
     let text = "span_metrics: {defaults: {processors: [span-metrics]}}";
     operator.cluster.settings.span_metrics = settings::parse(text).unwrap().span_metrics;
@@ -413,7 +413,7 @@ async fn a_leader_that_was_not_seen_is_no_loss_of_the_quorum() {
 }
 
 #[tokio::test]
-async fn a_quorum_that_is_lost_is_told() {
+async fn a_lost_quorum_is_reported() {
     let mut operator = Operator::new().await;
     operator.look().await;
     for node in operator.observed.nodes.values_mut() {
@@ -425,7 +425,7 @@ async fn a_quorum_that_is_lost_is_told() {
 }
 
 #[tokio::test]
-async fn what_others_do_not_give_is_said_where_one_looks_for_it() {
+async fn missing_external_dependencies_are_reported_in_their_conditions() {
     let mut operator = Operator::new().await;
     operator.look().await;
     assert_eq!(operator.condition("CertificatesReady").status, "True");
@@ -460,7 +460,7 @@ async fn what_others_do_not_give_is_said_where_one_looks_for_it() {
 }
 
 #[tokio::test]
-async fn copies_are_counted_and_not_wished_for() {
+async fn replication_health_counts_the_existing_copies() {
     let mut operator = Operator::new().await;
     operator.look().await;
     assert_eq!(operator.condition("ReplicationHealthy").status, "True");
@@ -482,7 +482,7 @@ async fn copies_are_counted_and_not_wished_for() {
 }
 
 #[tokio::test]
-async fn what_is_waited_for_has_a_name() {
+async fn conditions_name_what_the_operator_waits_for() {
     let mut operator = Operator::new().await;
     operator.look().await;
     let name = operator.observed.pods.keys().next().unwrap().clone();
@@ -496,7 +496,7 @@ async fn what_is_waited_for_has_a_name() {
 
 /// The claim that is made before the pod has no volume yet either: that is not why there is no pod.
 #[tokio::test]
-async fn a_pod_that_was_not_admitted_is_said_before_its_claim() {
+async fn a_refused_pod_is_reported_before_its_claim() {
     let mut operator = Operator::new().await;
     operator.look().await;
     let name = operator.observed.pods.keys().next().unwrap().clone();
@@ -515,7 +515,7 @@ async fn a_pod_that_was_not_admitted_is_said_before_its_claim() {
 }
 
 #[tokio::test]
-async fn a_store_that_refuses_a_running_cluster_is_said_in_its_own_words() {
+async fn a_running_cluster_reports_the_object_stores_error() {
     let mut operator = Operator::new().await;
     operator.look().await;
     let message =
@@ -591,7 +591,7 @@ async fn other_settings_are_no_upgrade() {
 
 /// The status never claims health while the bucket refuses, nor progress while a manual step is pending.
 #[tokio::test]
-async fn what_is_in_the_way_is_said_in_every_place_alike() {
+async fn all_conditions_report_the_same_obstacle() {
     let mut operator = Operator::new().await;
     operator.look().await;
     for node in operator.observed.nodes.values_mut() {
@@ -635,7 +635,7 @@ async fn pods_that_are_held_back_do_not_make_a_cluster_unready() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_sleeps_is_not_in_trouble() {
+async fn a_hibernated_cluster_reports_no_fault() {
     let mut operator = Operator::new().await;
     operator.look().await;
     operator.cluster.spec.hibernated = true;

@@ -53,7 +53,7 @@ async fn asked(code: StatusCode, body: String) -> Result<NodeStatus, AdminError>
 }
 
 #[tokio::test]
-async fn a_status_is_read_and_nonsense_is_no_answer() {
+async fn a_status_is_parsed_and_a_malformed_one_counts_as_unreachable() {
     assert_eq!(asked(StatusCode::OK, status()).await.unwrap().version, "0.1.0");
     // A node of another version may send unknown fields.
     let more = status().replacen('{', "{\"somethingNew\": [1, 2], ", 1);
@@ -71,7 +71,7 @@ async fn a_status_is_read_and_nonsense_is_no_answer() {
 
 /// A status as a clustered node writes it. Omitted fields are unknown, and nothing is concluded from them.
 #[tokio::test]
-async fn a_nodes_own_words_are_understood() {
+async fn a_clustered_nodes_status_json_is_parsed() {
     let said = r#"{
         "version": "0.1.0", "incarnation": "00000000000004d2", "clusterId": "000000000000000000000000000000ab", "raftId": 1234,
         "ready": true, "drain": "RestartReady", "formats": 1,
@@ -118,7 +118,7 @@ async fn an_answer_is_read_up_to_its_bound() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_why_and_silence_is_told_from_it() {
+async fn a_refused_command_is_distinguished_from_an_unreachable_node() {
     let app = Router::new().route(
         "/admin/v1/command",
         post(async |body: Bytes| {
@@ -251,7 +251,7 @@ async fn over_tls(trust: TlsIdentity, port: u16) -> Result<NodeStatus, AdminErro
 }
 
 #[tokio::test]
-async fn certificates_are_believed_both_ways_by_the_clusters_own_authority_only() {
+async fn mutual_tls_trusts_only_the_clusters_own_ca() {
     let (ours, stranger) = (Authority::new(), Authority::new());
     let port = serve_tls(ours.sign(HOST), &ours).await;
     let me = || Some(ours.sign("main"));

@@ -71,7 +71,7 @@ fn part(secret: &Secret, key: &str) -> String {
 }
 
 #[test]
-fn nodes_are_believed_under_their_names_and_for_their_time() {
+fn node_certificates_verify_for_their_names_and_validity() {
     let cluster = cluster("");
     let ca = new_ca(&cluster, None, at(0)).unwrap();
     let leaf = new_leaf(&cluster, &ca, at(0)).unwrap();
@@ -123,7 +123,7 @@ fn an_authority_is_due_when_it_is_old_or_asked_for() {
 
 /// Creation and renewal happen automatically.
 #[test]
-fn what_is_missing_or_ends_is_made() {
+fn missing_or_expiring_certificates_are_issued() {
     let cluster = cluster("");
     let ca = new_ca(&cluster, None, at(0)).unwrap();
     let leaf = new_leaf(&cluster, &ca, at(0)).unwrap();
@@ -148,7 +148,7 @@ fn what_is_missing_or_ends_is_made() {
 }
 
 #[test]
-fn at_every_step_of_a_change_everybody_believes_everybody() {
+fn nodes_trust_each_other_at_every_step_of_a_ca_rotation() {
     let cluster = cluster("");
     let old_ca = new_ca(&cluster, None, at(0)).unwrap();
     let old_leaf = new_leaf(&cluster, &old_ca, at(0)).unwrap();
@@ -182,7 +182,7 @@ fn at_every_step_of_a_change_everybody_believes_everybody() {
 }
 
 #[test]
-fn a_secret_that_somebody_has_emptied_is_said() {
+fn an_emptied_ca_secret_is_reported() {
     let cluster = cluster("");
     for key in ["ca.crt", "ca.key"] {
         let mut ca = new_ca(&cluster, None, at(0)).unwrap();
@@ -199,7 +199,7 @@ fn a_secret_that_somebody_has_emptied_is_said() {
 }
 
 #[test]
-fn keys_stay_where_they_are() {
+fn private_keys_stay_in_their_secrets() {
     let cluster = cluster("");
     let ca = new_ca(&cluster, None, at(0)).unwrap();
     let leaf = new_leaf(&cluster, &ca, at(0)).unwrap();

@@ -74,7 +74,7 @@ fn retention_is_the_tenants_the_clusters_and_at_most_the_maximum() {
 }
 
 #[test]
-fn the_older_of_two_counts_whatever_the_order_of_the_list() {
+fn the_older_of_two_tenants_wins_in_any_list_order() {
     let older = candidate("tracing/b 01 tenantId: pay, retention: {default: 2d}", &[]);
     let younger = candidate("tracing/a 02 tenantId: pay, retention: {default: 3d}", &[]);
     for candidates in [[older.clone(), younger.clone()], [younger, older]] {
@@ -86,7 +86,7 @@ fn the_older_of_two_counts_whatever_the_order_of_the_list() {
 }
 
 #[test]
-fn other_namespaces_need_the_clusters_leave() {
+fn tenants_of_other_namespaces_need_the_namespace_selector() {
     let cluster = "auth: {mode: Header, tenancy: {namespaceSelector: {matchLabels: {tracing: allowed}}}}";
     let tenants = resolved(
         cluster,
@@ -106,7 +106,7 @@ fn other_namespaces_need_the_clusters_leave() {
 }
 
 #[test]
-fn who_may_not_have_an_id_keeps_it_from_nobody() {
+fn a_rejected_tenant_does_not_reserve_its_id() {
     let cluster = "auth: {mode: Header, access: {mode: Required}, tenancy: {namespaceSelector: {}}}";
     let stranger = candidate("team/a 01 tenantId: pay", &[]);
     let rightful = candidate("tracing/b 02 tenantId: pay, retention: {default: 2d}", &[]);
@@ -118,7 +118,7 @@ fn who_may_not_have_an_id_keeps_it_from_nobody() {
 }
 
 #[test]
-fn ids_that_nobody_may_have() {
+fn reserved_tenant_ids_are_rejected() {
     let tenants = resolved(HEADER, &[candidate("tracing/a 01 tenantId: __system", &[])]);
     assert_eq!(outcome(&tenants, "a"), Err(Rejection::ReservedId));
     let tenants = resolved(
@@ -133,7 +133,7 @@ fn ids_that_nobody_may_have() {
 }
 
 #[test]
-fn a_tenant_that_goes_with_its_data_keeps_it_as_short_as_can_be() {
+fn a_tenant_deleted_with_its_spans_gets_the_shortest_retention() {
     let mut leaving = candidate("tracing/a 01 deletionPolicy: Delete, retention: {default: 30d}", &[]);
     let mut left = candidate("tracing/b 01 retention: {default: 30d}", &[]);
     for candidate in [&mut leaving, &mut left] {

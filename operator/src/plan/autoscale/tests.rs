@@ -77,7 +77,7 @@ impl Scenario {
 }
 
 #[test]
-fn it_follows_the_load_up_and_later_down() {
+fn the_autoscaler_follows_the_load_up_and_later_down() {
     let mut play = Scenario::new();
     play.run(|_| 3_000, 10);
     assert_eq!(play.changes, [] as [i32; 0]);
@@ -135,7 +135,7 @@ fn nothing_is_decided_without_fresh_numbers() {
 }
 
 #[test]
-fn a_load_that_breathes_is_no_news() {
+fn small_load_changes_do_not_change_the_status() {
     let mut before = None;
     let mut said = Vec::new();
     for load in [99, 101, 96, 104, 140, 170, 160, 151, 149, 40] {

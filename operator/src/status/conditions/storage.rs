@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_says_whose_the_prefix_is_can_be_used() {
+    fn a_prefix_owner_error_proves_the_store_usable() {
         let words = "the prefix \"a/b\" of the object store belongs to cluster 0f, and this data directory is new";
         let (is_usable, reason, _) = storage_condition(&Observed::default(), Some(words));
         assert_eq!((is_usable, reason), (true, "Usable"));
