@@ -321,10 +321,9 @@ impl<'a> Batch<'a> {
             let (ids, blobs) = column(source);
             let mut map = vec![NONE; blobs.len()];
             for id in ids {
-                let slot = map.get_mut(*id as usize).ok_or(Error::NoSuch {
-                    what: "resource",
-                    number: (*id).into(),
-                })?;
+                let slot = map
+                    .get_mut(*id as usize)
+                    .ok_or(Error::no_such("resource", *id as usize))?;
                 if *slot == NONE {
                     *slot = number(self.section, blobs.get(*id as usize))?;
                 }

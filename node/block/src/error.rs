@@ -74,12 +74,22 @@ pub enum Error {
     NoSuch { what: &'static str, number: u64 },
     /// The span table rejected data decoded by this crate.
     #[error("rebuilding a span table")]
-    Model(#[source] model::proto::Malformed),
+    Model(#[from] model::proto::Malformed),
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
+    pub(crate) fn corrupt(object: &Arc<str>, offset: u64, what: &'static str) -> Self {
+        let object = Arc::clone(object);
+        Self::Corrupt { object, offset, what }
+    }
+
+    pub(crate) fn no_such(what: &'static str, number: usize) -> Self {
+        let number = number as u64;
+        Self::NoSuch { what, number }
+    }
+
     /// Classifies the error for the caller.
     pub fn kind(&self) -> Kind {
         match self {
@@ -95,6 +105,14 @@ impl Error {
             Error::TooLarge { .. } | Error::NoSuch { .. } => Kind::Rejected,
         }
     }
+}
+
+/// Refuses more than `limit` of `what`.
+pub(crate) fn check_limit(what: &'static str, found: u64, limit: u64) -> Result<()> {
+    if found > limit {
+        return Err(Error::TooLarge { what, found, limit });
+    }
+    Ok(())
 }
 
 impl From<parquet::errors::ParquetError> for Error {

@@ -46,11 +46,7 @@ impl TraceFilter {
         let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
         let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
         let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
-        let corrupt = || Error::Corrupt {
-            object: object.clone(),
-            offset: section.start,
-            what: "bloom section",
-        };
+        let corrupt = || Error::corrupt(&object, section.start, "bloom section");
         // `None`: the filters extend beyond these bytes.
         let open = |bytes: Bytes| {
             let directory = read_directory(&bytes).ok_or_else(corrupt)?;
@@ -94,11 +90,7 @@ pub struct Filters {
 impl Filters {
     /// Opens a bloom section. Every filter's CRC is checked here, once.
     pub fn open(object: &Arc<str>, offset: u64, bytes: Bytes) -> Result<Self> {
-        let by_seed = read_filters(&bytes).ok_or_else(|| Error::Corrupt {
-            object: object.clone(),
-            offset,
-            what: "bloom section",
-        })?;
+        let by_seed = read_filters(&bytes).ok_or_else(|| Error::corrupt(object, offset, "bloom section"))?;
         Ok(Self { bytes, by_seed })
     }
 

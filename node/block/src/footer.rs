@@ -27,11 +27,7 @@ pub struct NamedSection {
 ///
 /// Errors: [`Error::Corrupt`] when this is not a block of ours, or not all of it; [`Error::TooNew`].
 pub fn sections(object: &Arc<str>, bytes: &Bytes) -> Result<Vec<NamedSection>> {
-    let bad = |what| Error::Corrupt {
-        object: Arc::clone(object),
-        offset: 0,
-        what,
-    };
+    let bad = |what| Error::corrupt(object, 0, what);
     let footer = ParquetMetaDataReader::new().parse_and_finish(bytes);
     let footer = footer.map_err(|_| bad("parquet footer"))?;
     let pairs = footer.file_metadata().key_value_metadata();

@@ -162,11 +162,7 @@ impl BlockIndex {
 
     /// Opens a section of whatever tenant.
     pub(crate) fn open_any(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Self> {
-        let corrupt = |what, at: usize| Error::Corrupt {
-            object: object.clone(),
-            offset: offset + at as u64,
-            what,
-        };
+        let corrupt = |what, at: usize| Error::corrupt(object, offset + at as u64, what);
         let head = bytes.get(..INDEX_HEAD_BYTES).ok_or_else(|| corrupt("index head", 0))?;
         let (checked, crc) = head.split_at(INDEX_HEAD_BYTES - 4);
         let mut c = ByteReader::new(checked);

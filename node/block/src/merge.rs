@@ -15,7 +15,7 @@ use std::io::Write;
 use model::TraceId;
 use seeded_bugs::SeededBug;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, check_limit};
 use crate::format::ROW_GROUP_ROWS;
 use crate::order::{self, Duplicates};
 use crate::reader::{Block, Columns, RowGroup};
@@ -50,19 +50,9 @@ impl Default for MergeOptions {
 /// Cancel: the sink holds a beginning without a footer.
 pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOptions) -> Result<(W, BlockSummary)> {
     let Some(first) = inputs.first() else {
-        return Err(Error::NoSuch {
-            what: "input of a merge",
-            number: 0,
-        });
+        return Err(Error::no_such("input of a merge", 0));
     };
-    if inputs.len() > MERGE_INPUTS_MAX {
-        let (found, limit) = (inputs.len() as u64, MERGE_INPUTS_MAX as u64);
-        return Err(Error::TooLarge {
-            what: "inputs of a merge",
-            found,
-            limit,
-        });
-    }
+    check_limit("inputs of a merge", inputs.len() as u64, MERGE_INPUTS_MAX as u64)?;
     let tenant = first.index().tenant().clone();
     if let Some(other) = inputs.iter().find(|b| *b.index().tenant() != tenant) {
         return Err(Error::WrongTenant {

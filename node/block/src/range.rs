@@ -86,11 +86,7 @@ pub(crate) async fn read_checked<T>(
     let ranges = std::slice::from_ref(&range);
     let one = |parts: Vec<Bytes>| match parts.into_iter().next() {
         Some(bytes) => take_apart(bytes),
-        None => Err(Error::Corrupt {
-            object: object.clone(),
-            offset: range.start,
-            what: "answer to a range",
-        }),
+        None => Err(Error::corrupt(object, range.start, "answer to a range")),
     };
     let first = ReadAttempt::First.read(reader, object, ranges).await.and_then(one);
     if !ReadAttempt::First.should_retry(reader, &first) {
@@ -113,18 +109,15 @@ impl StoreReader {
     }
 
     async fn one(&self, object: &Arc<str>, range: Range<u64>) -> Result<Bytes> {
-        // The object's path as it is: converting it would encode its percent signs once more.
-        let path = Path::parse(&**object).map_err(|source| Error::Store {
+        let failed = |source| Error::Store {
             object: object.clone(),
             start: range.start,
             end: range.end,
-            source: Arc::new(source.into()),
-        })?;
-        let truncated = |at| Error::Corrupt {
-            object: object.clone(),
-            offset: at,
-            what: "end of object",
+            source: Arc::new(source),
         };
+        // The object's path as it is: converting it would encode its percent signs once more.
+        let path = Path::parse(&**object).map_err(|source| failed(source.into()))?;
+        let truncated = |at| Error::corrupt(object, at, "end of object");
         match self.store.get_range(&path, range.clone()).await {
             Ok(bytes) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
             Ok(bytes) => Err(truncated(range.start + bytes.len() as u64)),
@@ -136,13 +129,7 @@ impl StoreReader {
                 {
                     return Err(truncated(meta.size));
                 }
-                let (start, end) = (range.start, range.end);
-                Err(Error::Store {
-                    object: object.clone(),
-                    start,
-                    end,
-                    source: Arc::new(source),
-                })
+                Err(failed(source))
             }
         }
     }
@@ -239,12 +226,7 @@ impl RangeReader for MemoryReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
         let slices = ranges.iter().map(|range| {
             if range.start > range.end || range.end > self.bytes.len() as u64 {
-                let offset = self.bytes.len() as u64;
-                return Err(Error::Corrupt {
-                    object: object.clone(),
-                    offset,
-                    what: "end of object",
-                });
+                return Err(Error::corrupt(object, self.bytes.len() as u64, "end of object"));
             }
             Ok(self.bytes.slice(range.start as usize..range.end as usize))
         });

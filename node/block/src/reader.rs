@@ -100,10 +100,11 @@ impl Block {
     /// The object ranges that [`Block::row_group`] asks for, ascending: one for each column, so that caches keep
     /// columns and not the bytes between them. [`crate::JoiningReader`] makes fewer reads of them.
     pub fn ranges(&self, group: usize, columns: Columns<'_>) -> Result<Vec<Range<u64>>> {
-        let fence = self.index.fences().get(group).ok_or(Error::NoSuch {
-            what: "row group",
-            number: group as u64,
-        })?;
+        let fence = self
+            .index
+            .fences()
+            .get(group)
+            .ok_or(Error::no_such("row group", group))?;
         let whole = fence.offset..fence.offset + fence.length;
         let Columns::Some(columns) = columns else {
             return Ok(vec![whole]);
@@ -111,10 +112,7 @@ impl Block {
         let mut wanted = Vec::with_capacity(columns.len());
         for &column in columns {
             let range = self.index.chunk_range(group, column);
-            let range = range.ok_or(Error::NoSuch {
-                what: "column",
-                number: column as u64,
-            })?;
+            let range = range.ok_or(Error::no_such("column", column))?;
             wanted.push(fence.offset + u64::from(range.start)..fence.offset + u64::from(range.end));
         }
         wanted.sort_by_key(|r| r.start);
@@ -177,17 +175,10 @@ impl Block {
             .fences()
             .get(group)
             .zip(self.index.chunk(group, column))
-            .ok_or(Error::NoSuch {
-                what: "row group",
-                number: group as u64,
-            })?;
+            .ok_or(Error::no_such("row group", group))?;
         let (start, meta) = chunk;
         let at = fence.offset + u64::from(start);
-        let corrupt = || Error::Corrupt {
-            object: self.object.clone(),
-            offset: at,
-            what: "dictionary page",
-        };
+        let corrupt = || Error::corrupt(&self.object, at, "dictionary page");
         let page = meta.dictionary.as_ref().ok_or_else(corrupt)?;
         let range = at..at + u64::from(page.header) + u64::from(page.stored);
         let ids = |bytes: Bytes| {
@@ -239,17 +230,10 @@ pub struct RowGroup {
 impl RowGroup {
     /// A row group from the bytes of its whole range, fetched by the caller beside the index.
     pub fn from_bytes(object: &Arc<str>, index: Arc<BlockIndex>, group: usize, bytes: Bytes) -> Result<Self> {
-        let fence = index.fences().get(group).ok_or(Error::NoSuch {
-            what: "row group",
-            number: group as u64,
-        })?;
+        let fence = index.fences().get(group).ok_or(Error::no_such("row group", group))?;
         if bytes.len() as u64 != fence.length {
             let offset = fence.offset + bytes.len() as u64;
-            return Err(Error::Corrupt {
-                object: object.clone(),
-                offset,
-                what: "end of row group",
-            });
+            return Err(Error::corrupt(object, offset, "end of row group"));
         }
         Ok(Self {
             object: object.clone(),
@@ -326,10 +310,7 @@ impl RowGroup {
             let from = (start - at) as usize;
             bytes.get(from..from + length as usize)
         });
-        let bytes = bytes.ok_or(Error::NoSuch {
-            what: "fetched column",
-            number: column as u64,
-        })?;
+        let bytes = bytes.ok_or(Error::no_such("fetched column", column))?;
         let schema = self.index.schema();
         let chunk = Chunk {
             meta: &meta,
@@ -696,12 +677,12 @@ impl BlockIndex {
         let view: TextView<'_> = owners.view();
         let mut values: Vec<Option<Value>> = Vec::with_capacity(view.len());
         for at in 0..view.len() {
-            let (message, _) = model::table::read_owner(view.get(at)).map_err(Error::Model)?;
+            let (message, _) = model::table::read_owner(view.get(at))?;
             let mut value = None;
             for pair in model::otlp::attributes(message.unwrap_or_default(), number) {
-                let (name, any) = pair.map_err(Error::Model)?;
+                let (name, any) = pair?;
                 if name == key {
-                    value = Some(Value::from_any_value(any).map_err(Error::Model)?);
+                    value = Some(Value::from_any_value(any)?);
                     break;
                 }
             }

@@ -463,7 +463,7 @@ impl SpanRows {
             })?;
             span.clear();
             view.write_span_with(row, by_row.get(&view, row), &mut span);
-            table.append(resource, scope, &span).map_err(crate::Error::Model)?;
+            table.append(resource, scope, &span)?;
         }
         Ok(())
     }
@@ -515,16 +515,16 @@ impl SpanRows {
         if self.tail.rows.is_empty() {
             return Ok(());
         }
-        let bad = crate::Error::Model;
+
         let mut columns: Vec<(AttributeKey, Builder)> = Vec::new();
         let mut rest = Sparse::default();
         let view = self.tail.view();
         for (at, &row) in view.rows.iter().enumerate() {
             let mut left: Vec<u8> = Vec::new();
             let mut fields = model::proto::Fields::new(view.text.get(at));
-            while let Some(entry) = fields.next_field().map_err(bad)? {
-                let pair = otlp::read_key_value(entry.bytes().map_err(bad)?).map_err(bad)?;
-                let (key, value) = (pair.key, ValueRef::from_any_value(pair.value).map_err(bad)?);
+            while let Some(entry) = fields.next_field()? {
+                let pair = otlp::read_key_value(entry.bytes()?)?;
+                let (key, value) = (pair.key, ValueRef::from_any_value(pair.value)?);
                 let value_type = ValueType::of(value);
                 let is_column = pair.is_plain
                     && wanted(key, value_type)
@@ -573,7 +573,7 @@ impl Ids {
         if let Some(known) = self.0[at] {
             return Ok(known);
         }
-        let (message, url) = model::table::read_owner(blob).map_err(crate::Error::Model)?;
+        let (message, url) = model::table::read_owner(blob)?;
         let new = intern(message, url);
         self.0[at] = Some(new);
         Ok(new)

@@ -7,7 +7,7 @@ use model::{ByteReader, TenantId, TraceId};
 
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::{
     BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, TRACE_FILTER_BITS, VALUE_FILTER_BITS, VALUE_FILTER_DIVISOR, VERSION,
 };
@@ -209,11 +209,11 @@ impl Section {
 
 /// The text of a resource's `service.name`.
 pub(crate) fn service_name(blob: &[u8]) -> Result<Option<&[u8]>> {
-    let (message, _) = model::table::read_owner(blob).map_err(Error::Model)?;
+    let (message, _) = model::table::read_owner(blob)?;
     for pair in model::otlp::attributes(message.unwrap_or_default(), 1) {
-        let (key, any) = pair.map_err(Error::Model)?;
+        let (key, any) = pair?;
         if key == b"service.name" {
-            return match model::ValueRef::from_any_value(any).map_err(Error::Model)? {
+            return match model::ValueRef::from_any_value(any)? {
                 model::ValueRef::String(name) => Ok(Some(name)),
                 _ => Ok(None),
             };

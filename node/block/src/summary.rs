@@ -129,11 +129,7 @@ impl Summary {
         let (index, object) = (block.index(), block.object());
         if let Some(end) = index.summary_end {
             let stored = StoredSummary::read(&block.reader, object, end, Grain::FiveMinutes, Detail::Durations);
-            let lost = || Error::Corrupt {
-                object: Arc::clone(object),
-                offset: end,
-                what: "summary",
-            };
+            let lost = || Error::corrupt(object, end, "summary");
             return stored.await?.ok_or_else(lost)?.decode(index.tenant());
         }
         let mut summary = Self::default();

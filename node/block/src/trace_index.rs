@@ -120,11 +120,7 @@ impl TraceIndex {
             return Ok(Vec::new());
         };
         let (first, range, crc) = &self.pages[at];
-        let corrupt = || Error::Corrupt {
-            object: self.object.clone(),
-            offset: range.start,
-            what: "trace index page",
-        };
+        let corrupt = || Error::corrupt(&self.object, range.start, "trace index page");
         let bytes = read_checked(&self.reader, &self.object, range.clone(), |bytes: Bytes| {
             if crc32(&bytes) == *crc {
                 Ok(bytes)
@@ -157,11 +153,7 @@ impl TraceIndex {
 
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
 fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
-    let corrupt = |at: usize, what| Error::Corrupt {
-        object: object.clone(),
-        offset: offset + at as u64,
-        what,
-    };
+    let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
     let start = bytes.len().saturating_sub(TAIL_BYTES as usize);
     let (packed, tail) = bytes.split_at(start);
     let mut c = ByteReader::new(tail);

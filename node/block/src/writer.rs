@@ -39,7 +39,7 @@ use crate::arrow_schema;
 use crate::batch::{EncodedBatch, GroupFacts, encode_batch};
 use crate::bloom;
 use crate::encode::{Chunker, EncodedChunk};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, check_limit};
 use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks};
 use crate::order::{self, Duplicates, Group, Layout};
@@ -143,14 +143,8 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Appends the rows that `layout` places.
     pub(crate) fn append_laid_out(&mut self, sources: &[RowsView<'_>], layout: &Layout) -> Result<()> {
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
-        if section.fences.len() + layout.groups.len() > ROW_GROUPS_MAX {
-            let found = (section.fences.len() + layout.groups.len()) as u64;
-            return Err(Error::TooLarge {
-                what: "row groups in one section",
-                found,
-                limit: ROW_GROUPS_MAX as u64,
-            });
-        }
+        let groups = section.fences.len() + layout.groups.len();
+        check_limit("row groups in one section", groups as u64, ROW_GROUPS_MAX as u64)?;
         let batch = encode_batch(sources, layout, &self.schema, section, &mut self.chunker)?;
         self.write_groups(layout, batch)
     }
@@ -186,13 +180,7 @@ impl<W: Write + Send> BlockWriter<W> {
             row_group.close()?;
             self.row_groups += 1;
             let length = self.file.bytes_written() as u64 - offset;
-            if length > u64::from(u32::MAX) {
-                return Err(Error::TooLarge {
-                    what: "bytes of one row group",
-                    found: length,
-                    limit: u32::MAX.into(),
-                });
-            }
+            check_limit("bytes of one row group", length, u32::MAX.into())?;
             let section = self.open.as_mut().expect("a section is begun before rows are appended");
             note_group(section, layout, group, facts, offset, length);
             let mut list = Vec::new();

@@ -6,7 +6,7 @@ use model::{ValueRef, ValueType};
 use super::Batch;
 use crate::bloom;
 use crate::encode::EncodedColumn;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::order::NONE;
 use crate::page::Extent;
 use crate::rows::{AttributeView, TextView, value_at};
@@ -138,9 +138,9 @@ impl<'a> Batch<'a> {
     /// Records the keys and texts in raw fields: duplicates of a key, and keys beyond the table's bound.
     fn tail_fields(&mut self, fields: &[u8], g: usize, keys: &mut Vec<u32>) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
-        while let Some(entry) = walk.next_field().map_err(Error::Model)? {
-            let pair = model::otlp::read_key_value(entry.bytes().map_err(Error::Model)?).map_err(Error::Model)?;
-            let (key, value) = (pair.key, ValueRef::from_any_value(pair.value).map_err(Error::Model)?);
+        while let Some(entry) = walk.next_field()? {
+            let pair = model::otlp::read_key_value(entry.bytes()?)?;
+            let (key, value) = (pair.key, ValueRef::from_any_value(pair.value)?);
             let value_type = ValueType::of(value);
             let number = self.section.attribute_stats.number(key, value_type);
             match value {

@@ -6,7 +6,7 @@ use model::TenantId;
 use model::proto::{write_sized, write_varint};
 
 use super::{AttributeSummary, Fence, Totals};
-use crate::error::{Error, Result};
+use crate::error::{Result, check_limit};
 use crate::format::{
     HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX,
     SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL,
@@ -171,13 +171,7 @@ impl IndexParts<'_> {
 }
 
 fn compressed(plain: &[u8]) -> Result<Vec<u8>> {
-    if plain.len() as u64 > u64::from(PART_BYTES_MAX) {
-        return Err(Error::TooLarge {
-            what: "index part bytes",
-            found: plain.len() as u64,
-            limit: PART_BYTES_MAX.into(),
-        });
-    }
+    check_limit("index part bytes", plain.len() as u64, PART_BYTES_MAX.into())?;
     Ok(zstd::bulk::compress(plain, ZSTD_LEVEL)?)
 }
 

@@ -189,8 +189,7 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
 }
 
 fn corrupt(object: &Arc<str>, offset: u64) -> Error {
-    let (object, what) = (Arc::clone(object), "summary");
-    Error::Corrupt { object, offset, what }
+    Error::corrupt(object, offset, "summary")
 }
 
 /// The parts that the tail at the end of `bytes` names. `None`: these bytes belong to something else.

@@ -19,7 +19,7 @@ use super::{
     BLOCKS_MAX, ENTRIES_MAX, HASH_BITS, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TAIL_BYTES, TraceIndex,
     VERSION, hash_of,
 };
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, check_limit};
 use crate::format::{ROW_GROUPS_MAX, ZSTD_LEVEL};
 use crate::page::crc32;
 use crate::range::read_checked;
@@ -99,11 +99,7 @@ impl TraceIndex {
             return Ok(Vec::new());
         };
         let start = first.start;
-        let corrupt = || Error::Corrupt {
-            object: self.object.clone(),
-            offset: start,
-            what: "trace index page",
-        };
+        let corrupt = || Error::corrupt(&self.object, start, "trace index page");
         read_checked(&self.reader, &self.object, start..last.end, |bytes| {
             let mut entries = Vec::new();
             for (first, range, crc) in pages {
@@ -149,19 +145,11 @@ impl TraceIndexWriter {
                 offset: location.index.start,
             });
         }
-        check(
-            u64::from(self.block_count) + 1,
-            BLOCKS_MAX as u64,
-            "blocks in a trace index",
-        )?;
+        self.check_room(1)?;
         let traces: usize = block.index().fences().iter().map(|fence| fence.traces as usize).sum();
         if self.new_entries > 0 {
-            let found = self.new_entries + traces;
-            check(
-                found as u64,
-                ENTRIES_MAX as u64,
-                "traces of new blocks in a trace index",
-            )?;
+            let found = (self.new_entries + traces) as u64;
+            check_limit("traces of new blocks in a trace index", found, ENTRIES_MAX as u64)?;
         }
         let mut entries = Vec::with_capacity(traces);
         for group in 0..block.index().fences().len() {
@@ -186,9 +174,7 @@ impl TraceIndexWriter {
     /// Errors: as [`TraceIndexWriter::add`].
     pub fn add_index(&mut self, index: &TraceIndex, is_kept: impl Fn(u32) -> bool) -> Result<()> {
         let kept = |number: &u32| is_kept(*number);
-        let count = (0..index.blocks.len() as u32).filter(kept).count();
-        let found = u64::from(self.block_count) + count as u64;
-        check(found, BLOCKS_MAX as u64, "blocks in a trace index")?;
+        self.check_room((0..index.blocks.len() as u32).filter(kept).count())?;
         let numbers = (0..).zip(&index.blocks);
         let numbers = numbers.map(|(number, block)| kept(&number).then(|| self.list(block)));
         let numbers = numbers.collect();
@@ -199,6 +185,11 @@ impl TraceIndexWriter {
             read: Vec::new(),
         });
         Ok(())
+    }
+
+    fn check_room(&self, more_blocks: usize) -> Result<()> {
+        let found = u64::from(self.block_count) + more_blocks as u64;
+        check_limit("blocks in a trace index", found, BLOCKS_MAX as u64)
     }
 
     /// Writes a block into the directory and gives its number.
@@ -260,7 +251,7 @@ impl TraceIndexWriter {
                 write_varint(&mut page, n);
             }
             (last, entries) = (entry.hash, entries + 1);
-            check(entries, INDEX_ENTRIES_MAX, "traces in a trace index")?;
+            check_limit("traces in a trace index", entries, INDEX_ENTRIES_MAX)?;
         }
         if !page.is_empty() {
             end_page(&mut page, first)?;
@@ -288,12 +279,5 @@ impl TraceIndexWriter {
         let written = self.write(Vec::new()).now_or_never();
         let (bytes, directory, _) = written.expect("only former indexes have to be waited for")?;
         Ok((bytes, directory))
-    }
-}
-
-fn check(found: u64, limit: u64, what: &'static str) -> Result<()> {
-    match found > limit {
-        true => Err(Error::TooLarge { what, found, limit }),
-        false => Ok(()),
     }
 }
