@@ -26,6 +26,12 @@ pub(crate) struct CorruptPage {
     pub what: &'static str,
 }
 
+impl CorruptPage {
+    fn new(at: u32, what: &'static str) -> Self {
+        Self { at, what }
+    }
+}
+
 /// Values of some rows of a chunk.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoded {
@@ -105,10 +111,7 @@ impl Chunk<'_> {
         let Some(page) = &self.meta.dictionary else {
             return Ok(None);
         };
-        let bad = CorruptPage {
-            at: 0,
-            what: "dictionary page",
-        };
+        let bad = CorruptPage::new(0, "dictionary page");
         let stored = self.stored(0, page, bad)?;
         let mut plain = Vec::new();
         let bytes = values_of(page, stored, &mut plain).ok_or(bad)?;
@@ -125,7 +128,7 @@ impl Chunk<'_> {
     pub(crate) fn verify(&self) -> Result<(), CorruptPage> {
         let mut at = 0;
         for page in self.meta.dictionary.iter().chain(&self.meta.pages) {
-            self.stored(at, page, CorruptPage { at, what: "page" })?;
+            self.stored(at, page, CorruptPage::new(at, "page"))?;
             at += page.header + page.stored;
         }
         Ok(())
@@ -169,10 +172,7 @@ impl Chunk<'_> {
         })?;
         Ok(Decoded {
             rows: Some(found),
-            values: sink.finish().ok_or(CorruptPage {
-                at: 0,
-                what: "data page",
-            })?,
+            values: sink.finish().ok_or(CorruptPage::new(0, "data page"))?,
         })
     }
 
@@ -203,10 +203,7 @@ impl Chunk<'_> {
         })?;
         Ok(Decoded {
             rows,
-            values: sink.finish().ok_or(CorruptPage {
-                at: 0,
-                what: "data page",
-            })?,
+            values: sink.finish().ok_or(CorruptPage::new(0, "data page"))?,
         })
     }
 
@@ -217,10 +214,7 @@ impl Chunk<'_> {
         mut take: impl FnMut(DataPage<'_>) -> Option<()>,
     ) -> Result<(), CorruptPage> {
         let known = self.meta.pages.as_slice();
-        let bad = CorruptPage {
-            at: 0,
-            what: "page list",
-        };
+        let bad = CorruptPage::new(0, "page list");
         if known.len() as u32 != self.rows.div_ceil(PAGE_ROWS) {
             return Err(bad);
         }
@@ -236,7 +230,7 @@ impl Chunk<'_> {
                 .map(|p| p.header + p.stored)
                 .sum::<u32>();
             passed = i + 1;
-            let bad = CorruptPage { at, what: "data page" };
+            let bad = CorruptPage::new(at, "data page");
             let first_row = i as u32 * PAGE_ROWS;
             let rows = PAGE_ROWS.min(self.rows - first_row);
             let stored = self.stored(at, page, bad)?;

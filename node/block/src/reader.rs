@@ -279,27 +279,21 @@ impl RowGroup {
         self.parts.iter().map(|(_, part)| part.len()).sum()
     }
 
-    fn corrupt(&self, column: usize, bad: CorruptPage) -> Error {
+    /// The error for corrupt bytes at offset `at` of a column's chunk.
+    fn corrupt(&self, column: usize, at: u32, what: &'static str) -> Error {
         let base = self.index.fences()[self.group].offset;
         let chunk = self.index.chunk_range(self.group, column).map_or(0, |r| r.start);
-        Error::Corrupt {
-            object: self.object.clone(),
-            offset: base + u64::from(chunk) + u64::from(bad.at),
-            what: bad.what,
-        }
+        Error::corrupt(&self.object, base + u64::from(chunk) + u64::from(at), what)
+    }
+
+    fn corrupt_field(&self, field: Field, what: &'static str) -> Error {
+        self.corrupt(field.ordinal(), 0, what)
     }
 
     /// Runs `read` on a column's chunk.
     pub(crate) fn chunk<T>(&self, column: usize, read: impl FnOnce(&Chunk<'_>) -> Result<T, CorruptPage>) -> Result<T> {
-        let (start, meta) = self.index.chunk(self.group, column).ok_or_else(|| {
-            self.corrupt(
-                column,
-                CorruptPage {
-                    at: 0,
-                    what: "page list",
-                },
-            )
-        })?;
+        let located = self.index.chunk(self.group, column);
+        let (start, meta) = located.ok_or_else(|| self.corrupt(column, 0, "page list"))?;
         let (start, length) = (u64::from(start), meta.len());
         let part = self
             .parts
@@ -319,7 +313,7 @@ impl RowGroup {
             optional: schema.is_optional(column),
             rows: self.len() as u32,
         };
-        read(&chunk).map_err(|bad| self.corrupt(column, bad))
+        read(&chunk).map_err(|bad| self.corrupt(column, bad.at, bad.what))
     }
 
     /// Checks every page of the columns that were fetched, which decoding does too but only for the pages that it
@@ -441,7 +435,7 @@ impl RowGroup {
     fn numbers_at(&self, field: Field, rows: &[u32]) -> Result<Vec<u64>> {
         let numbers = self.decode_at(field.ordinal(), rows)?.values.into_numbers();
         let numbers = numbers.filter(|numbers| numbers.len() == rows.len());
-        numbers.ok_or_else(|| self.corrupt(field.ordinal(), CorruptPage { at: 0, what: "numbers" }))
+        numbers.ok_or_else(|| self.corrupt_field(field, "numbers"))
     }
 
     /// Per row: index of its trace, and the trace ids by index, ascending.
@@ -456,13 +450,7 @@ impl RowGroup {
                 ids,
                 dictionary: Dictionary::Fixed16(values),
             } => Ok((ids, values.into_iter().map(TraceId).collect())),
-            _ => Err(self.corrupt(
-                column,
-                CorruptPage {
-                    at: 0,
-                    what: "trace ids",
-                },
-            )),
+            _ => Err(self.corrupt(column, 0, "trace ids")),
         }
     }
 
@@ -473,13 +461,7 @@ impl RowGroup {
         let column = Field::TraceStart.ordinal();
         match self.chunk(column, |chunk| chunk.dictionary())? {
             Some(Dictionary::Numbers(starts)) => Ok(starts),
-            _ => Err(self.corrupt(
-                column,
-                CorruptPage {
-                    at: 0,
-                    what: "starts of traces",
-                },
-            )),
+            _ => Err(self.corrupt(column, 0, "starts of traces")),
         }
     }
 
@@ -516,20 +498,20 @@ impl RowGroup {
     fn numbers(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u64>> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let complete = decoded.values.into_numbers().filter(|n| n.len() == rows.len());
-        complete.ok_or_else(|| self.corrupt(field.ordinal(), CorruptPage { at: 0, what: "numbers" }))
+        complete.ok_or_else(|| self.corrupt_field(field, "numbers"))
     }
 
     fn numbers32(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u32>> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let complete = decoded.values.into_numbers32().filter(|n| n.len() == rows.len());
-        complete.ok_or_else(|| self.corrupt(field.ordinal(), CorruptPage { at: 0, what: "numbers" }))
+        complete.ok_or_else(|| self.corrupt_field(field, "numbers"))
     }
 
     fn starts(&self, rows: &Range<u32>) -> Result<Vec<u64>> {
         let mut starts = self.numbers(Field::Start, rows)?;
         let column = Field::TraceStart.ordinal();
         let bases = self.decode_rows(column, rows)?.values;
-        let corrupt = || self.corrupt(column, CorruptPage { at: 0, what: "numbers" });
+        let corrupt = || self.corrupt(column, 0, "numbers");
         if let Plain::Ids {
             ids,
             dictionary: Dictionary::Numbers(bases),
@@ -617,13 +599,7 @@ impl RowGroup {
         let owners = dict.view().len() as u32;
         // A loop without early exit, so that it is vectorized.
         if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {
-            return Err(self.corrupt(
-                field.ordinal(),
-                CorruptPage {
-                    at: 0,
-                    what: "resource id",
-                },
-            ));
+            return Err(self.corrupt_field(field, "resource id"));
         }
         Ok(Column {
             rows,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use model::ValueType;
 
 use super::RowGroup;
-use crate::decode::{CorruptPage, Decoded, Dictionary, Plain};
+use crate::decode::{Decoded, Dictionary, Plain};
 use crate::error::Result;
 use crate::rows::{Attribute, SpanRows, Text};
 use crate::schema::Field;
@@ -32,11 +32,14 @@ impl RowGroup {
                 .map(|n| u8::try_from(n.cast_signed() + shift));
             numbers
                 .collect::<Result<Vec<u8>, _>>()
-                .map_err(|_| self.bad(field, "small number"))
+                .map_err(|_| self.corrupt_field(field, "small number"))
         };
         let dropped = |field| -> Result<(Vec<u32>, Vec<u32>)> {
             let decoded = self.decode_rows(field as usize, rows)?;
-            let numbers = decoded.values.into_numbers().ok_or_else(|| self.bad(field, "counts"))?;
+            let numbers = decoded
+                .values
+                .into_numbers()
+                .ok_or_else(|| self.corrupt_field(field, "counts"))?;
             let counts = numbers.into_iter().map(|n| n as u32).collect();
             Ok((decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect()), counts))
         };
@@ -47,7 +50,7 @@ impl RowGroup {
         );
         let (resources, scopes) = (owners.resources.view().len(), owners.scopes.view().len());
         if resource.iter().any(|r| *r as usize >= resources) || scope.iter().any(|s| *s as usize >= scopes) {
-            return Err(self.bad(Field::Resource, "resource id"));
+            return Err(self.corrupt_field(Field::Resource, "resource id"));
         }
         Ok(SpanRows {
             traces,
@@ -83,14 +86,10 @@ impl RowGroup {
         })
     }
 
-    fn bad(&self, field: Field, what: &'static str) -> crate::Error {
-        self.corrupt(field.ordinal(), CorruptPage { at: 0, what })
-    }
-
     pub(super) fn span_ids(&self, rows: &Range<u32>) -> Result<Vec<[u8; 8]>> {
         match self.decode_rows(Field::SpanId.ordinal(), rows)?.values {
             Plain::Fixed8(ids) if ids.len() == rows.len() => Ok(ids),
-            _ => Err(self.bad(Field::SpanId, "span ids")),
+            _ => Err(self.corrupt_field(Field::SpanId, "span ids")),
         }
     }
 
@@ -103,11 +102,11 @@ impl RowGroup {
                 0 => Some([0; 8]),
                 up => at.checked_sub(*up as usize).map(|row| span_id[row]),
             };
-            parents.push(parent.ok_or_else(|| self.bad(Field::ParentDistance, "parent distance"))?);
+            parents.push(parent.ok_or_else(|| self.corrupt_field(Field::ParentDistance, "parent distance"))?);
         }
         let orphans = self.decode_rows(Field::ParentSpanId.ordinal(), rows)?;
         let Plain::Fixed8(ids) = orphans.values else {
-            return Err(self.bad(Field::ParentSpanId, "parent ids"));
+            return Err(self.corrupt_field(Field::ParentSpanId, "parent ids"));
         };
         match orphans.rows {
             Some(listed) => listed
@@ -126,10 +125,10 @@ impl RowGroup {
                 dictionary: Dictionary::Text(text),
             } => (ids, text),
             Plain::Text(text) => ((0..text.view().len() as u32).collect(), text),
-            _ => return Err(self.bad(Field::Name, "names")),
+            _ => return Err(self.corrupt_field(Field::Name, "names")),
         };
         if ids.len() != rows.len() {
-            return Err(self.bad(Field::Name, "names"));
+            return Err(self.corrupt_field(Field::Name, "names"));
         }
         Ok((ids, names))
     }
@@ -142,16 +141,8 @@ impl RowGroup {
             if self.chunk(column, |chunk| Ok(chunk.meta.values()))? == 0 {
                 continue;
             }
-            let decoded = self.decode_rows(column, rows)?;
-            let decoded = materialize(decoded, def.attribute.value_type).ok_or_else(|| {
-                self.corrupt(
-                    column,
-                    CorruptPage {
-                        at: 0,
-                        what: "attribute",
-                    },
-                )
-            })?;
+            let decoded = materialize(self.decode_rows(column, rows)?, def.attribute.value_type);
+            let decoded = decoded.ok_or_else(|| self.corrupt(column, 0, "attribute"))?;
             let mut column = decoded.into_column(self.index.schema().form(column));
             let listed = column.rows.take().unwrap_or_else(|| (0..rows.len() as u32).collect());
             if !listed.is_empty() {

@@ -8,7 +8,6 @@
 use hashbrown::HashSet;
 
 use super::RowGroup;
-use crate::decode::CorruptPage;
 use crate::error::Result;
 use crate::schema::Field;
 
@@ -25,7 +24,7 @@ impl RowGroup {
         }
         let kinds = self.numbers(Field::Kind, &(0..self.len() as u32))?;
         if traces.len() != kinds.len() || descendants.len() != kinds.len() || distances.len() != kinds.len() {
-            return Err(self.corrupt(Field::Kind.ordinal(), CorruptPage { at: 0, what: "numbers" }));
+            return Err(self.corrupt_field(Field::Kind, "numbers"));
         }
         let named = self.column(Field::ParentSpanId.ordinal())?;
         let named = named.view();

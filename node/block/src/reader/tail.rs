@@ -5,7 +5,7 @@ use model::column::Column;
 use model::{ValueRef, ValueType};
 
 use super::RowGroup;
-use crate::decode::{CorruptPage, Plain};
+use crate::decode::Plain;
 use crate::error::Result;
 use crate::rows::{Builder, Sparse};
 use crate::schema::Field;
@@ -62,13 +62,7 @@ impl RowGroup {
     }
 
     fn bad_tail(&self) -> crate::Error {
-        self.corrupt(
-            Field::Tail.ordinal(),
-            CorruptPage {
-                at: 0,
-                what: "tail fields",
-            },
-        )
+        self.corrupt_field(Field::Tail, "tail fields")
     }
 
     /// An optional column of bytes.
@@ -86,7 +80,7 @@ impl RowGroup {
                 ids.iter().for_each(|id| text.push(view.get(*id as usize)));
                 text
             }
-            _ => return Err(self.corrupt(field.ordinal(), CorruptPage { at: 0, what: "text" })),
+            _ => return Err(self.corrupt_field(field, "text")),
         };
         Ok(Sparse { rows: listed, text })
     }
