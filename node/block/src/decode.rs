@@ -129,21 +129,48 @@ impl Chunk<'_> {
         let mut at = 0;
         for page in self.meta.dictionary.iter().chain(&self.meta.pages) {
             self.stored(at, page, CorruptPage::new(at, "page"))?;
-            at += page.header + page.stored;
+            at += page.len();
         }
         Ok(())
     }
 
-    /// The pages `from..to`. Rows count from page `from`'s first.
+    /// The pages `from..to`. Rows count from page `from`'s first, and are listed if some have no value.
     pub(crate) fn decode(&self, from: usize, to: usize) -> Result<Decoded, CorruptPage> {
-        self.decode_pages(from..to, from as u32 * PAGE_ROWS)
+        let first_row = from as u32 * PAGE_ROWS;
+        let mut rows: Option<Vec<u32>> = None;
+        let dictionary = self.dictionary()?;
+        let known = self.meta.pages.as_slice();
+        let values = known.get(from..to).unwrap_or_default();
+        let values: usize = values.iter().map(|p| p.values as usize).sum();
+        let mut sink = Plain::new(self.form, dictionary, values);
+        self.each_page(from..to, |page| {
+            let base = page.first_row - first_row;
+            if page.count < page.rows as usize {
+                let list = rows.get_or_insert_with(|| {
+                    let mut list = Vec::with_capacity(values);
+                    list.extend(0..base);
+                    list
+                });
+                let present = rle::decode_rows(page.levels, page.rows as usize, base, list)?;
+                if present != page.count {
+                    return None;
+                }
+            } else if let Some(list) = &mut rows {
+                list.extend(base..base + page.rows);
+            }
+            sink.push(self, &page)
+        })?;
+        Ok(Decoded {
+            rows,
+            values: sink.checked()?,
+        })
     }
 
     /// The values at the ascending rows `wanted`, for those that have one. The result lists its rows, counted from the
     /// chunk's first.
     pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
         let dictionary = self.dictionary()?;
-        let mut sink = Sink::new(self.form, dictionary, wanted.len());
+        let mut sink = Plain::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
         let (mut present, mut places, mut ids) = (Vec::new(), Vec::new(), Vec::new());
         let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
@@ -168,42 +195,11 @@ impl Chunk<'_> {
                     }
                 }
             }
-            sink.push_some(&page, self.meta.encoding, &places, &mut ids)
+            sink.push_some(self, &page, &places, &mut ids)
         })?;
         Ok(Decoded {
             rows: Some(found),
-            values: sink.finish().ok_or(CorruptPage::new(0, "data page"))?,
-        })
-    }
-
-    /// `pages` ascend; rows count from `first_row`, and are listed if some have no value.
-    fn decode_pages(&self, pages: std::ops::Range<usize>, first_row: u32) -> Result<Decoded, CorruptPage> {
-        let mut rows: Option<Vec<u32>> = None;
-        let dictionary = self.dictionary()?;
-        let known = self.meta.pages.as_slice();
-        let values = known.get(pages.clone()).unwrap_or_default();
-        let values: usize = values.iter().map(|p| p.values as usize).sum();
-        let mut sink = Sink::new(self.form, dictionary, values);
-        self.each_page(pages, |page| {
-            let base = page.first_row - first_row;
-            if page.count < page.rows as usize {
-                let list = rows.get_or_insert_with(|| {
-                    let mut list = Vec::with_capacity(values);
-                    list.extend(0..base);
-                    list
-                });
-                let present = rle::decode_rows(page.levels, page.rows as usize, base, list)?;
-                if present != page.count {
-                    return None;
-                }
-            } else if let Some(list) = &mut rows {
-                list.extend(base..base + page.rows);
-            }
-            sink.push(page.values, page.count, self.meta.encoding)
-        })?;
-        Ok(Decoded {
-            rows,
-            values: sink.finish().ok_or(CorruptPage::new(0, "data page"))?,
+            values: sink.checked()?,
         })
     }
 
@@ -218,17 +214,12 @@ impl Chunk<'_> {
         if known.len() as u32 != self.rows.div_ceil(PAGE_ROWS) {
             return Err(bad);
         }
-        let mut at: u32 = self.meta.dictionary.iter().map(|p| p.header + p.stored).sum();
+        let mut at: u32 = self.meta.dictionary.iter().map(PageMeta::len).sum();
         let mut passed = 0;
         let mut scratch = Vec::new();
         for i in pages {
             let page = known.get(i).ok_or(bad)?;
-            at += known
-                .get(passed..i)
-                .ok_or(bad)?
-                .iter()
-                .map(|p| p.header + p.stored)
-                .sum::<u32>();
+            at += known.get(passed..i).ok_or(bad)?.iter().map(PageMeta::len).sum::<u32>();
             passed = i + 1;
             let bad = CorruptPage::new(at, "data page");
             let first_row = i as u32 * PAGE_ROWS;
@@ -246,7 +237,7 @@ impl Chunk<'_> {
                 count: page.values as usize,
             };
             take(page_of).ok_or(bad)?;
-            at += page.header + page.stored;
+            at += page.len();
         }
         Ok(())
     }
@@ -255,11 +246,7 @@ impl Chunk<'_> {
     fn stored(&self, at: u32, page: &PageMeta, bad: CorruptPage) -> Result<&[u8], CorruptPage> {
         let start = at as usize + page.header as usize;
         let stored = self.bytes.get(start..start + page.stored as usize).ok_or(bad)?;
-        if crc32(stored) != page.crc {
-            Err(bad)
-        } else {
-            Ok(stored)
-        }
+        (crc32(stored) == page.crc).then_some(stored).ok_or(bad)
     }
 }
 
@@ -318,59 +305,39 @@ fn read_fixed<const N: usize>(bytes: &[u8], n: usize) -> Option<Vec<[u8; N]>> {
 
 /// PLAIN numbers, sign-extended where the form is signed.
 fn read_numbers(bytes: &[u8], form: Form, n: usize) -> Option<Vec<u64>> {
-    match form {
-        Form::Int32 => {
-            let values = read_fixed::<4>(bytes, n)?;
-            Some(
-                values
-                    .into_iter()
-                    .map(|v| i64::from(i32::from_le_bytes(v)).cast_unsigned())
-                    .collect(),
-            )
-        }
-        Form::Unsigned32 => Some(
-            read_fixed::<4>(bytes, n)?
-                .into_iter()
-                .map(|v| u32::from_le_bytes(v).into())
-                .collect(),
-        ),
-        Form::Int64 | Form::Time | Form::Double => {
-            Some(read_fixed::<8>(bytes, n)?.into_iter().map(u64::from_le_bytes).collect())
-        }
-        Form::Fixed8 | Form::Fixed16 | Form::Bool | Form::Text | Form::Bytes => None,
-    }
+    let signed = |v| i64::from(i32::from_le_bytes(v)).cast_unsigned();
+    let unsigned = |v| u64::from(u32::from_le_bytes(v));
+    Some(match form {
+        Form::Int32 => read_fixed(bytes, n)?.into_iter().map(signed).collect(),
+        Form::Unsigned32 => read_fixed(bytes, n)?.into_iter().map(unsigned).collect(),
+        Form::Int64 | Form::Time | Form::Double => read_fixed(bytes, n)?.into_iter().map(u64::from_le_bytes).collect(),
+        Form::Fixed8 | Form::Fixed16 | Form::Bool | Form::Text | Form::Bytes => return None,
+    })
 }
 
-/// Collects the values of pages.
-enum Sink {
-    Ids { ids: Vec<u32>, dictionary: Dictionary },
-    Text(Text),
-    Numbers(Vec<u64>, Form),
-    Fixed8(Vec<[u8; 8]>),
-    Fixed16(Vec<[u8; 16]>),
-    Bits(Vec<bool>),
-}
-
-impl Sink {
+impl Plain {
+    /// Empty, with room for `values`.
     fn new(form: Form, dictionary: Option<Dictionary>, values: usize) -> Self {
         if let Some(dictionary) = dictionary {
-            return Sink::Ids {
+            return Self::Ids {
                 ids: Vec::with_capacity(values),
                 dictionary,
             };
         }
         match form {
-            Form::Text | Form::Bytes => Sink::Text(Text::default()),
-            Form::Fixed8 => Sink::Fixed8(Vec::with_capacity(values)),
-            Form::Fixed16 => Sink::Fixed16(Vec::with_capacity(values)),
-            Form::Bool => Sink::Bits(Vec::with_capacity(values)),
-            form => Sink::Numbers(Vec::with_capacity(values), form),
+            Form::Text | Form::Bytes => Self::Text(Text::default()),
+            Form::Fixed8 => Self::Fixed8(Vec::with_capacity(values)),
+            Form::Fixed16 => Self::Fixed16(Vec::with_capacity(values)),
+            Form::Bool => Self::Bits(Vec::with_capacity(values)),
+            _ => Self::Numbers(Vec::with_capacity(values)),
         }
     }
 
-    fn push(&mut self, bytes: &[u8], n: usize, encoding: Encoding) -> Option<()> {
+    /// Appends the values of a page of `chunk`.
+    fn push(&mut self, chunk: &Chunk<'_>, page: &DataPage<'_>) -> Option<()> {
+        let (bytes, n) = (page.values, page.count);
         match self {
-            Sink::Ids { ids, .. } => {
+            Self::Ids { ids, .. } => {
                 let (width, packed) = bytes.split_first()?;
                 if n == 0 {
                     return packed.is_empty().then_some(());
@@ -379,24 +346,24 @@ impl Sink {
                 ids.resize(before + n, 0);
                 rle::decode(packed, *width, &mut ids[before..])
             }
-            Sink::Text(text) => push_text(bytes, n, text),
-            Sink::Numbers(values, form) => {
-                if encoding == Encoding::Split {
+            Self::Text(text) => push_text(bytes, n, text),
+            Self::Numbers(values) => {
+                if chunk.meta.encoding == Encoding::Split {
                     let before = values.len();
                     return (split::decode(bytes, values) && values.len() - before == n).then_some(());
                 }
-                values.extend(read_numbers(bytes, *form, n)?);
+                values.extend(read_numbers(bytes, chunk.form, n)?);
                 Some(())
             }
-            Sink::Fixed8(values) => {
+            Self::Fixed8(values) => {
                 values.extend(read_fixed::<8>(bytes, n)?);
                 Some(())
             }
-            Sink::Fixed16(values) => {
+            Self::Fixed16(values) => {
                 values.extend(read_fixed::<16>(bytes, n)?);
                 Some(())
             }
-            Sink::Bits(values) => {
+            Self::Bits(values) => {
                 values.extend((0..n).map_while(|i| Some(bytes.get(i / 8)? >> (i % 8) & 1 != 0)));
                 (bytes.len() == n.div_ceil(8)).then_some(())
             }
@@ -407,14 +374,14 @@ impl Sink {
     /// values.
     fn push_some(
         &mut self,
+        chunk: &Chunk<'_>,
         page: &DataPage<'_>,
-        encoding: Encoding,
         places: &[usize],
         scratch: &mut Vec<u32>,
     ) -> Option<()> {
         let bytes = page.values;
         match self {
-            Sink::Ids { ids, .. } => {
+            Self::Ids { ids, .. } => {
                 let Some((width, packed)) = bytes.split_first() else {
                     return places.is_empty().then_some(());
                 };
@@ -422,16 +389,18 @@ impl Sink {
                 rle::decode(packed, *width, scratch)?;
                 pick(scratch, places, ids)
             }
-            Sink::Text(text) => {
+            Self::Text(text) => {
                 let view = read_text(bytes, page.count)?;
                 places.iter().for_each(|at| text.push(view.view().get(*at)));
                 Some(())
             }
-            Sink::Numbers(values, _) if encoding == Encoding::Split => split::pick(bytes, page.count, places, values),
-            Sink::Numbers(values, form) => pick(&read_numbers(bytes, *form, page.count)?, places, values),
-            Sink::Fixed8(values) => pick(bytes.as_chunks::<8>().0, places, values),
-            Sink::Fixed16(values) => pick(bytes.as_chunks::<16>().0, places, values),
-            Sink::Bits(values) => {
+            Self::Numbers(values) if chunk.meta.encoding == Encoding::Split => {
+                split::pick(bytes, page.count, places, values)
+            }
+            Self::Numbers(values) => pick(&read_numbers(bytes, chunk.form, page.count)?, places, values),
+            Self::Fixed8(values) => pick(bytes.as_chunks::<8>().0, places, values),
+            Self::Fixed16(values) => pick(bytes.as_chunks::<16>().0, places, values),
+            Self::Bits(values) => {
                 for at in places {
                     values.push(bytes.get(at / 8)? >> (at % 8) & 1 != 0);
                 }
@@ -440,22 +409,17 @@ impl Sink {
         }
     }
 
-    fn finish(self) -> Option<Plain> {
-        Some(match self {
-            Sink::Ids { ids, dictionary } => {
-                let len = u32::try_from(dictionary.len()).ok()?;
-                // A loop without early exit, so that it is vectorized.
-                if ids.iter().fold(false, |bad, id| bad | (*id >= len)) {
-                    return None;
-                }
-                Plain::Ids { ids, dictionary }
+    /// Refuses ids beyond the dictionary.
+    fn checked(self) -> Result<Self, CorruptPage> {
+        if let Self::Ids { ids, dictionary } = &self {
+            let bad = CorruptPage::new(0, "data page");
+            let len = u32::try_from(dictionary.len()).map_err(|_| bad)?;
+            // A loop without early exit, so that it is vectorized.
+            if ids.iter().fold(false, |bad, id| bad | (*id >= len)) {
+                return Err(bad);
             }
-            Sink::Text(text) => Plain::Text(text),
-            Sink::Numbers(values, _) => Plain::Numbers(values),
-            Sink::Fixed8(values) => Plain::Fixed8(values),
-            Sink::Fixed16(values) => Plain::Fixed16(values),
-            Sink::Bits(values) => Plain::Bits(values),
-        })
+        }
+        Ok(self)
     }
 }
 
@@ -531,12 +495,7 @@ impl Plain {
 
     /// The values as 32-bit numbers; `None` if one does not fit.
     pub(crate) fn into_numbers32(self) -> Option<Vec<u32>> {
-        let narrow = |wide: Vec<u64>| {
-            wide.into_iter()
-                .map(u32::try_from)
-                .collect::<Result<Vec<u32>, _>>()
-                .ok()
-        };
+        let narrow = |wide: Vec<u64>| -> Option<Vec<u32>> { wide.into_iter().map(|n| n.try_into().ok()).collect() };
         match self {
             Plain::Numbers(values) => narrow(values),
             Plain::Ids {

@@ -42,6 +42,13 @@ pub(crate) struct PageMeta {
     pub crc: u32,
 }
 
+impl PageMeta {
+    /// Bytes of the page, header included.
+    pub(crate) fn len(&self) -> u32 {
+        self.header + self.stored
+    }
+}
+
 /// Everything the reader needs to know of one column chunk. `None` dictionary for other encodings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChunkMeta {
