@@ -120,84 +120,47 @@ impl Field {
 
     /// The column's name in the Parquet file. Part of the format.
     pub fn name(self) -> &'static str {
-        match self {
-            Field::Tenant => "tenant",
-            Field::TraceId => "trace_id",
-            Field::SpanId => "span_id",
-            Field::ParentSpanId => "parent_span_id",
-            Field::Descendants => "desc",
-            Field::ParentDistance => "pdelta",
-            Field::TraceStart => "trace_start",
-            Field::Start => "start",
-            Field::StartSeconds => "start_s",
-            Field::Duration => "duration",
-            Field::DurationBucket => "dur_b",
-            Field::Kind => "kind",
-            Field::Status => "status_code",
-            Field::Flags => "flags",
-            Field::Name => "name",
-            Field::Service => "service",
-            Field::Resource => "resource_id",
-            Field::Scope => "scope_id",
-            Field::RootService => "root_service",
-            Field::RootName => "root_name",
-            Field::TraceState => "trace_state",
-            Field::StatusMessage => "status_message",
-            Field::DroppedAttributes => "dropped_attributes",
-            Field::DroppedEvents => "dropped_events",
-            Field::DroppedLinks => "dropped_links",
-            Field::Events => "events",
-            Field::Links => "links",
-            Field::Extra => "extra",
-            Field::Tail => "attributes_tail",
-        }
+        self.spec().0
     }
 
     /// The physical form of its values.
     pub(crate) fn form(self) -> Form {
-        match self {
-            Field::TraceId => Form::Fixed16,
-            Field::SpanId | Field::ParentSpanId => Form::Fixed8,
-            Field::TraceStart => Form::Time,
-            Field::Start | Field::Duration => Form::Int64,
-            Field::Descendants
-            | Field::ParentDistance
-            | Field::StartSeconds
-            | Field::DurationBucket
-            | Field::Kind
-            | Field::Status
-            | Field::Resource
-            | Field::Scope => Form::Int32,
-            Field::Flags | Field::DroppedAttributes | Field::DroppedEvents | Field::DroppedLinks => Form::Unsigned32,
-            Field::Tenant
-            | Field::Name
-            | Field::Service
-            | Field::RootService
-            | Field::RootName
-            | Field::TraceState
-            | Field::StatusMessage => Form::Text,
-            Field::Events | Field::Links | Field::Extra | Field::Tail => Form::Bytes,
-        }
+        self.spec().1
     }
 
-    /// Whether a row may have no value.
-    pub(crate) fn is_optional(self) -> bool {
-        matches!(
-            self,
-            Field::ParentSpanId
-                | Field::Service
-                | Field::RootService
-                | Field::RootName
-                | Field::TraceState
-                | Field::StatusMessage
-                | Field::DroppedAttributes
-                | Field::DroppedEvents
-                | Field::DroppedLinks
-                | Field::Events
-                | Field::Links
-                | Field::Extra
-                | Field::Tail
-        )
+    fn spec(self) -> (&'static str, Form, Repetition) {
+        let (required, optional) = (Repetition::REQUIRED, Repetition::OPTIONAL);
+        match self {
+            Field::Tenant => ("tenant", Form::Text, required),
+            Field::TraceId => ("trace_id", Form::Fixed16, required),
+            Field::SpanId => ("span_id", Form::Fixed8, required),
+            Field::ParentSpanId => ("parent_span_id", Form::Fixed8, optional),
+            Field::Descendants => ("desc", Form::Int32, required),
+            Field::ParentDistance => ("pdelta", Form::Int32, required),
+            Field::TraceStart => ("trace_start", Form::Time, required),
+            Field::Start => ("start", Form::Int64, required),
+            Field::StartSeconds => ("start_s", Form::Int32, required),
+            Field::Duration => ("duration", Form::Int64, required),
+            Field::DurationBucket => ("dur_b", Form::Int32, required),
+            Field::Kind => ("kind", Form::Int32, required),
+            Field::Status => ("status_code", Form::Int32, required),
+            Field::Flags => ("flags", Form::Unsigned32, required),
+            Field::Name => ("name", Form::Text, required),
+            Field::Service => ("service", Form::Text, optional),
+            Field::Resource => ("resource_id", Form::Int32, required),
+            Field::Scope => ("scope_id", Form::Int32, required),
+            Field::RootService => ("root_service", Form::Text, optional),
+            Field::RootName => ("root_name", Form::Text, optional),
+            Field::TraceState => ("trace_state", Form::Text, optional),
+            Field::StatusMessage => ("status_message", Form::Text, optional),
+            Field::DroppedAttributes => ("dropped_attributes", Form::Unsigned32, optional),
+            Field::DroppedEvents => ("dropped_events", Form::Unsigned32, optional),
+            Field::DroppedLinks => ("dropped_links", Form::Unsigned32, optional),
+            Field::Events => ("events", Form::Bytes, optional),
+            Field::Links => ("links", Form::Bytes, optional),
+            Field::Extra => ("extra", Form::Bytes, optional),
+            Field::Tail => ("attributes_tail", Form::Bytes, optional),
+        }
     }
 }
 
@@ -377,7 +340,12 @@ impl Schema {
     }
 
     pub(crate) fn is_optional(&self, column: usize) -> bool {
-        Field::ALL.get(column).is_none_or(|field| field.is_optional())
+        self.repetition(column) == Repetition::OPTIONAL
+    }
+
+    fn repetition(&self, column: usize) -> Repetition {
+        let field = Field::ALL.get(column);
+        field.map_or(Repetition::OPTIONAL, |field| field.spec().2)
     }
 
     /// Column names in the file. An attribute is `span.<key>`; where that name is taken (one key of two types, or a
@@ -423,13 +391,9 @@ impl Schema {
                 Form::Text => (Physical::BYTE_ARRAY, Some(LogicalType::String), -1),
                 Form::Bytes => (Physical::BYTE_ARRAY, None, -1),
             };
-            let repetition = if self.is_optional(column) {
-                Repetition::OPTIONAL
-            } else {
-                Repetition::REQUIRED
-            };
+
             let field = ParquetType::primitive_type_builder(name, physical)
-                .with_repetition(repetition)
+                .with_repetition(self.repetition(column))
                 .with_logical_type(logical)
                 .with_length(length)
                 .build()?;
