@@ -295,7 +295,7 @@ impl<'a> Batch<'a> {
         let resources = self.resource_ids(|s| (s.resource, s.resources), Section::resource)?;
         let services: Vec<u32> = resources.iter().map(|r| self.section.service_of[*r as usize]).collect();
         let service_values = self.section.services.clone();
-        let service_values: Vec<&[u8]> = service_values.iter().map(|s| &**s).collect();
+        let service_values: Vec<&[u8]> = crate::rows::interned(&service_values).iter().collect();
         let column = self.optional_ids(|_, at| services[at], &service_values)?;
         self.push(Field::Service, column);
         self.required(Field::Resource, Heat::Hot, |at| resources[at].into())?;

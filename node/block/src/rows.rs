@@ -37,6 +37,10 @@ impl<'a> TextView<'a> {
     pub fn get(&self, index: usize) -> &'a [u8] {
         slice_at(self.offsets, self.bytes, index)
     }
+
+    pub(crate) fn iter(self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone {
+        (0..self.len()).map(move |index| self.get(index))
+    }
 }
 
 /// Byte strings of some rows, ascending.
@@ -135,7 +139,7 @@ fn counts(column: &model::table::SparseCounts) -> CountsView<'_> {
     }
 }
 
-fn interned(interner: &model::table::Interner) -> TextView<'_> {
+pub(crate) fn interned(interner: &model::table::Interner) -> TextView<'_> {
     TextView {
         offsets: interner.offsets(),
         bytes: interner.bytes(),
@@ -340,6 +344,11 @@ impl Default for Text {
 }
 
 impl Text {
+    pub(crate) fn of(interner: &model::table::Interner) -> Self {
+        let (offsets, bytes) = (interner.offsets().to_vec(), interner.bytes().to_vec());
+        Self { offsets, bytes }
+    }
+
     pub fn push(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
         self.offsets
@@ -638,7 +647,7 @@ impl Builder {
     pub(crate) fn finish(self) -> Column {
         let values = match self.values {
             Building::String { ids, dict } => {
-                let (offsets, bytes) = (dict.offsets().to_vec(), dict.bytes().to_vec());
+                let Text { offsets, bytes } = Text::of(&dict);
                 OwnedValues::Dict {
                     ids,
                     dict: Arc::new(Dict::Bytes { offsets, bytes }),

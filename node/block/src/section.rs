@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use hashbrown::HashMap;
+use model::table::Interner;
 use model::{ByteReader, TenantId, TraceId};
 
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
@@ -15,7 +15,7 @@ use crate::index::{Fence, IndexParts, LISTED_NAMES_MAX, Totals};
 use crate::nested::NestedKeys;
 use crate::order::NONE;
 use crate::page::crc32;
-use crate::rows::{Owners, Text};
+use crate::rows::{Owners, Text, interned};
 use crate::schema::Schema;
 use crate::summary::Summary;
 
@@ -27,26 +27,6 @@ pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 /// The filter of all text in the tail.
 pub(crate) const TAIL_SEED: u64 = 1;
 
-/// Resources or scopes, numbered for the section, with their `service.name`.
-#[derive(Debug, Default)]
-pub(crate) struct ResourceIds {
-    pub text: Text,
-    by_blob: HashMap<Box<[u8]>, u32>,
-}
-
-impl ResourceIds {
-    /// The number of a blob and whether it is new.
-    pub(crate) fn intern(&mut self, blob: &[u8]) -> (u32, bool) {
-        if let Some(id) = self.by_blob.get(blob) {
-            return (*id, false);
-        }
-        let id = self.by_blob.len() as u32;
-        self.text.push(blob);
-        self.by_blob.insert(blob.into(), id);
-        (id, true)
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Section {
     pub tenant: TenantId,
@@ -54,10 +34,10 @@ pub(crate) struct Section {
     pub totals: Totals,
     pub fences: Vec<Fence>,
     pub chunk_lists: Vec<Vec<u8>>,
-    pub resources: ResourceIds,
-    pub scopes: ResourceIds,
+    pub resources: Interner,
+    pub scopes: Interner,
     /// Distinct service names.
-    pub services: Vec<Box<[u8]>>,
+    pub services: Interner,
     /// Per resource: index into `services`, [`NONE`] without one.
     pub service_of: Vec<u32>,
     pub names: Option<DistinctTexts>,
@@ -84,9 +64,9 @@ impl Section {
             },
             fences: Vec::new(),
             chunk_lists: Vec::new(),
-            resources: ResourceIds::default(),
-            scopes: ResourceIds::default(),
-            services: Vec::new(),
+            resources: Interner::default(),
+            scopes: Interner::default(),
+            services: Interner::default(),
             service_of: Vec::new(),
             names: Some(DistinctTexts::default()),
             attribute_stats: AttributeStats::default(),
@@ -102,18 +82,9 @@ impl Section {
 
     /// The section's number of a resource blob; learns its service name when it is new.
     pub(crate) fn resource(&mut self, blob: &[u8]) -> Result<u32> {
-        let (id, is_new) = self.resources.intern(blob);
-        if is_new {
-            let service = match service_name(blob)? {
-                None => NONE,
-                Some(name) => {
-                    let known = self.services.iter().position(|s| **s == *name);
-                    known.unwrap_or_else(|| {
-                        self.services.push(name.into());
-                        self.services.len() - 1
-                    }) as u32
-                }
-            };
+        let id = self.resources.intern(blob);
+        if id as usize == self.service_of.len() {
+            let service = service_name(blob)?.map_or(NONE, |name| self.services.intern(name));
             self.service_of.push(service);
         }
         Ok(id)
@@ -121,7 +92,7 @@ impl Section {
 
     /// The section's number of a scope blob.
     pub(crate) fn scope(&mut self, blob: &[u8]) -> u32 {
-        self.scopes.intern(blob).0
+        self.scopes.intern(blob)
     }
 
     /// Records the span names that occur.
@@ -179,11 +150,11 @@ impl Section {
     /// The index section's bytes and the totals.
     pub(crate) fn finish(self, schema: &Schema) -> Result<(Vec<u8>, Totals, Vec<TraceId>)> {
         let owners = Owners {
-            resources: self.resources.text,
-            scopes: self.scopes.text,
+            resources: Text::of(&self.resources),
+            scopes: Text::of(&self.scopes),
         };
         let (attribute_stats, other_keys) = self.attribute_stats.finish();
-        let mut services: Vec<&[u8]> = self.services.iter().map(|s| &**s).collect();
+        let mut services: Vec<&[u8]> = interned(&self.services).iter().collect();
         services.sort_unstable();
         let mut totals = self.totals;
         if totals.spans == 0 {

@@ -128,7 +128,7 @@ impl IndexParts<'_> {
         for text in [&self.owners.resources, &self.owners.scopes] {
             let view = text.view();
             write_varint(&mut out, view.len() as u64);
-            (0..view.len()).for_each(|i| write_sized(&mut out, view.get(i)));
+            view.iter().for_each(|blob| write_sized(&mut out, blob));
         }
         out
     }
