@@ -3,19 +3,21 @@
 //! Column by column, because only one column's values are then held beside the encoded bytes: about a tenth of the
 //! OTLP bytes for the chunks and eight bytes per span for the current column.
 
+use std::io;
+
 use hashbrown::HashMap;
 use model::ValueType;
 use model::column::{DictView, Values};
 
 use crate::bloom;
-use crate::encode::{Chunker, EncodedColumn, Heat, OnDistinct};
+use crate::encode::{Chunker, EncodedChunk, EncodedColumn, Heat, OnDistinct};
 use crate::error::{Error, Result};
 use crate::format::{duration, second};
 use crate::gather::{Placed, dense};
 use crate::nested::Nested;
-use crate::order::{Group, Layout, NONE, bases};
+use crate::order::{Group, Layout, NONE, TraceSlot, bases};
 use crate::page::{Compress, Data, Extent};
-use crate::rows::{AttributeView, CountsView, RowsView, SparseView, TextView};
+use crate::rows::{AttributeView, RowsView, SparseView, TextView, interned};
 use crate::schema::{AttributeDef, Field, Form, Schema};
 use crate::section::Section;
 
@@ -44,10 +46,14 @@ struct Batch<'a> {
     chunker: &'a mut Chunker,
     columns: Vec<EncodedColumn>,
     facts: Vec<GroupFacts>,
+    // Scratch buffers for the current chunk: the rows that have a value, and their ids or numbers.
     rows: Vec<u32>,
     payloads: Vec<u32>,
     numbers: Vec<u64>,
 }
+
+/// Selects a sparse column of a source.
+type PickSparse<'a> = fn(&RowsView<'a>) -> SparseView<'a>;
 
 /// Encodes all rows of `sources` as laid out.
 pub(crate) fn encode_batch<'a>(
@@ -90,115 +96,101 @@ pub(crate) fn encode_batch<'a>(
 }
 
 impl<'a> Batch<'a> {
-    fn push(&mut self, field: Field, column: EncodedColumn) {
-        debug_assert_eq!(self.columns.len(), field.ordinal(), "columns are encoded in file order");
-        self.columns.push(column);
+    /// Encodes a column: one chunk per row group.
+    fn column(
+        &mut self,
+        mut chunk: impl FnMut(&mut Self, &Group) -> io::Result<EncodedChunk>,
+    ) -> Result<EncodedColumn> {
+        let layout = self.layout;
+        layout.groups.iter().map(|group| Ok(chunk(self, group)?)).collect()
     }
 
-    /// Tenant, trace id, span id. The other columns that follow the trace reuse the same ids.
-    fn identity(&mut self) -> Result<()> {
-        let tenant = self.section.tenant.clone();
-        let mut column = EncodedColumn::default();
-        let mut traces = EncodedColumn::default();
-        for group in &self.layout.groups {
-            let rows = group.end - group.start;
-            self.payloads.clear();
-            self.payloads.resize(rows as usize, 0);
-            let values = [tenant.as_str().as_bytes()];
-            self.chunker.interned(
-                Extent::required(rows),
-                &self.payloads,
-                &values,
-                Heat::Hot,
-                None,
-                &mut column,
-            )?;
-            let dictionary: Vec<u8> = self.slots(group).iter().flat_map(|t| t.id.0).collect();
-            self.per_trace(group);
-            let distinct = group.end_trace - group.first_trace;
-            self.chunker.ready(
-                Extent::required(rows),
-                &self.payloads,
-                distinct,
-                &dictionary,
-                &mut traces,
-            )?;
-        }
-        self.push(Field::Tenant, column);
-        self.push(Field::TraceId, traces);
-
-        let ids = dense(self.sources, self.layout, |s| s.span_id, |_, id| id);
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            let bytes = ids[group.start as usize..group.end as usize].as_flattened();
-            let data = Data::Fixed { bytes, width: 8 };
-            self.chunker.given(
-                Extent::required(group.end - group.start),
-                data,
-                Compress::Nothing,
-                &mut column,
-            )?;
-        }
-        self.push(Field::SpanId, column);
-
-        let parents = dense(self.sources, self.layout, |s| s.parent_span_id, |_, id| id);
-        let mut column = EncodedColumn::default();
-        let mut adopted = self.layout.adopted.iter().copied().peekable();
-        for group in &self.layout.groups {
-            self.rows.clear();
-            let mut bytes = Vec::new();
-            for at in group.start..group.end {
-                let parent = parents[at as usize];
-                let is_adopted = adopted.next_if_eq(&at).is_some();
-                let is_top = self.layout.pdelta[at as usize] == 0;
-                if (is_top && parent != [0; 8]) || (is_adopted && !is_top) {
-                    self.rows.push(at - group.start);
-                    bytes.extend_from_slice(&parent);
-                }
-            }
-            let data = Data::Fixed {
-                bytes: &bytes,
-                width: 8,
-            };
-            let extent = Extent::optional(group.end - group.start, &self.rows);
-            self.chunker.given(extent, data, Compress::Nothing, &mut column)?;
-        }
-        self.push(Field::ParentSpanId, column);
+    /// Encodes a fixed column and appends it.
+    fn field(&mut self, field: Field, chunk: impl FnMut(&mut Self, &Group) -> io::Result<EncodedChunk>) -> Result<()> {
+        debug_assert_eq!(self.columns.len(), field.ordinal(), "columns are encoded in file order");
+        let column = self.column(chunk)?;
+        self.columns.push(column);
         Ok(())
     }
 
-    fn slots(&self, group: &Group) -> &'a [crate::order::TraceSlot] {
-        &self.layout.traces[group.first_trace as usize..group.end_trace as usize]
+    /// Tenant, trace id, span id and parent span id.
+    fn identity(&mut self) -> Result<()> {
+        let tenant = self.section.tenant.clone();
+        self.field(Field::Tenant, |batch, group| {
+            batch.payloads.clear();
+            batch.payloads.resize(group.rows() as usize, 0);
+            let (extent, values) = (Extent::required(group.rows()), [tenant.as_str().as_bytes()]);
+            Ok(batch
+                .chunker
+                .interned(extent, &batch.payloads, &values, Heat::Hot, None)?
+                .0)
+        })?;
+        self.per_trace(Field::TraceId, |slot| slot.id.0)?;
+
+        let ids = dense(self.sources, self.layout, |s| s.span_id, |_, id| id);
+        self.field(Field::SpanId, |batch, group| {
+            let bytes = ids[group.positions()].as_flattened();
+            let (extent, data) = (Extent::required(group.rows()), Data::Fixed { bytes, width: 8 });
+            batch.chunker.given(extent, data, Compress::Nothing)
+        })?;
+
+        let layout = self.layout;
+        let parents = dense(self.sources, layout, |s| s.parent_span_id, |_, id| id);
+        let mut adopted = layout.adopted.iter().copied().peekable();
+        self.field(Field::ParentSpanId, |batch, group| {
+            batch.rows.clear();
+            let mut stored = Vec::new();
+            for at in group.start..group.end {
+                let parent = parents[at as usize];
+                let is_adopted = adopted.next_if_eq(&at).is_some();
+                let is_top = layout.pdelta[at as usize] == 0;
+                if (is_top && parent != [0; 8]) || (is_adopted && !is_top) {
+                    batch.rows.push(at - group.start);
+                    stored.push(parent);
+                }
+            }
+            let (extent, bytes) = (Extent::optional(group.rows(), &batch.rows), stored.as_flattened());
+            batch
+                .chunker
+                .given(extent, Data::Fixed { bytes, width: 8 }, Compress::Nothing)
+        })
     }
 
-    /// Fills `payloads` with each row's trace, counted from the group's first.
-    fn per_trace(&mut self, group: &Group) {
-        self.payloads.clear();
-        for (local, slot) in self.slots(group).iter().enumerate() {
-            let rows = slot.end.min(group.end) - slot.start.max(group.start);
-            self.payloads.resize(self.payloads.len() + rows as usize, local as u32);
-        }
+    /// A required column with one dictionary entry per trace of the row group, `entry` in PLAIN encoding.
+    fn per_trace<const N: usize>(&mut self, field: Field, entry: impl Fn(&TraceSlot) -> [u8; N]) -> Result<()> {
+        self.field(field, |batch, group| {
+            let slots = batch.layout.traces_of(group);
+            batch.payloads.clear();
+            for (local, slot) in (0..).zip(slots) {
+                let end = slot.end.min(group.end) - group.start;
+                batch.payloads.resize(end as usize, local);
+            }
+            let dictionary: Vec<u8> = slots.iter().flat_map(&entry).collect();
+            let data = Data::Dict {
+                ids: &batch.payloads,
+                distinct: slots.len() as u32,
+                dictionary: &dictionary,
+            };
+            batch
+                .chunker
+                .given(Extent::required(group.rows()), data, Compress::Nothing)
+        })
     }
 
     fn structure(&mut self) -> Result<()> {
         let layout = self.layout;
-        self.required(Field::Descendants, Heat::Hot, |at| layout.desc[at].into())?;
-        self.required(Field::ParentDistance, Heat::Hot, |at| layout.pdelta[at].into())
+        self.required(Field::Descendants, |at| layout.desc[at].into())?;
+        self.required(Field::ParentDistance, |at| layout.pdelta[at].into())
     }
 
     /// A required column of numbers, `value` by position.
-    fn required(&mut self, field: Field, heat: Heat, value: impl Fn(usize) -> u64) -> Result<()> {
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            self.numbers.clear();
-            self.numbers
-                .extend((group.start as usize..group.end as usize).map(&value));
-            let rows = group.end - group.start;
-            self.chunker
-                .numbers(Extent::required(rows), &self.numbers, field.form(), heat, &mut column)?;
-        }
-        self.push(field, column);
-        Ok(())
+    fn required(&mut self, field: Field, value: impl Fn(usize) -> u64) -> Result<()> {
+        self.field(field, |batch, group| {
+            batch.numbers.clear();
+            batch.numbers.extend(group.positions().map(&value));
+            let extent = Extent::required(group.rows());
+            batch.chunker.numbers(extent, &batch.numbers, field.form(), Heat::Hot)
+        })
     }
 
     fn times(&mut self) -> Result<()> {
@@ -206,108 +198,65 @@ impl<'a> Batch<'a> {
         let durations = dense(self.sources, self.layout, |s| s.duration, |_, v| v);
         for (group, facts) in self.layout.groups.iter().zip(&mut self.facts) {
             facts.min_start = u64::MAX;
-            for at in group.start as usize..group.end as usize {
+            for at in group.positions() {
                 let start = starts[at];
                 facts.min_start = facts.min_start.min(start);
                 facts.max_start = facts.max_start.max(start);
                 facts.max_end = facts.max_end.max(start.max(start.wrapping_add_signed(durations[at])));
             }
         }
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            self.per_trace(group);
-            let slots = self.slots(group);
-            let dictionary: Vec<u8> = slots.iter().flat_map(|t| t.min_start.to_le_bytes()).collect();
-            let rows = group.end - group.start;
-            let distinct = slots.len() as u32;
-            self.chunker.ready(
-                Extent::required(rows),
-                &self.payloads,
-                distinct,
-                &dictionary,
-                &mut column,
-            )?;
-        }
-        self.push(Field::TraceStart, column);
-
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            self.numbers.clear();
-            for slot in self.slots(group) {
+        self.per_trace(Field::TraceStart, |slot| slot.min_start.to_le_bytes())?;
+        self.field(Field::Start, |batch, group| {
+            batch.numbers.clear();
+            for slot in batch.layout.traces_of(group) {
                 let range = slot.start.max(group.start) as usize..slot.end.min(group.end) as usize;
-                self.numbers
-                    .extend(starts[range].iter().map(|start| start.wrapping_sub(slot.min_start)));
+                let offsets = starts[range].iter().map(|start| start.wrapping_sub(slot.min_start));
+                batch.numbers.extend(offsets);
             }
-            let extent = Extent::required(group.end - group.start);
-            self.chunker
-                .given(extent, Data::Split(&self.numbers), Compress::Everything, &mut column)?;
-        }
-        self.push(Field::Start, column);
-        self.required(Field::StartSeconds, Heat::Hot, |at| second::of(starts[at]).into())?;
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            self.numbers.clear();
-            self.numbers.extend(
-                durations[group.start as usize..group.end as usize]
-                    .iter()
-                    .map(|d| d.cast_unsigned()),
-            );
-            let extent = Extent::required(group.end - group.start);
-            self.chunker
-                .given(extent, Data::Split(&self.numbers), Compress::Everything, &mut column)?;
-        }
-        self.push(Field::Duration, column);
-        self.required(Field::DurationBucket, Heat::Hot, |at| {
-            duration::bucket(durations[at]).into()
-        })
+            let (extent, data) = (Extent::required(group.rows()), Data::Split(&batch.numbers));
+            batch.chunker.given(extent, data, Compress::Everything)
+        })?;
+        self.required(Field::StartSeconds, |at| second::of(starts[at]).into())?;
+        self.field(Field::Duration, |batch, group| {
+            let bits = durations[group.positions()].iter().map(|d| d.cast_unsigned());
+            batch.numbers.clear();
+            batch.numbers.extend(bits);
+            let (extent, data) = (Extent::required(group.rows()), Data::Split(&batch.numbers));
+            batch.chunker.given(extent, data, Compress::Everything)
+        })?;
+        self.required(Field::DurationBucket, |at| duration::bucket(durations[at]).into())
     }
 
     fn small_numbers(&mut self) -> Result<()> {
         let kinds = dense(self.sources, self.layout, |s| s.kind, |_, v| v);
-        self.required(Field::Kind, Heat::Hot, |at| kinds[at].into())?;
+        self.required(Field::Kind, |at| kinds[at].into())?;
         let statuses = dense(self.sources, self.layout, |s| s.status, |_, v| v);
-        self.required(Field::Status, Heat::Hot, |at| {
-            (i64::from(statuses[at]) - 1).cast_unsigned()
-        })?;
+        self.required(Field::Status, |at| (i64::from(statuses[at]) - 1).cast_unsigned())?;
         let flags = dense(self.sources, self.layout, |s| s.flags, |_, v| v);
-        self.required(Field::Flags, Heat::Hot, |at| flags[at].into())
+        self.required(Field::Flags, |at| flags[at].into())
     }
 
     fn names_and_resources(&mut self) -> Result<()> {
         let global = GlobalText::merge(self.sources.iter().map(|s| Some(s.names)));
         self.section.add_names(global.values.iter().copied());
         let names = dense(self.sources, self.layout, |s| s.name, |s, id| global.map(s, id));
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            let ids = &names[group.start as usize..group.end as usize];
-            let rows = group.end - group.start;
-            self.chunker.interned(
-                Extent::required(rows),
-                ids,
-                &global.values,
-                Heat::Hot,
-                None,
-                &mut column,
-            )?;
-        }
-        self.push(Field::Name, column);
+        self.field(Field::Name, |batch, group| {
+            let (extent, ids) = (Extent::required(group.rows()), &names[group.positions()]);
+            Ok(batch.chunker.interned(extent, ids, &global.values, Heat::Hot, None)?.0)
+        })?;
 
         let resources = self.resource_ids(|s| (s.resource, s.resources), Section::resource)?;
         let services: Vec<u32> = resources.iter().map(|r| self.section.service_of[*r as usize]).collect();
         let service_values = self.section.services.clone();
-        let service_values: Vec<&[u8]> = crate::rows::interned(&service_values).iter().collect();
-        let column = self.optional_ids(|_, at| services[at], &service_values)?;
-        self.push(Field::Service, column);
-        self.required(Field::Resource, Heat::Hot, |at| resources[at].into())?;
-        let scopes = self.resource_ids(|s| (s.scope, s.scopes), |section, blob| Ok(section.scope(blob)))?;
-        self.required(Field::Scope, Heat::Hot, |at| scopes[at].into())?;
+        let service_values: Vec<&[u8]> = interned(&service_values).iter().collect();
+        self.optional_ids(Field::Service, |_, at| services[at], &service_values)?;
+        self.required(Field::Resource, |at| resources[at].into())?;
+        let scopes = self.resource_ids(|s| (s.scope, s.scopes), |section, blob| Ok(section.scopes.intern(blob)))?;
+        self.required(Field::Scope, |at| scopes[at].into())?;
 
-        let root = |ids: &[u32], slot: &crate::order::TraceSlot| ids.get(slot.root as usize).copied().unwrap_or(NONE);
-        let column = self.optional_ids(|slot, _| root(&services, slot), &service_values)?;
-        self.push(Field::RootService, column);
-        let column = self.optional_ids(|slot, _| root(&names, slot), &global.values)?;
-        self.push(Field::RootName, column);
-        Ok(())
+        let root = |ids: &[u32], slot: &TraceSlot| ids.get(slot.root as usize).copied().unwrap_or(NONE);
+        self.optional_ids(Field::RootService, |slot, _| root(&services, slot), &service_values)?;
+        self.optional_ids(Field::RootName, |slot, _| root(&names, slot), &global.values)
     }
 
     /// Per position the section's number of a resource or scope.
@@ -320,145 +269,87 @@ impl<'a> Batch<'a> {
         for source in self.sources {
             let (ids, blobs) = column(source);
             let mut map = vec![NONE; blobs.len()];
-            for id in ids {
-                let slot = map
-                    .get_mut(*id as usize)
-                    .ok_or(Error::no_such("resource", *id as usize))?;
+            for id in ids.iter().map(|id| *id as usize) {
+                let slot = map.get_mut(id).ok_or_else(|| Error::no_such("resource", id))?;
                 if *slot == NONE {
-                    *slot = number(self.section, blobs.get(*id as usize))?;
+                    *slot = number(self.section, blobs.get(id))?;
                 }
             }
             maps.push(map);
         }
-        Ok(dense(
-            self.sources,
-            self.layout,
-            |s| column(s).0,
-            |s, id| maps[s][id as usize],
-        ))
+        let renumber = |s: usize, id: u32| maps[s][id as usize];
+        Ok(dense(self.sources, self.layout, |s| column(s).0, renumber))
     }
 
     /// An optional column of interned text, ids by trace and position.
-    fn optional_ids(
-        &mut self,
-        id: impl Fn(&crate::order::TraceSlot, usize) -> u32,
-        values: &[&[u8]],
-    ) -> Result<EncodedColumn> {
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            self.rows.clear();
-            self.payloads.clear();
-            for slot in self.slots(group) {
+    fn optional_ids(&mut self, field: Field, id: impl Fn(&TraceSlot, usize) -> u32, values: &[&[u8]]) -> Result<()> {
+        self.field(field, |batch, group| {
+            batch.rows.clear();
+            batch.payloads.clear();
+            for slot in batch.layout.traces_of(group) {
                 for at in slot.start.max(group.start)..slot.end.min(group.end) {
                     let id = id(slot, at as usize);
                     if id != NONE {
-                        self.rows.push(at - group.start);
-                        self.payloads.push(id);
+                        batch.rows.push(at - group.start);
+                        batch.payloads.push(id);
                     }
                 }
             }
-            let extent = Extent::optional(group.end - group.start, &self.rows);
-            self.chunker
-                .interned(extent, &self.payloads, values, Heat::Hot, None, &mut column)?;
-        }
-        Ok(column)
+            let (extent, ids) = (Extent::optional(group.rows(), &batch.rows), &batch.payloads);
+            Ok(batch.chunker.interned(extent, ids, values, Heat::Hot, None)?.0)
+        })
     }
 
     fn sparse_fields(&mut self) -> Result<()> {
-        for (field, pick) in [
-            (
-                Field::TraceState,
-                (|s| s.trace_state) as fn(&RowsView<'a>) -> SparseView<'a>,
-            ),
-            (Field::StatusMessage, |s| s.status_message),
-        ] {
-            let column = self.sparse_text(pick, true)?;
-            self.push(field, column);
-        }
-        for (field, which) in [
-            (Field::DroppedAttributes, 0),
-            (Field::DroppedEvents, 1),
-            (Field::DroppedLinks, 2),
-        ] {
-            let columns: Vec<(u32, CountsView<'a>)> = self
+        self.sparse_text(Field::TraceState, |s| s.trace_state)?;
+        self.sparse_text(Field::StatusMessage, |s| s.status_message)?;
+        let dropped = [Field::DroppedAttributes, Field::DroppedEvents, Field::DroppedLinks];
+        for (which, field) in dropped.into_iter().enumerate() {
+            let columns = self
                 .bases
                 .iter()
                 .zip(self.sources)
-                .map(|(b, s)| (*b, s.dropped[which]))
-                .collect();
-            let placed = Placed::new(
-                self.layout,
-                columns.iter().map(|(b, c)| (*b, c.rows, c.counts.iter().copied())),
-            );
-            let mut column = EncodedColumn::default();
-            for group in &self.layout.groups {
-                placed.group(group, &mut self.rows, &mut self.payloads);
-                self.numbers.clear();
-                self.numbers.extend(self.payloads.iter().map(|v| u64::from(*v)));
-                let extent = Extent::optional(group.end - group.start, &self.rows);
-                self.chunker
-                    .numbers(extent, &self.numbers, field.form(), Heat::Cold, &mut column)?;
-            }
-            self.push(field, column);
+                .map(|(base, s)| (*base, s.dropped[which]));
+            let columns = columns.map(|(base, c)| (base, c.rows, c.counts.iter().copied()));
+            let placed = Placed::new(self.layout, columns);
+            self.field(field, |batch, group| {
+                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                batch.numbers.clear();
+                batch.numbers.extend(batch.payloads.iter().map(|v| u64::from(*v)));
+                batch.chunker.numbers(extent, &batch.numbers, field.form(), Heat::Cold)
+            })?;
         }
-        for (field, pick) in [
-            (Field::Events, (|s| s.events) as fn(&RowsView<'a>) -> SparseView<'a>),
-            (Field::Links, |s| s.links),
-            (Field::Extra, |s| s.extra),
-        ] {
-            let nested = match field {
-                Field::Events => Some(Nested::Events),
-                Field::Links => Some(Nested::Links),
-                _ => None,
-            };
-            if let Some(nested) = nested {
-                let sources = self.sources.iter();
-                sources.for_each(|source| self.section.nested.add(nested, pick(source)));
-            }
-            let column = self.sparse_text(pick, false)?;
-            self.push(field, column);
+        for source in self.sources {
+            self.section.nested.add(Nested::Events, source.events);
+            self.section.nested.add(Nested::Links, source.links);
         }
-        Ok(())
+        self.sparse_text(Field::Events, |s| s.events)?;
+        self.sparse_text(Field::Links, |s| s.links)?;
+        self.sparse_text(Field::Extra, |s| s.extra)
     }
 
-    fn sparse_text(&mut self, pick: fn(&RowsView<'a>) -> SparseView<'a>, dictionary: bool) -> Result<EncodedColumn> {
-        let columns: Vec<(u32, SparseView<'a>)> = self
-            .bases
-            .iter()
-            .zip(self.sources)
-            .map(|(b, s)| (*b, pick(s)))
-            .collect();
-        let values: Vec<&[u8]> = columns
-            .iter()
-            .flat_map(|(_, c)| (0..c.rows.len()).map(|i| c.text.get(i)))
-            .collect();
-        let placed = Placed::new(self.layout, numbered(columns.iter().map(|(b, c)| (*b, c.rows))));
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            placed.group(group, &mut self.rows, &mut self.payloads);
-            let extent = Extent::optional(group.end - group.start, &self.rows);
-            if dictionary {
-                self.chunker
-                    .text(extent, &self.payloads, &values, Heat::Cold, None, &mut column)?;
-            } else {
-                self.chunker.blobs(extent, &self.payloads, &values, &mut column)?;
+    /// An optional column of byte strings. Only text is tried with a dictionary.
+    fn sparse_text(&mut self, field: Field, pick: PickSparse<'a>) -> Result<()> {
+        let columns = self.sources.iter().map(pick);
+        let texts = |c: SparseView<'a>| (0..c.rows.len()).map(move |i| c.text.get(i));
+        let values: Vec<&[u8]> = columns.clone().flat_map(texts).collect();
+        let rows = self.bases.iter().zip(columns).map(|(base, c)| (*base, c.rows));
+        let placed = Placed::new(self.layout, numbered(rows));
+        self.field(field, |batch, group| {
+            let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+            let places = &batch.payloads;
+            match field.form() {
+                Form::Text => Ok(batch.chunker.text(extent, places, &values, Heat::Cold, None)?.0),
+                _ => batch.chunker.blobs(extent, places, &values),
             }
-        }
-        Ok(column)
+        })
     }
 
     fn attribute(&mut self, at: usize, def: &AttributeDef) -> Result<EncodedColumn> {
         let key = &def.attribute;
-        let found: Vec<Option<AttributeView<'a>>> = self
-            .sources
-            .iter()
-            .map(|s| {
-                s.attributes
-                    .iter()
-                    .find(|a| *a.key == *key.key && a.value_type == key.value_type)
-                    .copied()
-            })
-            .collect();
+        let is_wanted = |a: &AttributeView<'a>| *a.key == *key.key && a.value_type == key.value_type;
+        let find = |source: &RowsView<'a>| source.attributes.iter().copied().find(is_wanted);
+        let found: Vec<Option<AttributeView<'a>>> = self.sources.iter().map(find).collect();
         let heat = if def.hot { Heat::Hot } else { Heat::Cold };
         // A column of another tenant in the same object does not belong in this section's catalogue.
         let occurs = found.iter().flatten().any(|a| !a.rows().is_empty());
@@ -485,13 +376,12 @@ impl<'a> Batch<'a> {
     ) -> Result<EncodedColumn> {
         let seed = def.attribute.seed();
         let mut hashes = std::mem::take(&mut self.section.value_hashes[at]);
-        let mut told = |value: &[u8]| hashes.push(bloom::hash(seed, value));
-        let mut column = EncodedColumn::default();
-        let interned = found
+        let mut add_hash = |value: &[u8]| hashes.push(bloom::hash(seed, value));
+        let is_interned = found
             .iter()
             .flatten()
             .all(|a| matches!(a.column.values, Values::Dict { .. }));
-        if interned {
+        let column = if is_interned {
             let global = GlobalText::merge(found.iter().map(|a| match a.as_ref()?.column.values {
                 Values::Dict {
                     dict: DictView::Bytes { offsets, bytes },
@@ -509,37 +399,33 @@ impl<'a> Batch<'a> {
             });
             let placed = Placed::new(self.layout, columns);
             let (mut count, mut distinct) = (0u64, 0u64);
-            for group in &self.layout.groups {
-                placed.group(group, &mut self.rows, &mut self.payloads);
-                let extent = Extent::optional(group.end - group.start, &self.rows);
-                let sink: OnDistinct<'_> = if def.id_like { Some(&mut told) } else { None };
-                let values = &global.values;
-                distinct +=
-                    self.chunker
-                        .interned(extent, &self.payloads, values, heat, sink, &mut column)? as u64;
-                count += self.payloads.len() as u64;
-            }
-            self.section
-                .attribute_stats
-                .count_texts(number, count, distinct, global.values.iter().copied());
+            let column = self.column(|batch, group| {
+                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
+                let ids = &batch.payloads;
+                let (chunk, in_chunk) = batch.chunker.interned(extent, ids, &global.values, heat, sink)?;
+                distinct += in_chunk as u64;
+                count += ids.len() as u64;
+                Ok(chunk)
+            })?;
+            let texts = global.values.iter().copied();
+            self.section.attribute_stats.count_texts(number, count, distinct, texts);
+            column
         } else {
             let values: Vec<&[u8]> = found.iter().flatten().flat_map(text_values).collect();
             let placed = Placed::new(self.layout, numbered(rows_of(&self.bases, found)));
-            for group in &self.layout.groups {
-                placed.group(group, &mut self.rows, &mut self.payloads);
-                let extent = Extent::optional(group.end - group.start, &self.rows);
-                let sink: OnDistinct<'_> = if def.id_like { Some(&mut told) } else { None };
-                let distinct = self
-                    .chunker
-                    .text(extent, &self.payloads, &values, heat, sink, &mut column)?;
-                let bytes: u64 = self.payloads.iter().map(|p| values[*p as usize].len() as u64).sum();
-                let count = self.payloads.len() as u64;
+            self.column(|batch, group| {
+                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
+                let (chunk, distinct) = batch.chunker.text(extent, &batch.payloads, &values, heat, sink)?;
+                let bytes: u64 = batch.payloads.iter().map(|p| values[*p as usize].len() as u64).sum();
+                let count = batch.payloads.len() as u64;
                 let distinct_bytes = (bytes * distinct as u64).checked_div(count).unwrap_or(0);
-                self.section
-                    .attribute_stats
-                    .count_unlisted(number, count, distinct as u64, distinct_bytes);
-            }
-        }
+                let stats = &mut batch.section.attribute_stats;
+                stats.count_unlisted(number, count, distinct as u64, distinct_bytes);
+                Ok(chunk)
+            })?
+        };
         self.section.value_hashes[at] = hashes;
         Ok(column)
     }
@@ -554,34 +440,26 @@ impl<'a> Batch<'a> {
         let placed = Placed::new(self.layout, numbered(rows_of(&self.bases, found)));
         let values = OtherValues::collect(value_type, found);
         let mut count = 0;
-        let mut column = EncodedColumn::default();
-        for group in &self.layout.groups {
-            placed.group(group, &mut self.rows, &mut self.payloads);
-            let extent = Extent::optional(group.end - group.start, &self.rows);
+        let column = self.column(|batch, group| {
+            let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+            count += batch.payloads.len() as u64;
             match &values {
-                OtherValues::Int(values) => {
-                    self.numbers.clear();
-                    self.numbers.extend(self.payloads.iter().map(|p| values[*p as usize]));
-                    self.chunker
-                        .numbers(extent, &self.numbers, Form::Int64, heat, &mut column)?;
-                }
-                OtherValues::Double(values) => {
-                    self.numbers.clear();
-                    self.numbers.extend(self.payloads.iter().map(|p| values[*p as usize]));
-                    let data = Data::Split(&self.numbers);
-                    self.chunker.given(extent, data, Compress::Everything, &mut column)?;
+                OtherValues::Int(bits) | OtherValues::Double(bits) => {
+                    batch.numbers.clear();
+                    batch.numbers.extend(batch.payloads.iter().map(|p| bits[*p as usize]));
+                    let numbers = &batch.numbers;
+                    match value_type {
+                        ValueType::Int => batch.chunker.numbers(extent, numbers, Form::Int64, heat),
+                        _ => batch.chunker.given(extent, Data::Split(numbers), Compress::Everything),
+                    }
                 }
                 OtherValues::Bool(values) => {
-                    let bits: Vec<bool> = self.payloads.iter().map(|p| values[*p as usize]).collect();
-                    self.chunker
-                        .given(extent, Data::Bits(&bits), Compress::Nothing, &mut column)?;
+                    let bits: Vec<bool> = batch.payloads.iter().map(|p| values[*p as usize]).collect();
+                    batch.chunker.given(extent, Data::Bits(&bits), Compress::Nothing)
                 }
-                OtherValues::Raw(values) => {
-                    self.chunker.blobs(extent, &self.payloads, values, &mut column)?;
-                }
+                OtherValues::Raw(values) => batch.chunker.blobs(extent, &batch.payloads, values),
             }
-            count += self.payloads.len() as u64;
-        }
+        })?;
         self.section.attribute_stats.count_others(number, count, values.range());
         Ok(column)
     }
@@ -627,48 +505,22 @@ enum OtherValues<'a> {
 
 impl<'a> OtherValues<'a> {
     fn collect(value_type: ValueType, found: &[Option<AttributeView<'a>>]) -> Self {
-        let found = || found.iter().flatten();
-        match value_type {
-            ValueType::Int => Self::Int(
-                found()
-                    .flat_map(|a| match a.column.values {
-                        Values::Int(values) => values,
-                        _ => &[],
-                    })
-                    .map(|v| v.cast_unsigned())
-                    .collect(),
-            ),
-            ValueType::Double => Self::Double(
-                found()
-                    .flat_map(|a| match a.column.values {
-                        Values::Double(values) => values,
-                        _ => &[],
-                    })
-                    .map(|v| v.to_bits())
-                    .collect(),
-            ),
-            ValueType::Bool => Self::Bool(
-                found()
-                    .flat_map(|a| match a.column.values {
-                        Values::Bool(values) => values,
-                        _ => &[],
-                    })
-                    .copied()
-                    .collect(),
-            ),
-            ValueType::String | ValueType::Raw => Self::Raw(
-                found()
-                    .flat_map(|a| {
-                        let (offsets, bytes) = match a.column.values {
-                            Values::Raw { offsets, bytes } => (offsets, bytes),
-                            _ => (&[0u32][..], &[][..]),
-                        };
-                        let text = TextView { offsets, bytes };
-                        (0..text.len()).map(move |i| text.get(i))
-                    })
-                    .collect(),
-            ),
+        let mut all = match value_type {
+            ValueType::Int => Self::Int(Vec::new()),
+            ValueType::Double => Self::Double(Vec::new()),
+            ValueType::Bool => Self::Bool(Vec::new()),
+            ValueType::String | ValueType::Raw => Self::Raw(Vec::new()),
+        };
+        for attribute in found.iter().flatten() {
+            match (&mut all, attribute.column.values) {
+                (Self::Int(all), Values::Int(values)) => all.extend(values.iter().map(|v| v.cast_unsigned())),
+                (Self::Double(all), Values::Double(values)) => all.extend(values.iter().map(|v| v.to_bits())),
+                (Self::Bool(all), Values::Bool(values)) => all.extend_from_slice(values),
+                (Self::Raw(all), Values::Raw { offsets, bytes }) => all.extend(TextView { offsets, bytes }.iter()),
+                _ => {}
+            }
         }
+        all
     }
 
     fn range(&self) -> Option<(f64, f64)> {
@@ -702,34 +554,21 @@ impl<'a> GlobalText<'a> {
     fn merge(texts: impl Iterator<Item = Option<TextView<'a>>>) -> Self {
         let texts: Vec<Option<TextView<'a>>> = texts.collect();
         if texts.iter().flatten().count() <= 1 {
-            let values = texts
-                .into_iter()
-                .flatten()
-                .flat_map(|t| (0..t.len()).map(move |i| t.get(i)))
-                .collect();
+            let values = texts.into_iter().flatten().flat_map(TextView::iter).collect();
             return Self { values, maps: None };
         }
         let mut values = Vec::new();
         let mut by_value: HashMap<&'a [u8], u32> = HashMap::new();
-        let maps = texts
-            .into_iter()
-            .map(|text| {
-                let Some(text) = text else { return Vec::new() };
-                (0..text.len())
-                    .map(|i| {
-                        let value = text.get(i);
-                        *by_value.entry(value).or_insert_with(|| {
-                            values.push(value);
-                            values.len() as u32 - 1
-                        })
-                    })
-                    .collect()
+        let mut intern = |value: &'a [u8]| {
+            *by_value.entry(value).or_insert_with(|| {
+                values.push(value);
+                values.len() as u32 - 1
             })
-            .collect();
-        Self {
-            values,
-            maps: Some(maps),
-        }
+        };
+        let map =
+            |text: Option<TextView<'a>>| text.map_or_else(Vec::new, |text| text.iter().map(&mut intern).collect());
+        let maps = Some(texts.into_iter().map(map).collect());
+        Self { values, maps }
     }
 
     #[inline]

@@ -6,6 +6,8 @@
 //! so an id that was unique in arrival order repeats here. The choice between dictionary and PLAIN is made on the row
 //! group's own values, never on a guess.
 
+use std::io;
+
 use bytes::Bytes;
 
 use crate::format::{dictionary_pays, number_dictionary_pays};
@@ -50,10 +52,7 @@ pub(crate) enum Heat {
 }
 
 /// One column's chunks, one per row group of the batch.
-#[derive(Debug, Default)]
-pub(crate) struct EncodedColumn {
-    pub chunks: Vec<EncodedChunk>,
-}
+pub(crate) type EncodedColumn = Vec<EncodedChunk>;
 
 /// A finished chunk. Its buffer has no spare capacity, because thousands of chunks wait to be written.
 #[derive(Debug)]
@@ -64,7 +63,7 @@ pub(crate) struct EncodedChunk {
 }
 
 impl Chunker {
-    pub(crate) fn new() -> std::io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             encoder: ChunkEncoder::new()?,
             ids: Vec::new(),
@@ -81,13 +80,7 @@ impl Chunker {
         })
     }
 
-    fn finish(
-        &mut self,
-        extent: Extent<'_>,
-        what: Encoded<'_>,
-        compress: Compress,
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<()> {
+    fn finish(&mut self, extent: Extent<'_>, what: Encoded<'_>, compress: Compress) -> io::Result<EncodedChunk> {
         self.chunk.clear();
         let data = match what {
             Encoded::Ids(distinct) => Data::Dict {
@@ -103,20 +96,20 @@ impl Chunker {
         };
         let meta = self.encoder.encode(extent, &data, compress, &mut self.chunk)?;
         let bytes = Bytes::copy_from_slice(&self.chunk);
-        out.chunks.push(EncodedChunk { bytes, compress, meta });
-        Ok(())
+        Ok(EncodedChunk { bytes, compress, meta })
     }
 
-    /// Which pages of a dictionary chunk are compressed.
-    fn compression(&self, heat: Heat) -> Compress {
-        match heat {
+    /// Encodes the ids and the dictionary in the scratch buffers.
+    fn dictionary_chunk(&mut self, extent: Extent<'_>, distinct: usize, heat: Heat) -> io::Result<EncodedChunk> {
+        let compress = match heat {
             Heat::Hot if self.dictionary.len() <= SMALL_DICTIONARY_BYTES => Compress::Nothing,
             Heat::Hot => Compress::Dictionary,
             Heat::Cold => Compress::Everything,
-        }
+        };
+        self.finish(extent, Encoded::Ids(distinct as u32), compress)
     }
 
-    /// Encodes text given as ids into `values`. Returns the chunk's number of distinct values.
+    /// Encodes text given as ids into `values`. Also returns the chunk's number of distinct values.
     pub(crate) fn interned(
         &mut self,
         extent: Extent<'_>,
@@ -124,8 +117,7 @@ impl Chunker {
         values: &[&[u8]],
         heat: Heat,
         on_distinct: OnDistinct<'_>,
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<usize> {
+    ) -> io::Result<(EncodedChunk, usize)> {
         if self.local.len() < values.len() {
             self.local.resize(values.len(), NONE);
         }
@@ -148,21 +140,19 @@ impl Chunker {
             self.dictionary.extend_from_slice(&(value.len() as u32).to_le_bytes());
             self.dictionary.extend_from_slice(value);
         }
-        if let Some(told) = on_distinct {
-            self.touched.iter().for_each(|id| told(values[*id as usize]));
+        if let Some(on_distinct) = on_distinct {
+            self.touched.iter().for_each(|id| on_distinct(values[*id as usize]));
         }
-        if distinct > 0 && dictionary_pays(ids.len(), distinct) {
-            let compress = self.compression(heat);
-            self.finish(extent, Encoded::Ids(distinct as u32), compress, out)?;
+        let chunk = if distinct > 0 && dictionary_pays(ids.len(), distinct) {
+            self.dictionary_chunk(extent, distinct, heat)?
         } else {
-            self.plain_text(ids, values);
-            self.finish(extent, Encoded::Bytes, Compress::Everything, out)?;
-        }
-        Ok(distinct)
+            self.blobs(extent, ids, values)?
+        };
+        Ok((chunk, distinct))
     }
 
-    /// Encodes text that was not interned: `places` index into `values`. Returns the chunk's number of distinct values,
-    /// or of all values if the dictionary was abandoned.
+    /// Encodes text that was not interned: `places` index into `values`. Also returns the chunk's number of distinct
+    /// values, or of all values if the dictionary was abandoned.
     pub(crate) fn text(
         &mut self,
         extent: Extent<'_>,
@@ -170,50 +160,30 @@ impl Chunker {
         values: &[&[u8]],
         heat: Heat,
         on_distinct: OnDistinct<'_>,
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<usize> {
-        let distinct = self.number_texts(places, values);
-        match distinct {
-            Some(distinct) => {
-                if let Some(told) = on_distinct {
-                    self.entry_starts
-                        .iter()
-                        .for_each(|(from, to)| told(&self.dictionary[*from as usize..*to as usize]));
-                }
-                let compress = self.compression(heat);
-                self.finish(extent, Encoded::Ids(distinct as u32), compress, out)?;
-                Ok(distinct)
+    ) -> io::Result<(EncodedChunk, usize)> {
+        let Some(distinct) = self.number_texts(places, values) else {
+            if let Some(on_distinct) = on_distinct {
+                places.iter().for_each(|p| on_distinct(values[*p as usize]));
             }
-            None => {
-                if let Some(told) = on_distinct {
-                    places.iter().for_each(|p| told(values[*p as usize]));
-                }
-                self.plain_text(places, values);
-                self.finish(extent, Encoded::Bytes, Compress::Everything, out)?;
-                Ok(places.len())
+            return Ok((self.blobs(extent, places, values)?, places.len()));
+        };
+        if let Some(on_distinct) = on_distinct {
+            for (from, to) in &self.entry_starts {
+                on_distinct(&self.dictionary[*from as usize..*to as usize]);
             }
         }
+        Ok((self.dictionary_chunk(extent, distinct, heat)?, distinct))
     }
 
-    /// Byte strings that never repeat enough: events, links, nested values.
-    pub(crate) fn blobs(
-        &mut self,
-        extent: Extent<'_>,
-        places: &[u32],
-        values: &[&[u8]],
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<()> {
-        self.plain_text(places, values);
-        self.finish(extent, Encoded::Bytes, Compress::Everything, out)
-    }
-
-    fn plain_text(&mut self, places: &[u32], values: &[&[u8]]) {
+    /// Byte strings without a dictionary: events, links, nested values, and text that does not repeat enough.
+    pub(crate) fn blobs(&mut self, extent: Extent<'_>, places: &[u32], values: &[&[u8]]) -> io::Result<EncodedChunk> {
         self.ends.clear();
         self.bytes.clear();
         for &place in places {
             self.bytes.extend_from_slice(values[place as usize]);
             self.ends.push(self.bytes.len() as u32);
         }
+        self.finish(extent, Encoded::Bytes, Compress::Everything)
     }
 
     /// Builds ids and dictionary for text by hashing; `None` once a dictionary does not pay.
@@ -266,27 +236,20 @@ impl Chunker {
         values: &[u64],
         form: Form,
         heat: Heat,
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<usize> {
+    ) -> io::Result<EncodedChunk> {
         let width = form.width();
-        let distinct = self.number_numbers(values);
-        if let Some(distinct) = distinct {
+        if let Some(distinct) = self.number_numbers(values) {
             self.dictionary.clear();
             for v in &self.distinct_numbers {
                 self.dictionary.extend_from_slice(&v.to_le_bytes()[..width]);
             }
-            let compress = self.compression(heat);
-            self.finish(extent, Encoded::Ids(distinct as u32), compress, out)?;
-            return Ok(distinct);
+            return self.dictionary_chunk(extent, distinct, heat);
         }
         if width == 8 {
-            self.finish(extent, Encoded::Given(Data::Split(values)), Compress::Everything, out)?;
-        } else {
-            let bytes: Vec<u8> = values.iter().flat_map(|v| (*v as u32).to_le_bytes()).collect();
-            let data = Data::Fixed { bytes: &bytes, width };
-            self.finish(extent, Encoded::Given(data), Compress::Everything, out)?;
+            return self.given(extent, Data::Split(values), Compress::Everything);
         }
-        Ok(values.len())
+        let bytes: Vec<u8> = values.iter().flat_map(|v| (*v as u32).to_le_bytes()).collect();
+        self.given(extent, Data::Fixed { bytes: &bytes, width }, Compress::Everything)
     }
 
     /// Builds ids for numbers; `None` once a dictionary does not pay.
@@ -337,32 +300,9 @@ impl Chunker {
         (distinct > 0 && number_dictionary_pays(values.len(), distinct)).then_some(distinct)
     }
 
-    /// Ids that are already local to the row group, with their dictionary page in PLAIN encoding.
-    pub(crate) fn ready(
-        &mut self,
-        extent: Extent<'_>,
-        ids: &[u32],
-        distinct: u32,
-        dictionary: &[u8],
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<()> {
-        let data = Data::Dict {
-            ids,
-            distinct,
-            dictionary,
-        };
-        self.finish(extent, Encoded::Given(data), Compress::Nothing, out)
-    }
-
     /// Values as they are.
-    pub(crate) fn given(
-        &mut self,
-        extent: Extent<'_>,
-        data: Data<'_>,
-        compress: Compress,
-        out: &mut EncodedColumn,
-    ) -> std::io::Result<()> {
-        self.finish(extent, Encoded::Given(data), compress, out)
+    pub(crate) fn given(&mut self, extent: Extent<'_>, data: Data<'_>, compress: Compress) -> io::Result<EncodedChunk> {
+        self.finish(extent, Encoded::Given(data), compress)
     }
 }
 

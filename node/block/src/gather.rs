@@ -5,6 +5,7 @@
 //! while it is encoded and nothing afterwards.
 
 use crate::order::{Group, Layout, NONE};
+use crate::page::Extent;
 use crate::rows::RowsView;
 
 /// A column with fewer values than one in this many rows is sorted instead of scattered.
@@ -57,13 +58,13 @@ impl Placed {
         Self::Sorted(sorted)
     }
 
-    /// The rows (relative to the group) that have a payload, and the payloads.
-    pub(crate) fn group(&self, group: &Group, rows: &mut Vec<u32>, payloads: &mut Vec<u32>) {
+    /// Fills `rows` with the rows (relative to the group) that have a payload, and `payloads` with theirs.
+    pub(crate) fn group<'r>(&self, group: &Group, rows: &'r mut Vec<u32>, payloads: &mut Vec<u32>) -> Extent<'r> {
         rows.clear();
         payloads.clear();
         match self {
             Self::Dense(dense) => {
-                let slice = &dense[group.start as usize..group.end as usize];
+                let slice = &dense[group.positions()];
                 for (row, payload) in slice.iter().enumerate() {
                     if *payload != NONE {
                         rows.push(row as u32);
@@ -78,6 +79,7 @@ impl Placed {
                 payloads.extend(sorted[from..to].iter().map(|v| *v as u32));
             }
         }
+        Extent::optional(group.rows(), rows)
     }
 }
 

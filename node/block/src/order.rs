@@ -46,6 +46,16 @@ pub(crate) struct Group {
     pub end_trace: u32,
 }
 
+impl Group {
+    pub(crate) fn rows(&self) -> u32 {
+        self.end - self.start
+    }
+
+    pub(crate) fn positions(&self) -> std::ops::Range<usize> {
+        self.start as usize..self.end as usize
+    }
+}
+
 /// The order of a batch of rows.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
@@ -68,13 +78,17 @@ impl Layout {
         self.desc.len()
     }
 
+    pub(crate) fn traces_of(&self, group: &Group) -> &[TraceSlot] {
+        &self.traces[group.first_trace as usize..group.end_trace as usize]
+    }
+
     /// Removes the last row group if it is less than half full and not the only one, and returns its first trace; its
     /// rows are written with the next batch. A piece of a cut trace is never removed.
     pub(crate) fn put_back_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
         };
-        if last.end - last.start > ROW_GROUP_ROWS / 2 || before.end_trace > last.first_trace {
+        if last.rows() > ROW_GROUP_ROWS / 2 || before.end_trace > last.first_trace {
             return None;
         }
         let (start, first_trace) = (last.start, last.first_trace as usize);

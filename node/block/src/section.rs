@@ -90,11 +90,6 @@ impl Section {
         Ok(id)
     }
 
-    /// The section's number of a scope blob.
-    pub(crate) fn scope(&mut self, blob: &[u8]) -> u32 {
-        self.scopes.intern(blob)
-    }
-
     /// Records the span names that occur.
     pub(crate) fn add_names<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) {
         if let Some(listed) = &mut self.names

@@ -161,11 +161,7 @@ impl<W: Write + Send> BlockWriter<W> {
 
     fn write_groups(&mut self, layout: &Layout, batch: EncodedBatch) -> Result<()> {
         let descriptor = self.file.schema_descr().clone();
-        let mut columns: Vec<_> = batch
-            .columns
-            .into_iter()
-            .map(|column| column.chunks.into_iter())
-            .collect();
+        let mut columns: Vec<_> = batch.columns.into_iter().map(Vec::into_iter).collect();
         for (group, facts) in layout.groups.iter().zip(batch.facts) {
             let offset = self.file.bytes_written() as u64;
             let mut row_group = self.file.next_row_group()?;
@@ -173,7 +169,7 @@ impl<W: Write + Send> BlockWriter<W> {
             for (c, chunks) in columns.iter_mut().enumerate() {
                 // Written chunks are freed here, one row group after the other.
                 let chunk = chunks.next().expect("every column has a chunk for every row group");
-                let close = close_result(&descriptor, c, &chunk, group.end - group.start)?;
+                let close = close_result(&descriptor, c, &chunk, group.rows())?;
                 row_group.append_column(&chunk.bytes, close)?;
                 metas.push(chunk.meta);
             }
@@ -259,7 +255,7 @@ impl<W: Write> Write for Counted<W> {
 
 /// Records a written row group in its section.
 fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: GroupFacts, offset: u64, length: u64) {
-    let slots = &layout.traces[group.first_trace as usize..group.end_trace as usize];
+    let slots = layout.traces_of(group);
     for slot in slots {
         if section.last_trace == Some(slot.id) {
             if section.split_traces.last() != Some(&slot.id) {
@@ -272,7 +268,7 @@ fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: Grou
         section.trace_hashes.push(bloom::hash(TRACE_SEED, &slot.id.0));
     }
     let totals = &mut section.totals;
-    totals.spans += u64::from(group.end - group.start);
+    totals.spans += u64::from(group.rows());
     totals.min_start = totals.min_start.min(facts.min_start);
     totals.max_start = totals.max_start.max(facts.max_start);
     totals.max_end = totals.max_end.max(facts.max_end);
@@ -281,7 +277,7 @@ fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: Grou
         last_trace: slots.last().map_or(TraceId::default(), |s| s.id),
         offset,
         length,
-        rows: group.end - group.start,
+        rows: group.rows(),
         traces: slots.len() as u32,
         min_start: facts.min_start,
         max_start: facts.max_start,

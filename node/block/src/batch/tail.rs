@@ -45,10 +45,9 @@ impl<'a> Batch<'a> {
         entries.retain(|e| e.0 != NONE);
         entries.sort_unstable();
 
-        let mut column = EncodedColumn::default();
+        let mut column = EncodedColumn::new();
         let mut rest = entries.as_slice();
-        for g in 0..self.layout.groups.len() {
-            let group = self.layout.groups[g];
+        for (g, group) in self.layout.groups.iter().enumerate() {
             let (here, later) = rest.split_at(rest.partition_point(|e| e.0 < group.end));
             rest = later;
             let mut text = crate::rows::Text::default();
@@ -72,12 +71,10 @@ impl<'a> Batch<'a> {
             keys.sort_unstable();
             keys.dedup();
             self.facts[g].tail_keys = keys;
-            let view = text.view();
-            let values: Vec<&[u8]> = (0..view.len()).map(|i| view.get(i)).collect();
+            let values: Vec<&[u8]> = text.view().iter().collect();
             let places: Vec<u32> = (0..values.len() as u32).collect();
-            let rows = group.end - group.start;
-            self.chunker
-                .blobs(Extent::optional(rows, &self.rows), &places, &values, &mut column)?;
+            let extent = Extent::optional(group.rows(), &self.rows);
+            column.push(self.chunker.blobs(extent, &places, &values)?);
         }
         Ok(column)
     }
@@ -110,7 +107,7 @@ impl<'a> Batch<'a> {
                 | Values::Bytes { offsets, bytes } = view.column.values
                 {
                     let text = TextView { offsets, bytes };
-                    attribute_stats.count_texts(number, 0, text.len() as u64, (0..text.len()).map(|i| text.get(i)));
+                    attribute_stats.count_texts(number, 0, text.len() as u64, text.iter());
                 }
                 let seed = AttributeKey::new(view.key, view.value_type).seed();
                 TailColumn {
