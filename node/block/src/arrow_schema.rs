@@ -10,7 +10,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use flatbuffers::{FlatBufferBuilder, TableFinishedWIPOffset, VOffsetT, WIPOffset, field_index_to_field_offset};
+use flatbuffers::{FlatBufferBuilder, TableFinishedWIPOffset, WIPOffset, field_index_to_field_offset as slot};
 
 use crate::schema::{Form, Schema};
 
@@ -131,9 +131,4 @@ fn table<'b>(buffer: &mut FlatBufferBuilder<'b>, fill: impl FnOnce(&mut FlatBuff
     let start = buffer.start_table();
     fill(buffer);
     buffer.end_table(start)
-}
-
-/// The offset of a table's field number `index`.
-fn slot(index: VOffsetT) -> VOffsetT {
-    field_index_to_field_offset(index)
 }

@@ -26,21 +26,10 @@ pub fn block_open(data: &[u8]) {
     let Some((head, object)) = data.split_at_checked(16) else {
         return;
     };
-    let numbers: Vec<u64> = head
-        .chunks_exact(4)
-        .map(|bytes| {
-            bytes
-                .iter()
-                .rev()
-                .fold(0, |number, byte| number << 8 | u64::from(*byte))
-        })
-        .collect();
-    let &[index_start, index_end, bloom_start, bloom_end] = numbers.as_slice() else {
-        return;
-    };
+    let number = |at: usize| u64::from(u32::from_le_bytes(head.as_chunks().0[at]));
     let location = SectionLocation {
-        index: index_start..index_end,
-        bloom: bloom_start..bloom_end,
+        index: number(0)..number(1),
+        bloom: number(2)..number(3),
     };
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(object)));
     let tenant = TenantId::new("acme").expect("it is a tenant");

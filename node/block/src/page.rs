@@ -9,6 +9,8 @@
 //! Our reader does not parse them: the metadata that it needs is in [`ChunkMeta`], which goes into the index section
 //! under its checksum, so that a flipped bit in a header affects only foreign readers (which have the page CRC).
 
+use model::proto::write_varint;
+
 use crate::format::{PAGE_ROWS, ZSTD_LEVEL};
 use crate::{rle, split};
 
@@ -78,37 +80,25 @@ pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, bytes) as u32
 }
 
-/// Which rows of the row group hold a value.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Presence<'a> {
-    /// Every row of a required column: no definition levels at all.
-    Required,
-    /// These rows of an optional column, ascending.
-    Optional(&'a [u32]),
-}
-
 /// The rows of a chunk.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Extent<'a> {
     pub rows: u32,
-    /// Which of them hold a value.
-    pub presence: Presence<'a>,
+    /// The rows that hold a value, ascending. `None` for a required column, which has no definition levels.
+    pub present: Option<&'a [u32]>,
 }
 
 impl<'a> Extent<'a> {
     /// All rows hold a value.
     pub(crate) fn required(rows: u32) -> Self {
-        Self {
-            rows,
-            presence: Presence::Required,
-        }
+        Self { rows, present: None }
     }
 
     /// The rows `present` hold a value.
     pub(crate) fn optional(rows: u32, present: &'a [u32]) -> Self {
         Self {
             rows,
-            presence: Presence::Optional(present),
+            present: Some(present),
         }
     }
 }
@@ -176,7 +166,7 @@ impl ChunkEncoder {
         compress: Compress,
         out: &mut Vec<u8>,
     ) -> std::io::Result<ChunkMeta> {
-        let Extent { rows, presence } = extent;
+        let Extent { rows, present } = extent;
         let (encoding, dictionary) = match data {
             Data::Dict {
                 distinct, dictionary, ..
@@ -197,9 +187,9 @@ impl ChunkEncoder {
             let end_row = (first_row + PAGE_ROWS).min(rows);
             let page_rows = end_row - first_row;
             self.page.clear();
-            let end_value = match presence {
-                Presence::Required => end_row as usize,
-                Presence::Optional(present) => {
+            let end_value = match present {
+                None => end_row as usize,
+                Some(present) => {
                     let end_value = first_value + present[first_value..].partition_point(|r| *r < end_row);
                     self.levels_rows.clear();
                     self.levels_rows
@@ -323,12 +313,8 @@ fn field(distance: u8, kind: u8, out: &mut Vec<u8>) {
 
 fn i32_field(distance: u8, value: i32, out: &mut Vec<u8>) {
     field(distance, I32, out);
-    let mut zigzag = ((value << 1) ^ (value >> 31)).cast_unsigned();
-    while zigzag >= 0x80 {
-        out.push(zigzag as u8 | 0x80);
-        zigzag >>= 7;
-    }
-    out.push(zigzag as u8);
+    let zigzag = ((value << 1) ^ (value >> 31)).cast_unsigned();
+    write_varint(out, zigzag.into());
 }
 
 /// `PageHeader` fields 1 to 4: type, uncompressed size, compressed size, crc.
@@ -344,8 +330,7 @@ fn dictionary_header(page: &PageMeta, out: &mut Vec<u8>) {
     field(3, STRUCT, out); // 7: dictionary_page_header
     i32_field(1, page.values.cast_signed(), out);
     i32_field(1, 0, out); // PLAIN
-    out.push(STOP);
-    out.push(STOP);
+    out.extend([STOP, STOP]);
 }
 
 fn data_header(page: &PageMeta, rows: u32, encoding: Encoding, out: &mut Vec<u8>) {
@@ -363,6 +348,5 @@ fn data_header(page: &PageMeta, rows: u32, encoding: Encoding, out: &mut Vec<u8>
     i32_field(1, page.levels.cast_signed(), out);
     i32_field(1, 0, out); // repetition levels
     field(1, if page.zstd { TRUE } else { FALSE }, out);
-    out.push(STOP);
-    out.push(STOP);
+    out.extend([STOP, STOP]);
 }
