@@ -18,20 +18,17 @@ use crate::schema::AttributeKey;
 
 #[derive(Debug)]
 struct Entry {
-    attribute: AttributeKey,
-    values: u64,
-    distinct: u64,
-    distinct_bytes: u64,
+    /// Without `listed`, which is filled in at the end.
+    summary: AttributeSummary,
     /// `None` once there were too many.
     listed: Option<DistinctTexts>,
-    range: Option<(f64, f64)>,
 }
 
 impl Entry {
     fn unlist(&mut self) {
         if let Some(listed) = self.listed.take() {
-            self.distinct += listed.values.len() as u64;
-            self.distinct_bytes += listed.bytes as u64;
+            self.summary.distinct += listed.values.len() as u64;
+            self.summary.distinct_bytes += listed.bytes as u64;
         }
     }
 }
@@ -115,14 +112,15 @@ impl AttributeStats {
         }
         let number = self.entries.len() as u32;
         let listed = (value_type == ValueType::String).then(DistinctTexts::default);
-        self.entries.push(Entry {
+        let summary = AttributeSummary {
             attribute: attribute.clone(),
             values: 0,
             distinct: 0,
             distinct_bytes: 0,
-            listed,
+            listed: None,
             range: None,
-        });
+        };
+        self.entries.push(Entry { summary, listed });
         self.by_key.insert(attribute, number);
         Some(number)
     }
@@ -138,7 +136,7 @@ impl AttributeStats {
         let Some(entry) = number.and_then(|n| self.entries.get_mut(n as usize)) else {
             return;
         };
-        entry.values += values;
+        entry.summary.values += values;
         let bytes: usize = texts.clone().map(<[u8]>::len).sum();
         let kept = match &mut entry.listed {
             // The count alone shows that there are too many values.
@@ -148,8 +146,8 @@ impl AttributeStats {
         };
         if !kept {
             entry.unlist();
-            entry.distinct += distinct;
-            entry.distinct_bytes += (bytes as u64 * distinct).checked_div(texts.len() as u64).unwrap_or(0);
+            entry.summary.distinct += distinct;
+            entry.summary.distinct_bytes += (bytes as u64 * distinct).checked_div(texts.len() as u64).unwrap_or(0);
         }
     }
 
@@ -158,10 +156,10 @@ impl AttributeStats {
         let Some(entry) = number.and_then(|n| self.entries.get_mut(n as usize)) else {
             return;
         };
-        entry.values += values;
+        entry.summary.values += values;
         entry.unlist();
-        entry.distinct += distinct;
-        entry.distinct_bytes += distinct_bytes;
+        entry.summary.distinct += distinct;
+        entry.summary.distinct_bytes += distinct_bytes;
     }
 
     /// Counts values of other types.
@@ -169,8 +167,8 @@ impl AttributeStats {
         let Some(entry) = number.and_then(|n| self.entries.get_mut(n as usize)) else {
             return;
         };
-        entry.values += values;
-        entry.range = match (entry.range, range) {
+        entry.summary.values += values;
+        entry.summary.range = match (entry.summary.range, range) {
             (Some((a, b)), Some((c, d))) => Some((a.min(c), b.max(d))),
             (a, b) => a.or(b),
         };
@@ -179,30 +177,17 @@ impl AttributeStats {
     /// The finished statistics, and the keys for which they had no room. Attributes keep their numbers.
     pub(crate) fn finish(self) -> (Vec<AttributeSummary>, OtherKeys) {
         let mut room = CATALOGUE_BYTES_MAX;
-        let entries = self
-            .entries
-            .into_iter()
-            .map(|entry| {
-                let (mut distinct, mut distinct_bytes) = (entry.distinct, entry.distinct_bytes);
-                let mut values = None;
-                if let Some(listed) = entry.listed {
-                    distinct = listed.values.len() as u64;
-                    distinct_bytes = listed.bytes as u64;
-                    if listed.bytes <= room {
-                        room -= listed.bytes;
-                        values = Some(listed.values.into_iter().collect());
-                    }
+        let finish = |Entry { mut summary, listed }| {
+            if let Some(listed) = listed {
+                summary.distinct = listed.values.len() as u64;
+                summary.distinct_bytes = listed.bytes as u64;
+                if listed.bytes <= room {
+                    room -= listed.bytes;
+                    summary.listed = Some(listed.values.into_iter().collect());
                 }
-                AttributeSummary {
-                    attribute: entry.attribute,
-                    values: entry.values,
-                    distinct,
-                    distinct_bytes,
-                    listed: values,
-                    range: entry.range,
-                }
-            })
-            .collect();
-        (entries, self.others)
+            }
+            summary
+        };
+        (self.entries.into_iter().map(finish).collect(), self.others)
     }
 }
