@@ -11,6 +11,7 @@ mod parts;
 mod stats;
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
@@ -102,10 +103,11 @@ pub struct BlockIndex {
     /// Keys for which the statistics had no room; `None` where they are not listed.
     other_keys: Option<Vec<Box<[u8]>>>,
     nested: nested::Keys,
-    seconds_are_rounded_up: bool,
+    /// From the head, see [`crate::format`].
+    flags: u16,
     /// Offset in the object; `None` for blocks of releases without summaries.
     pub(crate) summary_end: Option<u64>,
-    servers_stand_below_clients: bool,
+
     chunks: Vec<u8>,
     /// Where each row group's page lists start in `chunks`; one entry more than there are row groups.
     chunk_starts: Vec<u32>,
@@ -191,28 +193,23 @@ impl BlockIndex {
         };
         let mut parts: [Vec<u8>; 4] = Default::default();
         let mut end = INDEX_HEAD_BYTES;
-        for (part, what) in
-            parts
-                .iter_mut()
-                .zip(["index core", "index resources", "index attribute stats", "index chunks"])
-        {
+        let names = ["index core", "index resources", "index attribute stats", "index chunks"];
+        for (part, what) in parts.iter_mut().zip(names) {
             let mut number = || c.u32().unwrap_or_default();
             let (at, stored, plain, crc) = (number() as usize, number() as usize, number(), number());
             *part = read_part(what, at, stored, plain, crc)?;
             end = at + stored;
         }
         let [core, owners, attribute_stats, chunks] = parts;
-        let mut index = Self::read_core(&core).ok_or_else(|| corrupt("index core", INDEX_HEAD_BYTES))?;
-        index.owners = Arc::new(read_resources(&owners).ok_or_else(|| corrupt("index resources", INDEX_HEAD_BYTES))?);
+        let malformed = |what| corrupt(what, INDEX_HEAD_BYTES);
+        let mut index = Self::read_core(&core).ok_or_else(|| malformed(names[0]))?;
+        index.owners = Arc::new(read_resources(&owners).ok_or_else(|| malformed(names[1]))?);
         index
             .read_attribute_stats(&attribute_stats)
-            .ok_or_else(|| corrupt("index attribute stats", INDEX_HEAD_BYTES))?;
-        index
-            .read_chunks(chunks)
-            .ok_or_else(|| corrupt("index chunks", INDEX_HEAD_BYTES))?;
+            .ok_or_else(|| malformed(names[2]))?;
+        index.read_chunks(chunks).ok_or_else(|| malformed(names[3]))?;
         index.summary_end = (flags & HAS_SUMMARY != 0).then_some(offset);
-        index.seconds_are_rounded_up = flags & SECONDS_ARE_ROUNDED_UP != 0;
-        index.servers_stand_below_clients = flags & SERVERS_STAND_BELOW_CLIENTS != 0;
+        index.flags = flags;
         // Parts behind the four that the head names, one after the other.
         let mut read_next = |what| {
             let mut c = ByteReader::new(bytes.get(end..).unwrap_or_default());
@@ -226,12 +223,12 @@ impl BlockIndex {
         if flags & HAS_NESTED_KEYS != 0 {
             let what = "index nested keys";
             let part = read_next(what)?;
-            index.nested = nested::read(&part).ok_or_else(|| corrupt(what, INDEX_HEAD_BYTES))?;
+            index.nested = nested::read(&part).ok_or_else(|| malformed(what))?;
         }
         if flags & HAS_OTHER_KEYS != 0 {
             let what = "index other keys";
             let part = read_next(what)?;
-            let keys = read_list(&mut ByteReader::new(&part)).ok_or_else(|| corrupt(what, INDEX_HEAD_BYTES))?;
+            let keys = read_list(&mut ByteReader::new(&part)).ok_or_else(|| malformed(what))?;
             index.other_keys = Some(keys);
         }
         Ok(index)
@@ -290,9 +287,9 @@ impl BlockIndex {
             catalogue_is_whole: false,
             other_keys: None,
             nested: nested::Keys::default(),
-            seconds_are_rounded_up: false,
+            flags: 0,
             summary_end: None,
-            servers_stand_below_clients: false,
+
             chunks: Vec::new(),
             chunk_starts: Vec::new(),
         })
@@ -326,41 +323,22 @@ impl BlockIndex {
 
     /// Where a column's bytes lie, relative to its row group, and its pages. `None`: the index contradicts itself.
     pub(crate) fn chunk(&self, group: usize, column: usize) -> Option<(u32, ChunkMeta)> {
-        let bytes = self.group_chunks(group)?;
-        let start = self.chunk_start(bytes, column)?;
-        let list_start = if column == 0 {
-            0
-        } else {
-            directory_entry(bytes, column - 1)?.1
-        };
-        let list_end = directory_entry(bytes, column)?.1;
-        let lists = bytes.get(self.schema.len() * 8..)?;
-        let meta = read_chunk(lists.get(list_start as usize..list_end as usize)?)?;
-        let end = directory_entry(bytes, column)?.0;
-        (u64::from(start) + meta.len() == u64::from(end)).then_some((start, meta))
+        let (directory, lists) = self.group_chunks(group)?;
+        let [bytes, list] = directory_ranges(directory, column)?;
+        let meta = read_chunk(lists.get(list.start as usize..list.end as usize)?)?;
+        (u64::from(bytes.start) + meta.len() == u64::from(bytes.end)).then_some((bytes.start, meta))
     }
 
     /// The bytes of a column, relative to its row group.
-    pub(crate) fn chunk_range(&self, group: usize, column: usize) -> Option<std::ops::Range<u32>> {
-        let bytes = self.group_chunks(group)?;
-        let range = self.chunk_start(bytes, column)?..directory_entry(bytes, column)?.0;
+    pub(crate) fn chunk_range(&self, group: usize, column: usize) -> Option<Range<u32>> {
+        let [range, _] = directory_ranges(self.group_chunks(group)?.0, column)?;
         (range.start <= range.end && u64::from(range.end) <= self.fences.get(group)?.length).then_some(range)
     }
 
-    fn group_chunks(&self, group: usize) -> Option<&[u8]> {
-        self.chunks
-            .get(*self.chunk_starts.get(group)? as usize..*self.chunk_starts.get(group + 1)? as usize)
-    }
-
-    fn chunk_start(&self, bytes: &[u8], column: usize) -> Option<u32> {
-        if column >= self.schema.len() {
-            return None;
-        }
-        if column == 0 {
-            Some(0)
-        } else {
-            directory_entry(bytes, column - 1).map(|e| e.0)
-        }
+    /// A row group's directory and page lists, as [`put_chunks`] writes them.
+    fn group_chunks(&self, group: usize) -> Option<(&[u8], &[u8])> {
+        let range = *self.chunk_starts.get(group)? as usize..*self.chunk_starts.get(group + 1)? as usize;
+        self.chunks.get(range)?.split_at_checked(self.schema.len() * 8)
     }
 
     pub fn tenant(&self) -> &TenantId {
@@ -453,13 +431,13 @@ impl BlockIndex {
 
     /// Whether [`Field::StartSeconds`] is rounded as by [`crate::format::second`].
     pub(crate) fn seconds_are_rounded_up(&self) -> bool {
-        self.seconds_are_rounded_up
+        self.flags & SECONDS_ARE_ROUNDED_UP != 0
     }
 
     /// Whether a server span is stored as the child of the client span whose id it shares, as [`model::tree`] defines.
     /// For earlier blocks see [`crate::RowGroup::may_share_ids`].
     pub fn servers_stand_below_clients(&self) -> bool {
-        self.servers_stand_below_clients
+        self.flags & SERVERS_STAND_BELOW_CLIENTS != 0
     }
 
     /// Keys of the attributes that events have, ascending; `None` when they are not listed.
@@ -505,7 +483,7 @@ impl BlockIndex {
     }
 
     /// The row groups that can hold a trace: one, or several neighbours for a trace cut into pieces.
-    pub fn groups_of_trace(&self, trace: &TraceId) -> std::ops::Range<usize> {
+    pub fn groups_of_trace(&self, trace: &TraceId) -> Range<usize> {
         let start = self.fences.partition_point(|f| f.last_trace < *trace);
         let mut end = start;
         while self.fences.get(end).is_some_and(|f| f.first_trace <= *trace) {
@@ -548,9 +526,14 @@ impl BlockIndex {
     }
 }
 
-fn directory_entry(bytes: &[u8], column: usize) -> Option<(u32, u32)> {
-    let mut c = ByteReader::new(bytes.get(column * 8..column * 8 + 8)?);
-    Some((c.u32()?, c.u32()?))
+/// Where a column's bytes lie in its row group, and where its page list lies among the lists.
+fn directory_ranges(directory: &[u8], column: usize) -> Option<[Range<u32>; 2]> {
+    let ends = |column: usize| {
+        let mut c = ByteReader::new(directory.as_chunks::<8>().0.get(column)?);
+        Some((c.u32()?, c.u32()?))
+    };
+    let (start, end) = (column.checked_sub(1).map_or(Some((0, 0)), ends)?, ends(column)?);
+    Some([start.0..end.0, start.1..end.1])
 }
 
 fn read_fence(c: &mut ByteReader<'_>) -> Option<Fence> {
