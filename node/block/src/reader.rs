@@ -7,6 +7,7 @@
 //! Everything handed out was checked by CRC when it was decoded. Nothing is cached here.
 
 mod assemble;
+mod attribute;
 mod former;
 mod tail;
 
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::column::{Column, Dict, OwnedValues, Seconds};
-use model::{Scope, TenantId, TraceId, Value, ValueType};
+use model::{TenantId, TraceId, Value};
 
 use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
 use crate::error::{Error, Result};
@@ -23,8 +24,8 @@ use crate::filter::Filters;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
 use crate::range::{RangeReader, ReadAttempt, read_checked};
-use crate::rows::{SpanRows, TextView};
-use crate::schema::{AttributeKey, Field};
+use crate::rows::SpanRows;
+use crate::schema::Field;
 use crate::writer::SectionSummary;
 
 /// One tenant's part of a block, ready to be read.
@@ -412,25 +413,6 @@ impl RowGroup {
         })
     }
 
-    /// [`RowGroup::attribute`] for `rows` only (ascending), as far as the attribute has columns of its own.
-    pub fn attribute_at(&self, key: &[u8], rows: &[u32]) -> Result<Vec<Column>> {
-        let mut columns = Vec::new();
-        let mut in_tail = false;
-        for attribute in attribute_types(key) {
-            if let Some(column) = self.index.attribute_column(&attribute) {
-                let column = self.column_at(column, rows)?;
-                if column.values_len() > 0 {
-                    columns.push(column);
-                }
-            }
-            in_tail |= self.index.tail_may_hold(self.group, &attribute);
-        }
-        if in_tail {
-            columns.extend(self.tail_columns(key)?);
-        }
-        Ok(columns)
-    }
-
     /// A required column's numbers in `rows`.
     fn numbers_at(&self, field: Field, rows: &[u32]) -> Result<Vec<u64>> {
         let numbers = self.decode_at(field.ordinal(), rows)?.values.into_numbers();
@@ -545,67 +527,6 @@ impl RowGroup {
         let end = ordinals.partition_point(|o| *o <= ordinal) as u32;
         Ok((start < end).then_some(start..end))
     }
-
-    /// The physical columns of an attribute of spans: its own, and its values in the tail. Empty when no row has it.
-    /// Needs the columns of [`RowGroup::attribute_columns`].
-    pub fn attribute(&self, key: &[u8]) -> Result<Vec<Column>> {
-        let mut columns = self.attribute_outside_tail(key)?;
-        if attribute_types(key).any(|attribute| self.index.tail_may_hold(self.group, &attribute)) {
-            columns.extend(self.tail_columns(key)?);
-        }
-        Ok(columns)
-    }
-
-    /// The attribute's columns without its values in the tail, which then need not be fetched.
-    pub fn attribute_outside_tail(&self, key: &[u8]) -> Result<Vec<Column>> {
-        let mut columns = Vec::new();
-        for attribute in attribute_types(key) {
-            if let Some(column) = self.index.attribute_column(&attribute) {
-                let column = self.column(column)?;
-                if column.values_len() > 0 {
-                    columns.push(column);
-                }
-            }
-        }
-        Ok(columns)
-    }
-
-    /// The file columns that [`RowGroup::attribute`] reads for `key` in a row group.
-    pub fn attribute_columns(index: &BlockIndex, group: usize, key: &[u8]) -> Vec<usize> {
-        let mut columns: Vec<usize> = attribute_types(key)
-            .filter_map(|a| index.attribute_column(&a))
-            .collect();
-        if attribute_types(key).any(|a| index.tail_may_hold(group, &a)) {
-            columns.push(Field::Tail.ordinal());
-        }
-        columns
-    }
-
-    /// A column over the ids of resources or scopes with a dictionary of one value for each of them.
-    pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
-        let ids = self.numbers32(field, &(0..self.len() as u32))?;
-        self.of_resources(field, None, ids, dict)
-    }
-
-    /// The same for `rows` only (ascending).
-    pub fn owner_column_at(&self, field: Field, dict: Arc<Dict>, rows: &[u32]) -> Result<Column> {
-        // Beyond 32 bits there is no such resource.
-        let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
-        let ids = self.numbers_at(field, rows)?.into_iter().map(narrow).collect();
-        self.of_resources(field, Some(rows.to_vec()), ids, dict)
-    }
-
-    fn of_resources(&self, field: Field, rows: Option<Vec<u32>>, ids: Vec<u32>, dict: Arc<Dict>) -> Result<Column> {
-        let owners = dict.view().len() as u32;
-        // A loop without early exit, so that it is vectorized.
-        if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {
-            return Err(self.corrupt_field(field, "resource id"));
-        }
-        Ok(Column {
-            rows,
-            values: OwnedValues::Dict { ids, dict },
-        })
-    }
 }
 
 /// Turns the stored -1 into "no value".
@@ -627,55 +548,4 @@ fn with_absent_status_left_out(mut column: Column) -> Column {
         _ => {}
     }
     column
-}
-
-fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
-    [
-        ValueType::String,
-        ValueType::Int,
-        ValueType::Double,
-        ValueType::Bool,
-        ValueType::Raw,
-    ]
-    .into_iter()
-    .map(move |t| AttributeKey::new(key, t))
-}
-
-impl BlockIndex {
-    /// The values of a resource or scope attribute by the id of the resource or scope, `None` where one lacks it; `None` altogether when
-    /// none has it. Decode once per query and block.
-    pub fn owner_values(&self, scope: Scope, key: &[u8]) -> Result<Option<Arc<Dict>>> {
-        let (owners, number) = match scope {
-            Scope::Resource => (&self.owners().resources, 1),
-            Scope::Instrumentation => (&self.owners().scopes, 3),
-            Scope::Span | Scope::Event | Scope::Link => return Ok(None),
-        };
-        let view: TextView<'_> = owners.view();
-        let mut values: Vec<Option<Value>> = Vec::with_capacity(view.len());
-        for at in 0..view.len() {
-            let (message, _) = model::table::read_owner(view.get(at))?;
-            let mut value = None;
-            for pair in model::otlp::attributes(message.unwrap_or_default(), number) {
-                let (name, any) = pair?;
-                if name == key {
-                    value = Some(Value::from_any_value(any)?);
-                    break;
-                }
-            }
-            values.push(value);
-        }
-        let some = values.iter().any(Option::is_some);
-        Ok(some.then(|| Arc::new(Dict::Values(values))))
-    }
-}
-
-/// Number of values of an owned column.
-pub(crate) trait ValuesLen {
-    fn values_len(&self) -> usize;
-}
-
-impl ValuesLen for Column {
-    fn values_len(&self) -> usize {
-        self.view().values.len()
-    }
 }

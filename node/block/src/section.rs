@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use model::table::Interner;
-use model::{ByteReader, TenantId, TraceId};
+use model::{ByteReader, TenantId, TraceId, ValueRef};
 
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
@@ -175,14 +175,20 @@ impl Section {
 
 /// The text of a resource's `service.name`.
 pub(crate) fn service_name(blob: &[u8]) -> Result<Option<&[u8]>> {
+    let any = owner_attribute(blob, 1, b"service.name")?;
+    Ok(match any.map(ValueRef::from_any_value).transpose()? {
+        Some(ValueRef::String(name)) => Some(name),
+        _ => None,
+    })
+}
+
+/// The first `AnyValue` under `key` in a resource or scope whose attributes are in field `number`.
+pub(crate) fn owner_attribute<'a>(blob: &'a [u8], number: u32, key: &[u8]) -> Result<Option<&'a [u8]>> {
     let (message, _) = model::table::read_owner(blob)?;
-    for pair in model::otlp::attributes(message.unwrap_or_default(), 1) {
-        let (key, any) = pair?;
-        if key == b"service.name" {
-            return match model::ValueRef::from_any_value(any)? {
-                model::ValueRef::String(name) => Ok(Some(name)),
-                _ => Ok(None),
-            };
+    for pair in model::otlp::attributes(message.unwrap_or_default(), number) {
+        let (name, any) = pair?;
+        if name == key {
+            return Ok(Some(any));
         }
     }
     Ok(None)

@@ -1,0 +1,111 @@
+//! Attributes of spans, resources and scopes as columns of a row group.
+
+use std::sync::Arc;
+
+use model::column::{Column, Dict, OwnedValues};
+use model::{Scope, Value, ValueType};
+
+use super::RowGroup;
+use crate::error::Result;
+use crate::index::BlockIndex;
+use crate::schema::{AttributeKey, Field};
+use crate::section::owner_attribute;
+
+impl RowGroup {
+    /// The physical columns of an attribute of spans: its own, and its values in the tail. Empty when no row has it.
+    /// Needs the columns of [`RowGroup::attribute_columns`].
+    pub fn attribute(&self, key: &[u8]) -> Result<Vec<Column>> {
+        self.with_tail(key, self.attribute_outside_tail(key)?)
+    }
+
+    /// [`RowGroup::attribute`] for `rows` only (ascending), as far as the attribute has columns of its own.
+    pub fn attribute_at(&self, key: &[u8], rows: &[u32]) -> Result<Vec<Column>> {
+        self.with_tail(key, self.own_columns(key, |column| self.column_at(column, rows))?)
+    }
+
+    /// The attribute's columns without its values in the tail, which then need not be fetched.
+    pub fn attribute_outside_tail(&self, key: &[u8]) -> Result<Vec<Column>> {
+        self.own_columns(key, |column| self.column(column))
+    }
+
+    /// Decodes the file columns of `key` with `read`, and leaves out the empty ones.
+    fn own_columns(&self, key: &[u8], read: impl Fn(usize) -> Result<Column>) -> Result<Vec<Column>> {
+        let numbers = attribute_types(key).filter_map(|attribute| self.index.attribute_column(&attribute));
+        let mut columns = numbers.map(read).collect::<Result<Vec<_>>>()?;
+        columns.retain(|column| !column.view().values.is_empty());
+        Ok(columns)
+    }
+
+    fn with_tail(&self, key: &[u8], mut columns: Vec<Column>) -> Result<Vec<Column>> {
+        if tail_may_hold(&self.index, self.group, key) {
+            columns.extend(self.tail_columns(key)?);
+        }
+        Ok(columns)
+    }
+
+    /// The file columns that [`RowGroup::attribute`] reads for `key` in a row group.
+    pub fn attribute_columns(index: &BlockIndex, group: usize, key: &[u8]) -> Vec<usize> {
+        let mut columns: Vec<usize> = attribute_types(key)
+            .filter_map(|a| index.attribute_column(&a))
+            .collect();
+        if tail_may_hold(index, group, key) {
+            columns.push(Field::Tail.ordinal());
+        }
+        columns
+    }
+
+    /// A column over the ids of resources or scopes with a dictionary of one value for each of them.
+    pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
+        let ids = self.numbers32(field, &(0..self.len() as u32))?;
+        self.of_resources(field, None, ids, dict)
+    }
+
+    /// The same for `rows` only (ascending).
+    pub fn owner_column_at(&self, field: Field, dict: Arc<Dict>, rows: &[u32]) -> Result<Column> {
+        // Beyond 32 bits there is no such resource.
+        let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
+        let ids = self.numbers_at(field, rows)?.into_iter().map(narrow).collect();
+        self.of_resources(field, Some(rows.to_vec()), ids, dict)
+    }
+
+    fn of_resources(&self, field: Field, rows: Option<Vec<u32>>, ids: Vec<u32>, dict: Arc<Dict>) -> Result<Column> {
+        let owners = dict.view().len() as u32;
+        // A loop without early exit, so that it is vectorized.
+        if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {
+            return Err(self.corrupt_field(field, "resource id"));
+        }
+        Ok(Column {
+            rows,
+            values: OwnedValues::Dict { ids, dict },
+        })
+    }
+}
+
+fn tail_may_hold(index: &BlockIndex, group: usize, key: &[u8]) -> bool {
+    attribute_types(key).any(|attribute| index.tail_may_hold(group, &attribute))
+}
+
+fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
+    use ValueType::{Bool, Double, Int, Raw, String};
+    let types = [String, Int, Double, Bool, Raw];
+    types.into_iter().map(move |t| AttributeKey::new(key, t))
+}
+
+impl BlockIndex {
+    /// The values of a resource or scope attribute by the id of the resource or scope, `None` where one lacks it; `None`
+    /// altogether when none has it. Decode once per query and block.
+    pub fn owner_values(&self, scope: Scope, key: &[u8]) -> Result<Option<Arc<Dict>>> {
+        let (owners, number) = match scope {
+            Scope::Resource => (self.owners().resources.view(), 1),
+            Scope::Instrumentation => (self.owners().scopes.view(), 3),
+            Scope::Span | Scope::Event | Scope::Link => return Ok(None),
+        };
+        let mut values: Vec<Option<Value>> = Vec::with_capacity(owners.len());
+        for blob in owners.iter() {
+            let any = owner_attribute(blob, number, key)?;
+            values.push(any.map(Value::from_any_value).transpose()?);
+        }
+        let some = values.iter().any(Option::is_some);
+        Ok(some.then(|| Arc::new(Dict::Values(values))))
+    }
+}
