@@ -155,6 +155,12 @@ impl JoiningReader {
     pub fn new(inner: Arc<dyn RangeReader>) -> Self {
         Self { inner }
     }
+
+    async fn read_joined(&self, attempt: ReadAttempt, object: &Arc<str>, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        let joined = joined(ranges);
+        let read = attempt.read(&self.inner, object, &joined).await?;
+        Ok(split_ranges(ranges, &joined, &read))
+    }
 }
 
 /// Ranges with gaps of more than [`GAP_BYTES_MAX`] between them that hold all of `ranges`, ascending.
@@ -190,19 +196,11 @@ fn split_ranges(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) ->
 
 impl RangeReader for JoiningReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
-        Box::pin(async move {
-            let joined = joined(ranges);
-            let read = self.inner.read(object, &joined).await?;
-            Ok(split_ranges(ranges, &joined, &read))
-        })
+        Box::pin(self.read_joined(ReadAttempt::First, object, ranges))
     }
 
     fn read_again<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
-        Box::pin(async move {
-            let joined = joined(ranges);
-            let read = self.inner.read_again(object, &joined).await?;
-            Ok(split_ranges(ranges, &joined, &read))
-        })
+        Box::pin(self.read_joined(ReadAttempt::Again, object, ranges))
     }
 
     fn damaged(&self, error: &Error) {

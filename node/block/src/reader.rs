@@ -24,7 +24,7 @@ use crate::filter::Filters;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
 use crate::range::{RangeReader, ReadAttempt, read_checked};
-use crate::rows::SpanRows;
+use crate::rows::{SpanRows, Text};
 use crate::schema::Field;
 use crate::writer::SectionSummary;
 
@@ -170,14 +170,9 @@ impl Block {
 
     /// The ids of the traces in a row group, ascending: one request for the dictionary page of the trace ids.
     pub async fn trace_ids(&self, group: usize) -> Result<Vec<TraceId>> {
-        let column = Field::TraceId.ordinal();
-        let (fence, chunk) = self
-            .index
-            .fences()
-            .get(group)
-            .zip(self.index.chunk(group, column))
-            .ok_or(Error::no_such("row group", group))?;
-        let (start, meta) = chunk;
+        let chunk = self.index.chunk(group, Field::TraceId.ordinal());
+        let found = self.index.fences().get(group).zip(chunk);
+        let (fence, (start, meta)) = found.ok_or(Error::no_such("row group", group))?;
         let at = fence.offset + u64::from(start);
         let corrupt = || Error::corrupt(&self.object, at, "dictionary page");
         let page = meta.dictionary.as_ref().ok_or_else(corrupt)?;
@@ -365,10 +360,7 @@ impl RowGroup {
     /// dictionary of text. A value that is not here is in no row.
     pub fn distinct_texts(&self, column: usize) -> Result<Option<Dict>> {
         Ok(match self.chunk(column, |chunk| chunk.dictionary())? {
-            Some(Dictionary::Text(text)) => Some(Dict::Bytes {
-                offsets: text.offsets,
-                bytes: text.bytes,
-            }),
+            Some(Dictionary::Text(Text { offsets, bytes })) => Some(Dict::Bytes { offsets, bytes }),
             _ => None,
         })
     }
@@ -392,25 +384,21 @@ impl RowGroup {
 
     /// [`RowGroup::field`] for `rows` only (ascending).
     pub fn field_at(&self, field: Field, rows: &[u32]) -> Result<Column> {
-        let column = match field {
+        match field {
             Field::Start => {
                 let mut starts = self.numbers_at(field, rows)?;
                 let bases = self.numbers_at(Field::TraceStart, rows)?;
                 for (start, base) in starts.iter_mut().zip(bases) {
                     *start = start.wrapping_add(base);
                 }
-                Column {
+                Ok(Column {
                     rows: Some(rows.to_vec()),
                     values: OwnedValues::Int(starts.into_iter().map(u64::cast_signed).collect()),
-                }
+                })
             }
-            _ => self.column_at(field.ordinal(), rows)?,
-        };
-        Ok(if field == Field::Status {
-            with_absent_status_left_out(column)
-        } else {
-            column
-        })
+            Field::Status => self.column_at(field.ordinal(), rows).map(with_absent_status_left_out),
+            _ => self.column_at(field.ordinal(), rows),
+        }
     }
 
     /// A required column's numbers in `rows`.

@@ -478,8 +478,7 @@ impl SpanRows {
     }
 
     pub fn view(&self) -> RowsView<'_> {
-        let counts = |(rows, counts): &'_ (Vec<u32>, Vec<u32>)| -> (usize, usize) { (rows.len(), counts.len()) };
-        debug_assert!(self.dropped.iter().all(|d| counts(d).0 == counts(d).1));
+        debug_assert!(self.dropped.iter().all(|(rows, counts)| rows.len() == counts.len()));
         RowsView {
             traces: &self.traces,
             trace: &self.trace,

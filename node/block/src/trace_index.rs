@@ -121,25 +121,15 @@ impl TraceIndex {
         };
         let (first, range, crc) = &self.pages[at];
         let corrupt = || Error::corrupt(&self.object, range.start, "trace index page");
-        let bytes = read_checked(&self.reader, &self.object, range.clone(), |bytes: Bytes| {
-            if crc32(&bytes) == *crc {
-                Ok(bytes)
-            } else {
-                Err(corrupt())
-            }
-        })
-        .await?;
+        let checked = |bytes: Bytes| (crc32(&bytes) == *crc).then_some(bytes).ok_or_else(corrupt);
+        let bytes = read_checked(&self.reader, &self.object, range.clone(), checked).await?;
         let mut places = Vec::new();
         let mut c = ByteReader::new(&bytes);
         let mut here = *first;
         while !c.is_empty() && here <= hash {
-            let entry = (|| Some((c.varint()?, c.varint32()?, c.varint32()?)))().ok_or_else(corrupt)?;
-            here = here.checked_add(entry.0).ok_or_else(corrupt)?;
+            let (delta, place) = read_entry(&mut c).ok_or_else(corrupt)?;
+            here = here.checked_add(delta).ok_or_else(corrupt)?;
             if here == hash {
-                let place = Place {
-                    block: entry.1,
-                    row_group: entry.2,
-                };
                 let block = self.blocks.get(place.block as usize).ok_or_else(corrupt)?;
                 if place.row_group as usize >= block.row_groups.len() {
                     return Err(corrupt());
@@ -151,25 +141,22 @@ impl TraceIndex {
     }
 }
 
+/// One entry of a page: its hash less that of the entry before, and its place.
+#[inline]
+fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
+    let (delta, block, row_group) = (c.varint()?, c.varint32()?, c.varint32()?);
+    Some((delta, Place { block, row_group }))
+}
+
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
 fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
     let start = bytes.len().saturating_sub(TAIL_BYTES as usize);
     let (packed, tail) = bytes.split_at(start);
     let mut c = ByteReader::new(tail);
-    let mut head = || {
-        Some((
-            c.u64()?,
-            c.u32()?,
-            c.u32()?,
-            c.u32()?,
-            c.u16()?,
-            c.u16()?,
-            c.array::<4>()?,
-        ))
-    };
+    let mut fields = || Some((c.u64()?, c.u32()?, c.u32()?, c.u32()?, c.u16()?, c.u16()?, c.take(4)?));
     let (directory, stored, plain, crc, version, _, magic) =
-        head().ok_or_else(|| corrupt(start, "trace index tail"))?;
+        fields().ok_or_else(|| corrupt(start, "trace index tail"))?;
     if magic == MAGIC && version > VERSION {
         return Err(Error::TooNew {
             object: object.clone(),

@@ -158,32 +158,20 @@ impl RowGroup {
 }
 
 /// Numbers out of their dictionary; text stays in it.
-fn materialize(decoded: Decoded, value_type: ValueType) -> Option<Decoded> {
-    Some(match (&decoded.values, value_type) {
-        (
-            Plain::Ids {
-                dictionary: Dictionary::Numbers(_),
-                ..
-            },
-            ValueType::Int,
-        ) => {
-            let values = Plain::Numbers(decoded.values.into_numbers()?);
-            Decoded {
-                rows: decoded.rows,
-                values,
-            }
-        }
+fn materialize(mut decoded: Decoded, value_type: ValueType) -> Option<Decoded> {
+    match (&decoded.values, value_type) {
+        (Plain::Ids { .. }, ValueType::Int) => decoded.values = Plain::Numbers(decoded.values.into_numbers()?),
         (
             Plain::Ids {
                 dictionary: Dictionary::Text(_),
                 ..
-            }
-            | Plain::Text(_),
+            },
             ValueType::String,
         )
-        | (Plain::Text(_), ValueType::Raw)
+        | (Plain::Text(_), ValueType::String | ValueType::Raw)
         | (Plain::Numbers(_), ValueType::Int | ValueType::Double)
-        | (Plain::Bits(_), ValueType::Bool) => decoded,
+        | (Plain::Bits(_), ValueType::Bool) => {}
         _ => return None,
-    })
+    }
+    Some(decoded)
 }

@@ -17,7 +17,7 @@ use model::proto::{write_sized, write_varint};
 
 use super::{
     BLOCKS_MAX, ENTRIES_MAX, HASH_BITS, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TAIL_BYTES, TraceIndex,
-    VERSION, hash_of,
+    VERSION, hash_of, read_entry,
 };
 use crate::error::{Error, Result, check_limit};
 use crate::format::{ROW_GROUPS_MAX, ZSTD_LEVEL};
@@ -107,14 +107,11 @@ impl TraceIndex {
                 let page = page.filter(|page| crc32(page) == *crc).ok_or_else(corrupt)?;
                 let (mut c, mut hash) = (ByteReader::new(page), *first);
                 while !c.is_empty() {
-                    let entry = (|| Some((c.varint()?, c.varint32()?, c.varint32()?)))().ok_or_else(corrupt)?;
-                    hash = hash.checked_add(entry.0).ok_or_else(corrupt)?;
-                    let number = numbers.get(entry.1 as usize).ok_or_else(corrupt)?;
-                    entries.extend(number.map(|block| Entry {
-                        hash,
-                        block,
-                        group: entry.2,
-                    }));
+                    let (delta, place) = read_entry(&mut c).ok_or_else(corrupt)?;
+                    hash = hash.checked_add(delta).ok_or_else(corrupt)?;
+                    let number = numbers.get(place.block as usize).ok_or_else(corrupt)?;
+                    let group = place.row_group;
+                    entries.extend(number.map(|block| Entry { hash, block, group }));
                 }
             }
             Ok(entries)
