@@ -12,7 +12,6 @@ use seeded_bugs::SeededBug;
 
 use crate::error::Result;
 use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
-use crate::order::Duplicates;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::RowsView;
 use crate::schema::{BlockStats, Schema};
@@ -82,7 +81,7 @@ impl<W: Write + Send> Output<W> {
                 writer
             }
         };
-        writer.append(&rows, Duplicates::Keep)?;
+        writer.append(&rows)?;
         Ok(writer)
     }
 }

@@ -115,7 +115,7 @@ impl<W: Write + Send> BlockWriter<W> {
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
         let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
         self.begin(tenant, Summary::of_rows(&sources)?);
-        self.append(&sources, Duplicates::Keep)?;
+        self.append(&sources)?;
         self.end();
         Ok(())
     }
@@ -127,7 +127,7 @@ impl<W: Write + Send> BlockWriter<W> {
     }
 
     /// Appends rows to the open section. Every trace must sort after those appended before.
-    pub(crate) fn append(&mut self, sources: &[RowsView<'_>], duplicates: Duplicates) -> Result<()> {
+    pub(crate) fn append(&mut self, sources: &[RowsView<'_>]) -> Result<()> {
         let rows: u64 = sources.iter().map(|s| s.len() as u64).sum();
         if rows >= u64::from(u32::MAX) {
             return Err(Error::TooLarge {
@@ -136,7 +136,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 limit: u32::MAX.into(),
             });
         }
-        let layout = order::lay_out(sources, duplicates);
+        let layout = order::lay_out(sources, Duplicates::Keep);
         self.append_laid_out(sources, &layout)
     }
 
