@@ -4,14 +4,16 @@
 //! owned form, the result of decoding a row group. Both are lossless: [`SpanRows::write_span`] gives the OTLP span
 //! back, equal field by field up to attribute order, which means nothing in OTLP.
 
+mod builder;
 mod by_row;
 
 use std::sync::Arc;
 
-use model::column::{Column, ColumnView, Dict, DictView, OwnedValues, Rows, Values, slice_at};
+use model::column::{Column, ColumnView, DictView, Rows, Values, slice_at};
 use model::otlp::{self, SpanParts};
 use model::{SpanTable, TraceId, ValueRef, ValueType};
 
+pub(crate) use self::builder::Builder;
 use self::by_row::AttributesByRow;
 use crate::schema::AttributeKey;
 
@@ -585,81 +587,5 @@ impl Ids {
         let new = intern(message, url);
         self.0[at] = Some(new);
         Ok(new)
-    }
-}
-
-/// Collects one sparse attribute column value by value. Text is interned: a key that fell into the tail of one block
-/// may be frequent, and few-valued, in the block it is merged into.
-#[derive(Debug)]
-pub(crate) struct Builder {
-    rows: Vec<u32>,
-    values: Building,
-}
-
-#[derive(Debug)]
-enum Building {
-    String {
-        ids: Vec<u32>,
-        dict: model::table::Interner,
-    },
-    Int(Vec<i64>),
-    Double(Vec<f64>),
-    Bool(Vec<bool>),
-    Raw(Text),
-}
-
-impl Builder {
-    pub(crate) fn new(value_type: ValueType) -> Self {
-        let values = match value_type {
-            ValueType::String => Building::String {
-                ids: Vec::new(),
-                dict: model::table::Interner::default(),
-            },
-            ValueType::Int => Building::Int(Vec::new()),
-            ValueType::Double => Building::Double(Vec::new()),
-            ValueType::Bool => Building::Bool(Vec::new()),
-            ValueType::Raw => Building::Raw(Text::default()),
-        };
-        Self {
-            rows: Vec::new(),
-            values,
-        }
-    }
-
-    /// Adds the value of `row`; returns false if that row has one already or the type differs.
-    pub(crate) fn push(&mut self, row: u32, value: ValueRef<'_>) -> bool {
-        if self.rows.last() == Some(&row) {
-            return false;
-        }
-        match (&mut self.values, value) {
-            (Building::String { ids, dict }, ValueRef::String(v)) => ids.push(dict.intern(v)),
-            (Building::Raw(text), ValueRef::Raw(v)) => text.push(v),
-            (Building::Int(values), ValueRef::Int(v)) => values.push(v),
-            (Building::Double(values), ValueRef::Double(v)) => values.push(v),
-            (Building::Bool(values), ValueRef::Bool(v)) => values.push(v),
-            _ => return false,
-        }
-        self.rows.push(row);
-        true
-    }
-
-    pub(crate) fn finish(self) -> Column {
-        let values = match self.values {
-            Building::String { ids, dict } => {
-                let Text { offsets, bytes } = Text::of(&dict);
-                OwnedValues::Dict {
-                    ids,
-                    dict: Arc::new(Dict::Bytes { offsets, bytes }),
-                }
-            }
-            Building::Int(values) => OwnedValues::Int(values),
-            Building::Double(values) => OwnedValues::Double(values),
-            Building::Bool(values) => OwnedValues::Bool(values),
-            Building::Raw(Text { offsets, bytes }) => OwnedValues::Raw { offsets, bytes },
-        };
-        Column {
-            rows: Some(self.rows),
-            values,
-        }
     }
 }
