@@ -17,17 +17,11 @@ pub struct SpanId(pub [u8; 8]);
 impl TraceId {
     /// Parses 1 to 32 hex digits of either case, padded with zeros on the left, as every Tempo client expects.
     pub fn parse_hex(text: &str) -> Option<Self> {
-        let digits = text.as_bytes();
-        if digits.is_empty() || digits.len() > 32 {
+        // `from_str_radix` would accept a sign.
+        if text.len() > 32 || text.starts_with('+') {
             return None;
         }
-        let mut id = [0u8; 16];
-        for (position, digit) in digits.iter().rev().enumerate() {
-            let nibble = hex_nibble(*digit)?;
-            let byte = id.get_mut(15 - position / 2)?;
-            *byte |= if position % 2 == 0 { nibble } else { nibble << 4 };
-        }
-        Some(Self(id))
+        Some(Self(u128::from_str_radix(text, 16).ok()?.to_be_bytes()))
     }
 
     /// The id as it orders: big-endian, so that integer order equals byte order.
@@ -42,22 +36,13 @@ impl SpanId {
         if text.len() > 16 {
             return None;
         }
-        let wide = TraceId::parse_hex(text)?;
-        let mut id = [0u8; 8];
-        id.copy_from_slice(&wide.0[8..]);
-        Some(Self(id))
+        TraceId::parse_hex(text)?.0.last_chunk().copied().map(Self)
     }
 
     /// Whether this is the absent parent.
     pub fn is_zero(self) -> bool {
         self.0 == [0; 8]
     }
-}
-
-fn hex_nibble(digit: u8) -> Option<u8> {
-    char::from(digit)
-        .to_digit(16)
-        .and_then(|value| u8::try_from(value).ok())
 }
 
 fn write_hex(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -261,15 +246,8 @@ impl BlockId {
 impl fmt::Display for BlockId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hex = format!("{:032x}", self.0);
-        write!(
-            f,
-            "{}-{}-{}-{}-{}",
-            &hex[..8],
-            &hex[8..12],
-            &hex[12..16],
-            &hex[16..20],
-            &hex[20..]
-        )
+        let groups = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
+        f.write_str(&groups.join("-"))
     }
 }
 

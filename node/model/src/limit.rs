@@ -37,12 +37,9 @@ pub struct Grouped(pub u64);
 impl fmt::Display for Grouped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = self.0.to_string();
-        let first = match digits.len() % 3 {
-            0 => 3,
-            length => length,
-        };
+
         for (at, digit) in digits.chars().enumerate() {
-            if at >= first && (at - first).is_multiple_of(3) {
+            if at > 0 && (digits.len() - at).is_multiple_of(3) {
                 f.write_str(",")?;
             }
             write!(f, "{digit}")?;
