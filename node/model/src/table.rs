@@ -87,7 +87,7 @@ pub struct SpanTable {
     trace_index: HashTable<u32>,
     hasher: DefaultHashBuilder,
     trace: Vec<u32>,
-    /// Rows by (trace, span id). A row may be missing where two spans of a trace share an id; see [`SpanTable::find_spans`].
+    /// The rows of [`SpanTable::append_distinct`], by (trace, span id). Several rows may have the same ids.
     span_index: HashTable<u32>,
     span_id: Vec<[u8; 8]>,
     parent_span_id: Vec<[u8; 8]>,
@@ -151,12 +151,12 @@ impl SpanTable {
 
     /// The id of a resource: its message (`None` when the sender left it out) and schema URL.
     pub fn intern_resource(&mut self, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
-        intern_resource(&mut self.resources, message, schema_url)
+        self.resources.intern(&owner_blob(message, schema_url))
     }
 
     /// The id of an instrumentation scope, likewise.
     pub fn intern_scope(&mut self, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
-        intern_resource(&mut self.scopes, message, schema_url)
+        self.scopes.intern(&owner_blob(message, schema_url))
     }
 
     /// Appends one span, given as an OTLP `Span` message that passed ingest, and returns its row.
@@ -212,41 +212,15 @@ impl SpanTable {
     /// Returns the new row, or `None` for a span that was there. Errors as [`SpanTable::append`].
     pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
         let row = self.append(resource, scope, span)?;
-        let hash = self.span_hash(row);
-        let twin = self
-            .span_index
-            .find(hash, |other| self.is_same_id(*other, row))
-            .copied();
-        if let Some(twin) = twin
-            && self
-                .find_spans(twin)
-                .any(|other| other != row && self.is_equal_span(other, row))
-        {
+        let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
+        let is_duplicate = |other: &u32| self.is_same_id(*other, row) && self.is_equal_span(*other, row);
+        if self.span_index.find(hash, is_duplicate).is_some() {
             self.pop_row(row, span.len());
             return Ok(None);
         }
-        let Self {
-            span_index,
-            hasher,
-            trace,
-            span_id,
-            ..
-        } = self;
-        span_index.insert_unique(hash, row, |row| span_hash(hasher, trace, span_id, *row));
+        let rehash = |row: &u32| span_hash(&self.hasher, &self.trace, &self.span_id, *row);
+        self.span_index.insert_unique(hash, row, rehash);
         Ok(Some(row))
-    }
-
-    /// Rows appended by [`SpanTable::append_distinct`] that share trace and span id with `row`.
-    fn find_spans(&self, row: u32) -> impl Iterator<Item = u32> + '_ {
-        let hash = self.span_hash(row);
-        self.span_index
-            .iter_hash(hash)
-            .copied()
-            .filter(move |other| self.is_same_id(*other, row))
-    }
-
-    fn span_hash(&self, row: u32) -> u64 {
-        span_hash(&self.hasher, &self.trace, &self.span_id, row)
     }
 
     fn is_same_id(&self, a: u32, b: u32) -> bool {
@@ -810,18 +784,12 @@ pub fn write_attribute(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) {
     value.write_any_value(out);
 }
 
-/// A resource or scope as a blob: `[0|1 message present][varint length of schema url][schema url][message]`.
-fn intern_resource(interner: &mut Interner, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
-    let blob = owner_blob(message, schema_url);
-    interner.intern(&blob)
-}
-
-/// The bytes under which a resource or scope is interned; [`read_owner`] takes them apart.
+/// The bytes under which a resource or scope is interned: `[0|1 message present][varint length][schema url][message]`.
+/// [`read_owner`] takes them apart.
 pub fn owner_blob(message: Option<&[u8]>, schema_url: &[u8]) -> Vec<u8> {
     let mut blob = Vec::with_capacity(3 + schema_url.len() + message.map_or(0, <[u8]>::len));
     blob.push(u8::from(message.is_some()));
-    proto::write_varint(&mut blob, schema_url.len() as u64);
-    blob.extend_from_slice(schema_url);
+    proto::write_sized(&mut blob, schema_url);
     blob.extend_from_slice(message.unwrap_or_default());
     blob
 }
