@@ -187,11 +187,8 @@ impl SpanTable {
             Ok(()) => {
                 self.span_bytes.push(u32::try_from(span.len()).unwrap_or(u32::MAX));
                 self.otlp_bytes += span.len() as u64;
-                if let Some(size) = self
-                    .trace
-                    .last()
-                    .and_then(|trace| self.trace_sizes.get_mut(*trace as usize))
-                {
+                let trace = self.trace.last();
+                if let Some(size) = trace.and_then(|trace| self.trace_sizes.get_mut(*trace as usize)) {
                     size.bytes += span.len() as u64;
                     size.spans += 1;
                     self.largest_trace.bytes = self.largest_trace.bytes.max(size.bytes);
@@ -247,11 +244,8 @@ impl SpanTable {
     /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
     fn pop_row(&mut self, row: u32, otlp_bytes: usize) {
         self.forget(row);
-        if let Some(size) = self
-            .trace
-            .pop()
-            .and_then(|trace| self.trace_sizes.get_mut(trace as usize))
-        {
+        let trace = self.trace.pop();
+        if let Some(size) = trace.and_then(|trace| self.trace_sizes.get_mut(trace as usize)) {
             size.bytes -= otlp_bytes as u64;
             size.spans -= 1;
         }
@@ -266,13 +260,9 @@ impl SpanTable {
         self.name.pop();
         self.resource.pop();
         self.scope.pop();
-        for column in [
-            &mut self.dropped_attributes,
-            &mut self.dropped_events,
-            &mut self.dropped_links,
-        ] {
-            column.forget(row);
-        }
+        self.dropped_attributes.forget(row);
+        self.dropped_events.forget(row);
+        self.dropped_links.forget(row);
         self.otlp_bytes -= otlp_bytes as u64;
     }
 
@@ -307,9 +297,16 @@ impl SpanTable {
                 0
             }
         };
-        self.append_count(row, span_field::DROPPED_ATTRIBUTES, view.dropped_attributes);
-        self.append_count(row, span_field::DROPPED_EVENTS, view.dropped_events);
-        self.append_count(row, span_field::DROPPED_LINKS, view.dropped_links);
+        for (column, count) in [
+            (&mut self.dropped_attributes, view.dropped_attributes),
+            (&mut self.dropped_events, view.dropped_events),
+            (&mut self.dropped_links, view.dropped_links),
+        ] {
+            // protobuf's uint32 keeps the low 32 bits of a longer varint, as every decoder does.
+            if count as u32 != 0 {
+                column.push(row, count as u32);
+            }
+        }
         if !view.trace_state.is_empty() {
             self.trace_state.extend(row, view.trace_state);
         }
@@ -362,19 +359,6 @@ impl SpanTable {
         self.extra.extend(row, &raw);
     }
 
-    fn append_count(&mut self, row: u32, number: u32, count: u64) {
-        let column = match number {
-            span_field::DROPPED_ATTRIBUTES => &mut self.dropped_attributes,
-            span_field::DROPPED_EVENTS => &mut self.dropped_events,
-            _ => &mut self.dropped_links,
-        };
-        // protobuf's uint32 keeps the low 32 bits of a longer varint, as every decoder does.
-        let count = (count & u64::from(u32::MAX)) as u32;
-        if count != 0 {
-            column.push(row, count);
-        }
-    }
-
     #[inline]
     fn append_attribute(&mut self, row: u32, pair: &[u8], raw: &[u8], previous: &mut usize) -> Result<(), Malformed> {
         let pair = otlp::read_key_value(pair)?;
@@ -416,15 +400,10 @@ impl SpanTable {
 
     fn column_index(&mut self, key: &[u8], value_type: ValueType) -> Option<u32> {
         let hash = self.hasher.hash_one((key, value_type as u8));
-        let Self {
-            attributes,
-            attribute_index,
-            hasher,
-            next_column,
-            ..
-        } = self;
+        let attributes = &mut self.attributes;
         let at = |index: &u32| attributes.get(*index as usize);
-        if let Some(index) = attribute_index.find(hash, |index| at(index).is_some_and(|c| c.matches(key, value_type))) {
+        let is_wanted = |index: &u32| at(index).is_some_and(|c| c.matches(key, value_type));
+        if let Some(index) = self.attribute_index.find(hash, is_wanted) {
             return Some(*index);
         }
         if attributes.len() >= ATTRIBUTE_COLUMNS_MAX {
@@ -432,12 +411,14 @@ impl SpanTable {
         }
         let index = u32::try_from(attributes.len()).ok()?;
         attributes.push(AttributeColumn::new(key, value_type));
-        next_column.push(NO_COLUMN);
+        self.next_column.push(NO_COLUMN);
         let rehash = |index: &u32| {
             let column = attributes.get(*index as usize);
-            column.map_or(0, |column| hasher.hash_one((column.key(), column.value_type() as u8)))
+            column.map_or(0, |column| {
+                self.hasher.hash_one((column.key(), column.value_type() as u8))
+            })
         };
-        attribute_index.insert_unique(hash, index, rehash);
+        self.attribute_index.insert_unique(hash, index, rehash);
         Some(index)
     }
 
@@ -448,22 +429,16 @@ impl SpanTable {
         {
             return *last;
         }
-        let Self {
-            traces,
-            trace_index,
-            hasher,
-            ..
-        } = self;
-        let hash = hasher.hash_one(id);
-        if let Some(index) = trace_index.find(hash, |index| traces.get(*index as usize) == Some(&id)) {
+        let hash = self.hasher.hash_one(id);
+        let is_wanted = |index: &u32| self.traces.get(*index as usize) == Some(&id);
+        if let Some(index) = self.trace_index.find(hash, is_wanted) {
             return *index;
         }
-        let index = u32::try_from(traces.len()).expect("a table has fewer than 2^32 rows");
-        traces.push(id);
+        let index = u32::try_from(self.traces.len()).expect("a table has fewer than 2^32 rows");
+        self.traces.push(id);
         self.trace_sizes.push(TraceSize::default());
-        trace_index.insert_unique(hash, index, |index| {
-            hasher.hash_one(traces.get(*index as usize).copied().unwrap_or_default())
-        });
+        let rehash = |index: &u32| self.hasher.hash_one(self.traces[*index as usize]);
+        self.trace_index.insert_unique(hash, index, rehash);
         index
     }
 

@@ -31,19 +31,16 @@ impl Interner {
     #[inline]
     pub fn intern(&mut self, value: &[u8]) -> u32 {
         let hash = self.hasher.hash_one(value);
-        let Self {
-            offsets,
-            bytes,
-            index,
-            hasher,
-        } = self;
+        let (offsets, bytes, index) = (&mut self.offsets, &mut self.bytes, &mut self.index);
         if let Some(id) = index.find(hash, |id| slice_at(offsets, bytes, *id as usize) == value) {
             return *id;
         }
         let id = u32::try_from(offsets.len() - 1).expect("a table has fewer than 2^32 rows");
         bytes.extend_from_slice(value);
         offsets.push(u32::try_from(bytes.len()).expect("a table is sealed long before 4 GiB of text"));
-        index.insert_unique(hash, id, |id| hasher.hash_one(slice_at(offsets, bytes, *id as usize)));
+        index.insert_unique(hash, id, |id| {
+            self.hasher.hash_one(slice_at(offsets, bytes, *id as usize))
+        });
         id
     }
 
