@@ -1,0 +1,317 @@
+//! Appends OTLP spans to a table, drops duplicates, and rolls a failed append back.
+
+use std::hash::BuildHasher;
+
+use hashbrown::DefaultHashBuilder;
+
+use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceSize, ValueType};
+use crate::ids::TraceId;
+use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
+use crate::proto::{self, Malformed};
+use crate::times::SpanTimes;
+use crate::value::ValueRef;
+
+impl SpanTable {
+    /// Appends one span, given as an OTLP `Span` message that passed ingest, and returns its row.
+    ///
+    /// Errors: [`Malformed`] when the bytes are not a span with a 16-byte trace id and an 8-byte span id; the table is then
+    /// unchanged.
+    pub fn append(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<u32, Malformed> {
+        let row = u32::try_from(self.len()).map_err(|_| Malformed::TooMany)?;
+        let mut previous = 0usize;
+        let read = otlp::read_span(span, |repeated| match repeated {
+            Repeated::Attribute(entry) => self.append_attribute(row, entry.bytes()?, entry.raw, &mut previous),
+            Repeated::Event(entry) => {
+                self.events.extend(row, entry.raw);
+                Ok(())
+            }
+            Repeated::Link(entry) => {
+                self.links.extend(row, entry.raw);
+                Ok(())
+            }
+            Repeated::Unknown(entry) => {
+                self.extra.extend(row, entry.raw);
+                Ok(())
+            }
+            // The last one counts. A status in pieces was joined at ingest.
+            Repeated::Again { .. } => Ok(()),
+        });
+        match read.and_then(|view| self.append_fields(row, resource, scope, &view)) {
+            Ok(()) => {
+                self.span_bytes.push(u32::try_from(span.len()).unwrap_or(u32::MAX));
+                self.otlp_bytes += span.len() as u64;
+                let trace = self.trace.last();
+                if let Some(size) = trace.and_then(|trace| self.trace_sizes.get_mut(*trace as usize)) {
+                    size.bytes += span.len() as u64;
+                    size.spans += 1;
+                    self.largest_trace.bytes = self.largest_trace.bytes.max(size.bytes);
+                    self.largest_trace.spans = self.largest_trace.spans.max(size.spans);
+                }
+                Ok(row)
+            }
+            Err(error) => {
+                self.forget(row);
+                Err(error)
+            }
+        }
+    }
+
+    /// Appends one span unless the table already holds an equal one: the same trace, span id, and every other field. A
+    /// sender that repeats a span in another batch, after a lost answer, is thereby counted once.
+    ///
+    /// Returns the new row, or `None` for a span that was there. Errors as [`SpanTable::append`].
+    pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
+        let row = self.append(resource, scope, span)?;
+        let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
+        let is_duplicate = |other: &u32| self.is_same_id(*other, row) && self.is_equal_span(*other, row);
+        if self.span_index.find(hash, is_duplicate).is_some() {
+            self.pop_row(row, span.len());
+            return Ok(None);
+        }
+        let rehash = |row: &u32| span_hash(&self.hasher, &self.trace, &self.span_id, *row);
+        self.span_index.insert_unique(hash, row, rehash);
+        Ok(Some(row))
+    }
+
+    fn is_same_id(&self, a: u32, b: u32) -> bool {
+        self.trace[a as usize] == self.trace[b as usize] && self.span_id[a as usize] == self.span_id[b as usize]
+    }
+
+    fn is_equal_span(&self, a: u32, b: u32) -> bool {
+        let (x, y) = (a as usize, b as usize);
+        let cheap = self.start[x] == self.start[y]
+            && self.duration[x] == self.duration[y]
+            && self.kind[x] == self.kind[y]
+            && self.name[x] == self.name[y]
+            && self.resource[x] == self.resource[y]
+            && self.scope[x] == self.scope[y];
+        if !cheap {
+            return false;
+        }
+        let (mut one, mut other) = (Vec::new(), Vec::new());
+        self.write_span(a, &mut one);
+        self.write_span(b, &mut other);
+        one == other
+    }
+
+    /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
+    fn pop_row(&mut self, row: u32, otlp_bytes: usize) {
+        self.forget(row);
+        let trace = self.trace.pop();
+        if let Some(size) = trace.and_then(|trace| self.trace_sizes.get_mut(trace as usize)) {
+            size.bytes -= otlp_bytes as u64;
+            size.spans -= 1;
+        }
+        self.span_bytes.pop();
+        self.span_id.pop();
+        self.parent_span_id.pop();
+        self.start.pop();
+        self.duration.pop();
+        self.kind.pop();
+        self.status.pop();
+        self.flags.pop();
+        self.name.pop();
+        self.resource.pop();
+        self.scope.pop();
+        self.dropped_attributes.forget(row);
+        self.dropped_events.forget(row);
+        self.dropped_links.forget(row);
+        self.otlp_bytes -= otlp_bytes as u64;
+    }
+
+    fn append_fields(&mut self, row: u32, resource: u32, scope: u32, view: &SpanView<'_>) -> Result<(), Malformed> {
+        let trace_id: [u8; 16] = view
+            .trace_id
+            .try_into()
+            .map_err(|_| Malformed::WireType(span_field::TRACE_ID))?;
+        let span_id: [u8; 8] = view
+            .span_id
+            .try_into()
+            .map_err(|_| Malformed::WireType(span_field::SPAN_ID))?;
+        let status = match view.status {
+            None => 0,
+            Some(message) => self.append_status(row, message)?,
+        };
+        let parent_span_id = match <[u8; 8]>::try_from(view.parent_span_id) {
+            Ok(id) if id != [0; 8] => id,
+            _ => {
+                if !view.parent_span_id.is_empty() {
+                    self.append_extra_bytes(row, span_field::PARENT_SPAN_ID, view.parent_span_id);
+                }
+                [0; 8]
+            }
+        };
+        let kind = match u8::try_from(view.kind) {
+            Ok(kind) if kind <= KIND_MAX => kind,
+            _ => {
+                let mut raw = Vec::new();
+                proto::write_varint_field(&mut raw, span_field::KIND, view.kind);
+                self.extra.extend(row, &raw);
+                0
+            }
+        };
+        for (column, count) in [
+            (&mut self.dropped_attributes, view.dropped_attributes),
+            (&mut self.dropped_events, view.dropped_events),
+            (&mut self.dropped_links, view.dropped_links),
+        ] {
+            // protobuf's uint32 keeps the low 32 bits of a longer varint, as every decoder does.
+            if count as u32 != 0 {
+                column.push(row, count as u32);
+            }
+        }
+        if !view.trace_state.is_empty() {
+            self.trace_state.extend(row, view.trace_state);
+        }
+        let trace = self.intern_trace(TraceId(trace_id));
+        self.trace.push(trace);
+        self.span_id.push(span_id);
+        self.parent_span_id.push(parent_span_id);
+        self.start.push(view.start_unix_nanos);
+        self.duration
+            .push(view.end_unix_nanos.wrapping_sub(view.start_unix_nanos).cast_signed());
+        self.kind.push(kind);
+        self.status.push(status);
+        self.flags.push(view.flags);
+        self.name.push(self.names.intern(view.name));
+        self.resource.push(resource);
+        self.scope.push(scope);
+        self.min_start = self.min_start.min(view.start_unix_nanos);
+        self.max_end = self.max_end.max(view.end_unix_nanos.max(view.start_unix_nanos));
+        self.cover(trace, &SpanTimes::new(view.start_unix_nanos, view.end_unix_nanos));
+        Ok(())
+    }
+
+    fn cover(&mut self, trace: u32, times: &SpanTimes) {
+        let (start, end) = times.joined();
+        self.joined_times.add(start, end);
+        if times.is_long() {
+            self.long_times.add_span(times);
+            if self.long_traces.last() != Some(&trace) {
+                self.long_traces.push(trace);
+            }
+        }
+    }
+
+    /// The status byte: code plus one, or 0 with the message kept raw when it says more than a code and a text.
+    fn append_status(&mut self, row: u32, message: &[u8]) -> Result<u8, Malformed> {
+        let status = otlp::read_status(message)?;
+        if status.code > 2 || status.has_unknown {
+            self.append_extra_bytes(row, span_field::STATUS, message);
+            return Ok(0);
+        }
+        if !status.message.is_empty() {
+            self.status_message.extend(row, status.message);
+        }
+        Ok(status.code as u8 + 1)
+    }
+
+    fn append_extra_bytes(&mut self, row: u32, number: u32, value: &[u8]) {
+        let mut raw = Vec::with_capacity(value.len() + 4);
+        proto::write_bytes(&mut raw, number, value);
+        self.extra.extend(row, &raw);
+    }
+
+    #[inline]
+    fn append_attribute(&mut self, row: u32, pair: &[u8], raw: &[u8], previous: &mut usize) -> Result<(), Malformed> {
+        let pair = otlp::read_key_value(pair)?;
+        let key = pair.key;
+        let value = ValueRef::from_any_value(pair.value)?;
+        if !pair.is_plain {
+            self.tail.extend(row, raw);
+            return Ok(());
+        }
+        let value_type = ValueType::of(value);
+        let predicted = self.next_column.get(*previous).copied().unwrap_or(NO_COLUMN);
+        let hit = self
+            .attributes
+            .get(predicted as usize)
+            .is_some_and(|column| column.matches(key, value_type));
+        let index = if hit {
+            Some(predicted)
+        } else {
+            self.column_index(key, value_type)
+        };
+        let Some(index) = index else {
+            self.tail.extend(row, raw);
+            return Ok(());
+        };
+        if !hit && let Some(next) = self.next_column.get_mut(*previous) {
+            *next = index;
+        }
+        *previous = index as usize + 1;
+        if !self
+            .attributes
+            .get_mut(index as usize)
+            .is_some_and(|column| column.push(row, value))
+        {
+            // A second value under the same key: kept, but not in the column.
+            self.tail.extend(row, raw);
+        }
+        Ok(())
+    }
+
+    fn column_index(&mut self, key: &[u8], value_type: ValueType) -> Option<u32> {
+        let hash = self.hasher.hash_one((key, value_type as u8));
+        let attributes = &mut self.attributes;
+        let at = |index: &u32| attributes.get(*index as usize);
+        let is_wanted = |index: &u32| at(index).is_some_and(|c| c.matches(key, value_type));
+        if let Some(index) = self.attribute_index.find(hash, is_wanted) {
+            return Some(*index);
+        }
+        if attributes.len() >= ATTRIBUTE_COLUMNS_MAX {
+            return None;
+        }
+        let index = u32::try_from(attributes.len()).ok()?;
+        attributes.push(AttributeColumn::new(key, value_type));
+        self.next_column.push(NO_COLUMN);
+        let rehash = |index: &u32| {
+            let column = attributes.get(*index as usize);
+            column.map_or(0, |column| {
+                self.hasher.hash_one((column.key(), column.value_type() as u8))
+            })
+        };
+        self.attribute_index.insert_unique(hash, index, rehash);
+        Some(index)
+    }
+
+    fn intern_trace(&mut self, id: TraceId) -> u32 {
+        // Spans of a trace arrive in runs.
+        if let Some(last) = self.trace.last()
+            && self.traces.get(*last as usize) == Some(&id)
+        {
+            return *last;
+        }
+        let hash = self.hasher.hash_one(id);
+        let is_wanted = |index: &u32| self.traces.get(*index as usize) == Some(&id);
+        if let Some(index) = self.trace_index.find(hash, is_wanted) {
+            return *index;
+        }
+        let index = u32::try_from(self.traces.len()).expect("a table has fewer than 2^32 rows");
+        self.traces.push(id);
+        self.trace_sizes.push(TraceSize::default());
+        let rehash = |index: &u32| self.hasher.hash_one(self.traces[*index as usize]);
+        self.trace_index.insert_unique(hash, index, rehash);
+        index
+    }
+
+    /// Rolls back a failed append in the sparse byte columns.
+    fn forget(&mut self, row: u32) {
+        self.attributes.iter_mut().for_each(|column| column.forget(row));
+        for column in [
+            &mut self.events,
+            &mut self.links,
+            &mut self.tail,
+            &mut self.extra,
+            &mut self.trace_state,
+            &mut self.status_message,
+        ] {
+            column.forget(row);
+        }
+    }
+}
+
+fn span_hash(hasher: &DefaultHashBuilder, trace: &[u32], span_id: &[[u8; 8]], row: u32) -> u64 {
+    let (trace, span_id) = (trace[row as usize], span_id[row as usize]);
+    hasher.hash_one((trace, u64::from_le_bytes(span_id)))
+}
