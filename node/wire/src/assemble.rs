@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::otlp::span_field;
 use model::proto::{self, Entry, Field, Fields, Malformed, varint_len, write_bytes};
+use model::versioned::write_message;
 use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::error::Error;
@@ -224,12 +225,6 @@ fn write_blob(out: &mut Vec<u8>, (message, schema_url): &OwnedBlob, members: imp
     if !schema_url.is_empty() {
         write_bytes(out, 3, schema_url);
     }
-}
-
-fn write_message(out: &mut Vec<u8>, number: u32, content: impl FnOnce(&mut Vec<u8>)) {
-    let mut message = Vec::new();
-    content(&mut message);
-    write_bytes(out, number, &message);
 }
 
 /// The result of [`identity`] for a span.

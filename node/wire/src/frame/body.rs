@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 
 use model::ByteReader;
-use model::proto::write_varint;
+use model::proto::{write_sized, write_varint};
 
 use crate::error::{Error, FrameReason};
 
@@ -270,8 +270,7 @@ impl<'t, 'a> BodyWriter<'t, 'a> {
         for span in spans {
             write_varint(&mut out, local(self.resources, span.resource));
             write_varint(&mut out, local(self.scopes, span.scope));
-            write_varint(&mut out, span.span.len() as u64);
-            out.extend_from_slice(span.span);
+            write_sized(&mut out, span.span);
         }
         out
     }
@@ -304,7 +303,6 @@ fn write_table(out: &mut Vec<u8>, table: &SharedTable<'_>, order: &[u32]) {
                 out.extend_from_slice(message);
             }
         }
-        write_varint(out, blob.schema_url.len() as u64);
-        out.extend_from_slice(blob.schema_url);
+        write_sized(out, blob.schema_url);
     }
 }

@@ -294,8 +294,8 @@ pub fn quote(text: &[u8], out: &mut Vec<u8>) {
 }
 
 fn escape(text: &[u8], out: &mut Vec<u8>) {
-    let checked = lossy(text);
-    let mut rest: &[u8] = &checked;
+    let checked = String::from_utf8_lossy(text);
+    let mut rest = checked.as_bytes();
     while let Some(special) = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f)) {
         out.extend_from_slice(&rest[..special]);
         match rest[special] {
@@ -308,11 +308,4 @@ fn escape(text: &[u8], out: &mut Vec<u8>) {
         rest = &rest[special + 1..];
     }
     out.extend_from_slice(rest);
-}
-
-fn lossy(text: &[u8]) -> std::borrow::Cow<'_, [u8]> {
-    match String::from_utf8_lossy(text) {
-        std::borrow::Cow::Borrowed(_) => std::borrow::Cow::Borrowed(text),
-        std::borrow::Cow::Owned(replaced) => std::borrow::Cow::Owned(replaced.into_bytes()),
-    }
 }

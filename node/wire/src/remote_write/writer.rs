@@ -5,7 +5,8 @@
 
 use std::collections::HashMap;
 
-use prost::{Message as _, encode_length_delimiter};
+use model::proto::{write_bytes, write_bytes_head};
+use prost::Message as _;
 
 use super::{Exemplar, Histogram, Label, Sample, v2};
 
@@ -93,7 +94,7 @@ impl RequestWriter {
             Version::V1 => 1,
             Version::V2 => 5,
         };
-        start(&mut self.series, number, self.labels.len() + self.points.len());
+        write_bytes_head(&mut self.series, number, self.labels.len() + self.points.len());
         self.series.extend_from_slice(&self.labels);
         self.series.extend_from_slice(&self.points);
     }
@@ -106,16 +107,12 @@ impl RequestWriter {
             label(&mut self.labels, LE, le);
         }
         self.labels.extend_from_slice(&self.encoded[2]);
-        match point {
-            Point::Sample(sample) => message(
-                &mut self.points,
-                2,
-                &Sample {
-                    start_timestamp: 0,
-                    ..*sample
-                },
-            ),
-            Point::Native(_) => {}
+        if let Point::Sample(sample) = point {
+            let sample = Sample {
+                start_timestamp: 0,
+                ..*sample
+            };
+            message(&mut self.points, 2, &sample);
         }
         if let Some(exemplar) = exemplar {
             message(&mut self.points, 3, &exemplar);
@@ -165,7 +162,7 @@ impl RequestWriter {
         let mut request = Vec::new();
         if self.version == Version::V2 {
             for symbol in self.symbols.take() {
-                text(&mut request, 4, &symbol);
+                write_bytes(&mut request, 4, symbol.as_bytes());
             }
         }
         request.append(&mut self.series);
@@ -200,25 +197,14 @@ impl Symbols {
     }
 }
 
-/// Key and length of a field of bytes. All numbers here are below 16, so the key is one byte.
-fn start(into: &mut Vec<u8>, number: u8, length: usize) {
-    into.push(number << 3 | 2);
-    encode_length_delimiter(length, into).expect("a Vec grows");
-}
-
-fn text(into: &mut Vec<u8>, number: u8, text: &str) {
-    start(into, number, text.len());
-    into.extend_from_slice(text.as_bytes());
-}
-
 fn label(into: &mut Vec<u8>, name: &str, value: &str) {
     let length = |text: &str| 1 + prost::length_delimiter_len(text.len()) + text.len();
-    start(into, 1, length(name) + length(value));
-    text(into, 1, name);
-    text(into, 2, value);
+    write_bytes_head(into, 1, length(name) + length(value));
+    write_bytes(into, 1, name.as_bytes());
+    write_bytes(into, 2, value.as_bytes());
 }
 
-fn message(into: &mut Vec<u8>, number: u8, message: &impl prost::Message) {
-    start(into, number, message.encoded_len());
+fn message(into: &mut Vec<u8>, number: u32, message: &impl prost::Message) {
+    write_bytes_head(into, number, message.encoded_len());
     message.encode(into).expect("a Vec grows");
 }
