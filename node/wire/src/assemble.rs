@@ -89,17 +89,8 @@ const UNSET_STATUS: [u8; 2] = [(span_field::STATUS << 3 | 2) as u8, 0];
 impl TraceAssembler {
     /// Starts a trace of at most `bytes_max` bytes of protobuf, with its spans as they were sent.
     pub fn new(bytes_max: usize) -> Self {
-        Self::with_purpose(Purpose::Storing, bytes_max)
-    }
-
-    /// Starts an answer of at most `bytes_max` bytes of protobuf, in which no message is absent.
-    pub fn for_answer(bytes_max: usize) -> Self {
-        Self::with_purpose(Purpose::Answering, bytes_max)
-    }
-
-    fn with_purpose(purpose: Purpose, bytes_max: usize) -> Self {
         Self {
-            purpose,
+            purpose: Purpose::Storing,
             bytes_max,
             bytes: 0,
             resources: Vec::new(),
@@ -108,6 +99,14 @@ impl TraceAssembler {
             span_count: 0,
             duplicate_count: 0,
             truncated: false,
+        }
+    }
+
+    /// Starts an answer of at most `bytes_max` bytes of protobuf, in which no message is absent.
+    pub fn for_answer(bytes_max: usize) -> Self {
+        Self {
+            purpose: Purpose::Answering,
+            ..Self::new(bytes_max)
         }
     }
 

@@ -124,8 +124,8 @@ pub fn scan<'a>(
         scan: Scan {
             outcome: Outcome::default(),
             limits: limits.clone(),
-            resources: SharedTable::new(),
-            scopes: SharedTable::new(),
+            resources: SharedTable::default(),
+            scopes: SharedTable::default(),
             rows: Vec::with_capacity(body.len() / ROW_BODY_BYTES_GUESS),
             runs: Vec::new(),
             body_bytes: body.len(),
@@ -310,13 +310,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
             findings,
             in_pieces,
         } = self.checker.span(raw).map_err(|e| (raw, e))?;
-        let accepted = self.acceptable(&view).and_then(|trace_id| {
-            if !findings.excess.is_none() && self.limits.oversize == Oversize::Reject {
-                return Err(findings.excess.rejection());
-            }
-            Ok(trace_id)
-        });
-        let trace_id = match accepted {
+        let trace_id = match self.acceptable(&view, &findings) {
             Ok(accepted) => accepted,
             Err(reason) => {
                 self.scan.outcome.reject(reason, 1);
@@ -359,7 +353,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     }
 
     #[inline]
-    fn acceptable(&self, view: &SpanView<'_>) -> Result<TraceId, Rejection> {
+    fn acceptable(&self, view: &SpanView<'_>, findings: &Findings) -> Result<TraceId, Rejection> {
         let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| Rejection::TraceId)?;
         if trace_id == [0; 16] {
             return Err(Rejection::TraceId);
@@ -371,6 +365,9 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         let latest = view.start_unix_nanos.max(view.end_unix_nanos);
         if latest != 0 && latest < self.limits.oldest_unix_nanos {
             return Err(Rejection::TooOld);
+        }
+        if !findings.excess.is_none() && self.limits.oversize == Oversize::Reject {
+            return Err(findings.excess.rejection());
         }
         Ok(TraceId(trace_id))
     }

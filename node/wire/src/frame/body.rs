@@ -193,7 +193,7 @@ struct SharedBlob<'a> {
 }
 
 /// The resources or scopes of a request, and which of them the sub-batch under construction already has.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SharedTable<'a> {
     blobs: Vec<SharedBlob<'a>>,
     /// Sub-batch that last used the blob, and its index there.
@@ -201,11 +201,13 @@ pub(crate) struct SharedTable<'a> {
 }
 
 impl<'a> SharedTable<'a> {
-    pub(crate) fn new() -> Self {
-        Self {
-            blobs: Vec::new(),
-            used: Vec::new(),
+    /// A table of these blobs as they are.
+    pub(crate) fn of(blobs: impl Iterator<Item = Blob<'a>>) -> Self {
+        let mut table = Self::default();
+        for blob in blobs {
+            table.push(blob.message.map(Cow::Borrowed), Cow::Borrowed(blob.schema_url));
         }
+        table
     }
 
     /// Adds a blob and gives its index. `message` is `None` when absent.
@@ -258,12 +260,9 @@ impl<'t, 'a> BodyWriter<'t, 'a> {
         let blob_len = |blob: Blob<'_>| blob.message.map_or(0, <[u8]>::len) + blob.schema_url.len() + 8;
         length += resources
             .iter()
-            .map(|index| blob_len(self.resources.get(*index)))
+            .map(|at| blob_len(self.resources.get(*at)))
             .sum::<usize>();
-        length += scopes
-            .iter()
-            .map(|index| blob_len(self.scopes.get(*index)))
-            .sum::<usize>();
+        length += scopes.iter().map(|at| blob_len(self.scopes.get(*at))).sum::<usize>();
         let mut out = Vec::with_capacity(length + 8);
         write_table(&mut out, self.resources, &resources);
         write_table(&mut out, self.scopes, &scopes);

@@ -102,7 +102,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// Every reason, in the order of [`Outcome::rejections`].
+    /// Every reason in the order of declaration, which is that of [`Outcome::rejections`].
     pub const ALL: [Self; 10] = [
         Self::TraceId,
         Self::SpanId,
@@ -268,12 +268,6 @@ impl Outcome {
 
     pub(super) fn reject(&mut self, reason: Rejection, spans: u64) {
         self.first_rejection.get_or_insert(reason);
-        let place = Rejection::ALL
-            .iter()
-            .zip(&mut self.rejections)
-            .find(|(known, _)| **known == reason);
-        if let Some((_, count)) = place {
-            *count += spans;
-        }
+        self.rejections[reason as usize] += spans;
     }
 }

@@ -41,13 +41,8 @@ pub(super) fn fit(
     limits: &IngestLimits,
     bytes_max: usize,
 ) -> Result<Rewritten, Malformed> {
-    let mut rewriter = Rewriter {
-        limits,
-        value_bytes_max: limits.value_bytes_max,
-        reason: Limit::new("attribute_value_bytes_max", limits.value_bytes_max as u64).to_string(),
-        replacement: "\u{fffd}",
-        values_cut: Cell::new(0),
-    };
+    let reason = Limit::new("attribute_value_bytes_max", limits.value_bytes_max as u64).to_string();
+    let mut rewriter = Rewriter::new(limits, limits.value_bytes_max, reason);
     let mut bytes = rewrite(&rewriter, message)?;
     if bytes.len() > bytes_max && message.len() <= bytes_max {
         // U+FFFD takes three bytes in place of one; the repair must not get the span rejected.
@@ -77,13 +72,7 @@ pub(super) fn shorten(
     value_bytes_max: usize,
     reason: &str,
 ) -> Result<Rewritten, Malformed> {
-    let rewriter = Rewriter {
-        limits,
-        value_bytes_max: value_bytes_max.min(limits.value_bytes_max),
-        reason: reason.to_owned(),
-        replacement: "\u{fffd}",
-        values_cut: Cell::new(0),
-    };
+    let rewriter = Rewriter::new(limits, value_bytes_max.min(limits.value_bytes_max), reason.to_owned());
     let bytes = rewriter.span(span)?;
     Ok(Rewritten {
         bytes,
@@ -138,7 +127,17 @@ const ENTITY_REF_TEXTS: &[u32] = &[1, 2, 3, 4];
 /// `Status.message`
 const STATUS_TEXTS: &[u32] = &[2];
 
-impl Rewriter<'_> {
+impl<'l> Rewriter<'l> {
+    fn new(limits: &'l IngestLimits, value_bytes_max: usize, reason: String) -> Self {
+        Self {
+            limits,
+            value_bytes_max,
+            reason,
+            replacement: "\u{fffd}",
+            values_cut: Cell::new(0),
+        }
+    }
+
     /// A `Span`.
     pub(super) fn span(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {
         let mut attributes = Quota::new(self.limits.attributes_max, span_field::DROPPED_ATTRIBUTES);

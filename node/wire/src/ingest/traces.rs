@@ -211,21 +211,8 @@ impl SubBatch {
                 sizes,
             });
         }
-        let (mut resources, mut scopes) = (SharedTable::new(), SharedTable::new());
-        let shared = [
-            (&mut resources, contents.resource_count(), true),
-            (&mut scopes, contents.scope_count(), false),
-        ];
-        for (table, count, is_resource) in shared {
-            for index in 0..count {
-                let blob = if is_resource {
-                    contents.resource(index)
-                } else {
-                    contents.scope(index)
-                };
-                table.push(blob.message.map(Cow::Borrowed), Cow::Borrowed(blob.schema_url));
-            }
-        }
+        let mut resources = SharedTable::of((0..contents.resource_count()).map(|index| contents.resource(index)));
+        let mut scopes = SharedTable::of((0..contents.scope_count()).map(|index| contents.scope(index)));
         let kept = kept.iter().map(|(span, bytes)| FrameSpan { span: bytes, ..**span });
         let body = BodyWriter::new(&mut resources, &mut scopes).write(kept.clone());
         let header = SubBatchHeader {
