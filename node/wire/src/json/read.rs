@@ -80,18 +80,14 @@ impl<'t> Reader<'t> {
         while self.lexer.next_member(b'}', is_first)? {
             is_first = false;
             let key = self.lexer.key()?;
-            let Some((place, field)) = message
-                .fields
-                .iter()
-                .enumerate()
-                .find(|(_, f)| f.json.as_bytes() == &*key)
-            else {
+            let Some(place) = message.fields.iter().position(|f| f.json.as_bytes() == &*key) else {
                 if let Some(tolerated) = &mut self.tolerated {
                     tolerated.unknown(message, &key);
                 }
                 self.lexer.skip()?;
                 continue;
             };
+            let field = &message.fields[place];
             if self.lexer.null()? {
                 continue;
             }
@@ -168,73 +164,36 @@ impl<'t> Reader<'t> {
     /// Writes the field; zero is left out unless `keep_zero`.
     fn value(&mut self, field: &'static Field, keep_zero: bool) -> Result<(), JsonReason> {
         let number = field.number;
-        match field.kind {
+        let bits = match field.kind {
             Kind::Message(message) => {
                 let start = self.begin(number);
                 self.object(message)?;
                 self.end(start);
+                return Ok(());
             }
-            Kind::Text => {
-                let text = self.text(field)?;
-                if keep_zero || !text.is_empty() {
-                    proto::write_bytes(&mut self.out, number, &text);
-                }
-            }
-            Kind::Bytes | Kind::Id => {
-                let bytes = self.bytes(field)?;
+            Kind::Text | Kind::Bytes | Kind::Id => {
+                let bytes = match field.kind {
+                    Kind::Text => self.text(field)?,
+                    _ => self.bytes(field)?.into(),
+                };
                 if keep_zero || !bytes.is_empty() {
                     proto::write_bytes(&mut self.out, number, &bytes);
                 }
+                return Ok(());
             }
-            Kind::Bool => {
-                let value = self.boolean(field)?;
-                if keep_zero || value {
-                    proto::write_varint_field(&mut self.out, number, u64::from(value));
-                }
-            }
-            Kind::Double => {
-                let value = self.double(field)?;
-                if keep_zero || value.to_bits() != 0 {
-                    proto::write_fixed64(&mut self.out, number, value.to_bits());
-                }
-            }
-            Kind::Enum(names) => {
-                let value = self.enumeration(field, names)?;
-                if keep_zero || value != 0 {
-                    proto::write_varint_field(&mut self.out, number, i64::from(value).cast_unsigned());
-                }
-            }
-            Kind::Int32 => {
-                let value: i32 = self.integer(field)?;
-                if keep_zero || value != 0 {
-                    proto::write_varint_field(&mut self.out, number, i64::from(value).cast_unsigned());
-                }
-            }
-            Kind::Int64 => {
-                let value: i64 = self.integer(field)?;
-                if keep_zero || value != 0 {
-                    proto::write_varint_field(&mut self.out, number, value.cast_unsigned());
-                }
-            }
-            Kind::Uint32 | Kind::Fixed32 => {
-                let value: u32 = self.integer(field)?;
-                if !keep_zero && value == 0 {
-                    return Ok(());
-                }
-                match field.kind {
-                    Kind::Fixed32 => proto::write_fixed32(&mut self.out, number, value),
-                    _ => proto::write_varint_field(&mut self.out, number, u64::from(value)),
-                }
-            }
-            Kind::Uint64 | Kind::Fixed64 => {
-                let value: u64 = self.integer(field)?;
-                if !keep_zero && value == 0 {
-                    return Ok(());
-                }
-                match field.kind {
-                    Kind::Fixed64 => proto::write_fixed64(&mut self.out, number, value),
-                    _ => proto::write_varint_field(&mut self.out, number, value),
-                }
+            Kind::Bool => u64::from(self.boolean(field)?),
+            Kind::Double => self.double(field)?.to_bits(),
+            Kind::Enum(names) => i64::from(self.enumeration(field, names)?).cast_unsigned(),
+            Kind::Int32 => i64::from(self.integer::<i32>(field)?).cast_unsigned(),
+            Kind::Int64 => self.integer::<i64>(field)?.cast_unsigned(),
+            Kind::Uint32 | Kind::Fixed32 => u64::from(self.integer::<u32>(field)?),
+            Kind::Uint64 | Kind::Fixed64 => self.integer::<u64>(field)?,
+        };
+        if keep_zero || bits != 0 {
+            match field.kind {
+                Kind::Double | Kind::Fixed64 => proto::write_fixed64(&mut self.out, number, bits),
+                Kind::Fixed32 => proto::write_fixed32(&mut self.out, number, bits as u32),
+                _ => proto::write_varint_field(&mut self.out, number, bits),
             }
         }
         Ok(())

@@ -235,14 +235,9 @@ impl Present {
         let mut present = Self { fields: 0, oneof: None };
         let mut fields = Fields::new(bytes);
         while let Some(entry) = fields.next_field()? {
-            let known = message
-                .fields
-                .iter()
-                .enumerate()
-                .find(|(_, field)| field.number == entry.number);
-            if let Some((place, field)) = known {
+            if let Some(place) = message.fields.iter().position(|field| field.number == entry.number) {
                 present.fields |= 1 << place;
-                if field.shape == Shape::Oneof {
+                if message.fields[place].shape == Shape::Oneof {
                     present.oneof = Some(place);
                 }
             }
