@@ -90,9 +90,7 @@ impl ClusterSettings {
         if self.voters.is_some_and(|voters| !matches!(voters, 1 | 3 | 5 | 7)) {
             problems.add("voters", "must be 1, 3, 5 or 7");
         }
-        if self.join.len() > JOIN_MAX {
-            problems.add("join", format!("must name at most {JOIN_MAX} nodes"));
-        }
+        problems.names_at_most("join", self.join.len(), JOIN_MAX, "nodes");
         for (index, address) in self.join.iter().enumerate() {
             if !is_host_and_port(address) {
                 problems.add(&format!("join.{index}"), format!("{address:?} is not host:port"));
@@ -158,23 +156,10 @@ impl ClusterSettings {
 
 impl PeerTlsSettings {
     fn check(&self, problems: &mut Problems) {
-        let Self {
-            certificate_file,
-            key_file,
-            ca_file,
-            peer_name,
-        } = self;
-        let files = [
-            ("certificate_file", certificate_file),
-            ("key_file", key_file),
-            ("ca_file", ca_file),
-        ];
-        for (field, path) in files {
-            if path.as_os_str().is_empty() {
-                problems.add(field, "is missing");
-            }
-        }
-        if peer_name.is_empty() || peer_name.len() > NAME_BYTES_MAX {
+        problems.required("certificate_file", &self.certificate_file);
+        problems.required("key_file", &self.key_file);
+        problems.required("ca_file", &self.ca_file);
+        if self.peer_name.is_empty() || self.peer_name.len() > NAME_BYTES_MAX {
             problems.add("peer_name", "must be a DNS name");
         }
     }

@@ -103,9 +103,7 @@ impl RetentionSettings {
         problems.between("interval", self.interval, Period::secs(1), Period::days(1));
         problems.at_least("clock_jump_max", self.clock_jump_max, Period::secs(10));
         problems.at_least("orphan_age", self.orphan_age, Period::minutes(1));
-        if self.drops_per_run_max == 0 {
-            problems.add("drops_per_run_max", "must be at least 1");
-        }
+        problems.at_least_one("drops_per_run_max", self.drops_per_run_max);
         if self.delete_grace < longest_query {
             problems.add(
                 "delete_grace",

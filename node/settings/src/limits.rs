@@ -167,12 +167,7 @@ impl LimitSettings {
         problems.at("limits.defaults", |problems| self.defaults.check(problems));
         for (tenant, patch) in &self.tenants {
             problems.at(format!("limits.tenants.{tenant}"), |problems| {
-                if !is_tenant_id(tenant) {
-                    problems.add(
-                        "",
-                        "not a tenant id: 1 to 150 of A-Z a-z 0-9 ! _ . * ' ( ) -, and not . or ..",
-                    );
-                }
+                check_tenant_id(problems, tenant);
                 self.defaults.patched(patch).check(problems);
             });
         }
@@ -195,34 +190,28 @@ impl Limits {
 
     fn check(&self, problems: &mut Problems) {
         if let Some(rate) = self.ingest_rate {
-            problems.not_zero("ingest_rate", rate);
+            problems.not_zero("ingest_rate", rate.0);
         }
-        problems.not_zero("ingest_burst", self.ingest_burst);
-        problems.not_zero("trace_bytes_max", self.trace_bytes_max);
-        problems.not_zero("attribute_value_bytes_max", self.attribute_value_bytes_max);
-        problems.not_zero("attribute_key_bytes_max", self.attribute_key_bytes_max);
-        problems.not_zero("tag_values_bytes_max", self.tag_values_bytes_max);
+        problems.not_zero("ingest_burst", self.ingest_burst.0);
+        problems.not_zero("trace_bytes_max", self.trace_bytes_max.0);
+        problems.not_zero("attribute_value_bytes_max", self.attribute_value_bytes_max.0);
+        problems.not_zero("attribute_key_bytes_max", self.attribute_key_bytes_max.0);
+        problems.not_zero("tag_values_bytes_max", self.tag_values_bytes_max.0);
         problems.at_least("query_time_max", self.query_time_max, Period::millis(10));
         problems.at_least("query_bytes_max", self.query_bytes_max, ByteSize::mib(1));
         problems.at_least("query_memory_max", self.query_memory_max, ByteSize::mib(1));
         problems.at_least("queries_memory_max", self.queries_memory_max, ByteSize::mib(1));
-        for (field, value) in [
-            ("trace_spans_max", self.trace_spans_max),
-            ("live_traces_max", self.live_traces_max),
-            ("attributes_max", self.attributes_max),
-            ("queries_concurrent_max", self.queries_concurrent_max),
-            ("query_spans_max", self.query_spans_max),
-            ("query_join_steps_max", self.query_join_steps_max),
-            ("query_samples_max", self.query_samples_max),
-            ("search_limit_max", self.search_limit_max),
-            ("spans_per_spanset_max", self.spans_per_spanset_max),
-            ("tag_names_max", self.tag_names_max),
-            ("metrics_series_max", self.metrics_series_max),
-        ] {
-            if value == 0 {
-                problems.add(field, "must not be 0: there is no \"unlimited\"");
-            }
-        }
+        problems.not_zero("trace_spans_max", self.trace_spans_max);
+        problems.not_zero("live_traces_max", self.live_traces_max);
+        problems.not_zero("attributes_max", self.attributes_max);
+        problems.not_zero("queries_concurrent_max", self.queries_concurrent_max);
+        problems.not_zero("query_spans_max", self.query_spans_max);
+        problems.not_zero("query_join_steps_max", self.query_join_steps_max);
+        problems.not_zero("query_samples_max", self.query_samples_max);
+        problems.not_zero("search_limit_max", self.search_limit_max);
+        problems.not_zero("spans_per_spanset_max", self.spans_per_spanset_max);
+        problems.not_zero("tag_names_max", self.tag_names_max);
+        problems.not_zero("metrics_series_max", self.metrics_series_max);
         problems.at_least("retention", self.retention, RETENTION_MIN);
         if let Some(after) = self.thin_after {
             problems.at_least("thin_after", after, RETENTION_MIN);
@@ -237,6 +226,14 @@ impl Limits {
         }
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));
         problems.at_least("metrics_range_max", self.metrics_range_max, Period::minutes(1));
+    }
+}
+
+/// Checks the key of a tenant's overrides.
+pub(crate) fn check_tenant_id(problems: &mut Problems, tenant: &str) {
+    if !is_tenant_id(tenant) {
+        let message = "not a tenant id: 1 to 150 of A-Z a-z 0-9 ! _ . * ' ( ) -, and not . or ..";
+        problems.add("", message);
     }
 }
 

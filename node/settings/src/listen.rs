@@ -133,14 +133,8 @@ impl ListenSettings {
             }
         }
         if let Some(tls) = &self.tls {
-            for (field, path) in [
-                ("tls.certificate_file", &tls.certificate_file),
-                ("tls.key_file", &tls.key_file),
-            ] {
-                if path.as_os_str().is_empty() {
-                    problems.add(field, "is missing");
-                }
-            }
+            problems.required("tls.certificate_file", &tls.certificate_file);
+            problems.required("tls.key_file", &tls.key_file);
         }
         if self.connections_max == 0 || self.connections_max > 100_000 {
             problems.add("connections_max", "must be 1 to 100000");
@@ -180,9 +174,7 @@ impl TenancySettings {
 }
 
 pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[String]) {
-    if patterns.len() > ORIGINS_MAX {
-        problems.add(field, format!("must name at most {ORIGINS_MAX} origins"));
-    }
+    problems.names_at_most(field, patterns.len(), ORIGINS_MAX, "origins");
     for (index, pattern) in patterns.iter().enumerate() {
         if !is_origin_pattern(pattern) {
             let message = format!(

@@ -117,9 +117,7 @@ impl IdentitySettings {
         if !(1..=63).contains(&self.cluster.len()) || !self.cluster.bytes().all(allowed) {
             problems.add("cluster", "must be 1 to 63 of a-z, 0-9 and -");
         }
-        if self.data_dir.as_os_str().is_empty() {
-            problems.add("data_dir", "is missing");
-        }
+        problems.required("data_dir", &self.data_dir);
     }
 }
 
@@ -164,16 +162,14 @@ impl ShardSettings {
 impl ReplicationSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at_most("linger", self.linger, Period::secs(1));
-        problems.at_least("batch_bytes", self.batch_bytes, ByteSize::kib(1));
-        problems.at_most("batch_bytes", self.batch_bytes, ByteSize::mib(4));
+        problems.between("batch_bytes", self.batch_bytes, ByteSize::kib(1), ByteSize::mib(4));
     }
 }
 
 impl WalSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         // Two of the largest entries, 4 MiB each.
-        problems.at_least("segment_bytes", self.segment_bytes, ByteSize::mib(8));
-        problems.at_most("segment_bytes", self.segment_bytes, ByteSize::gib(1));
+        problems.between("segment_bytes", self.segment_bytes, ByteSize::mib(8), ByteSize::gib(1));
         if !self.segment_bytes.0.is_multiple_of(4096) {
             problems.add("segment_bytes", "must be a multiple of 4 KiB");
         }
@@ -200,8 +196,6 @@ impl LogSettings {
                 format!("{:?} is not a level: use error, warn, info, debug or trace", self.level),
             );
         }
-        if self.repeats_per_minute == 0 {
-            problems.add("repeats_per_minute", "must be at least 1");
-        }
+        problems.at_least_one("repeats_per_minute", self.repeats_per_minute);
     }
 }

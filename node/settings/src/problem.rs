@@ -2,10 +2,9 @@
 //!
 //! Owns [`Problem`], [`Problems`] and the public [`SettingsError`].
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::path::PathBuf;
-
-use crate::quantity::{ByteSize, Period};
 
 /// One thing to fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,8 +90,8 @@ impl Problems {
         });
     }
 
-    pub(crate) fn not_zero(&mut self, field: &str, size: ByteSize) {
-        if size.0 == 0 {
+    pub(crate) fn not_zero(&mut self, field: &str, value: impl Into<u64>) {
+        if value.into() == 0 {
             self.add(field, "must not be 0: there is no \"unlimited\"");
         }
     }
@@ -109,9 +108,28 @@ impl Problems {
         }
     }
 
-    pub(crate) fn between(&mut self, field: &str, value: Period, least: Period, most: Period) {
+    pub(crate) fn between<T: PartialOrd + fmt::Display + Copy>(&mut self, field: &str, value: T, least: T, most: T) {
         self.at_least(field, value, least);
         self.at_most(field, value, most);
+    }
+
+    pub(crate) fn at_least_one(&mut self, field: &str, value: u32) {
+        if value == 0 {
+            self.add(field, "must be at least 1");
+        }
+    }
+
+    /// For a list or map of `count` items, which `noun` names.
+    pub(crate) fn names_at_most(&mut self, field: &str, count: usize, most: usize, noun: &str) {
+        if count > most {
+            self.add(field, format!("must name at most {most} {noun}"));
+        }
+    }
+
+    pub(crate) fn required(&mut self, field: &str, value: impl AsRef<OsStr>) {
+        if value.as_ref().is_empty() {
+            self.add(field, "is missing");
+        }
     }
 
     pub(crate) fn into_result(self) -> Result<(), SettingsError> {

@@ -85,19 +85,12 @@ impl QuerySettings {
         }
         problems.at_most("share_after", self.share_after, Period::minutes(30));
         problems.at_least("recent_window", self.recent_window, Period::minutes(1));
-        problems.at_least("compare_requests_max", self.compare_requests_max, 1_000);
-        problems.at_most("compare_requests_max", self.compare_requests_max, 1_000_000);
+        problems.between("compare_requests_max", self.compare_requests_max, 1_000, 1_000_000);
         problems.at_least("response_bytes_max", self.response_bytes_max, ByteSize::kib(64));
-        for (field, value) in [
-            ("search_limit", self.search_limit),
-            ("metrics_intervals_max", self.metrics_intervals_max),
-            ("concurrent_max", self.concurrent_max),
-            ("threads", self.threads.unwrap_or(1)),
-        ] {
-            if value == 0 {
-                problems.add(field, "must be at least 1");
-            }
-        }
+        problems.at_least_one("search_limit", self.search_limit);
+        problems.at_least_one("metrics_intervals_max", self.metrics_intervals_max);
+        problems.at_least_one("concurrent_max", self.concurrent_max);
+        problems.at_least_one("threads", self.threads.unwrap_or(1));
         if let Some(zipkin) = &self.zipkin {
             problems.at_least("zipkin.lookback", zipkin.lookback, Period::secs(1));
         }
@@ -109,9 +102,7 @@ impl QuerySettings {
         if !(url.is_empty() || url.starts_with("http://") || url.starts_with("https://")) {
             problems.add("ui_logs_url", "must begin with http:// or https://");
         }
-        if self.mcp_origins.len() > ORIGINS_MAX {
-            problems.add("mcp_origins", format!("must name at most {ORIGINS_MAX} origins"));
-        }
+        problems.names_at_most("mcp_origins", self.mcp_origins.len(), ORIGINS_MAX, "origins");
         for (index, origin) in self.mcp_origins.iter().enumerate() {
             if !is_origin(origin) {
                 let message =

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::limits::is_tenant_id;
+use crate::limits::check_tenant_id;
 use crate::problem::Problems;
 use crate::quantity::Period;
 use crate::section::{named, patch, section};
@@ -177,12 +177,12 @@ impl SpanMetricsSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at("span_metrics", |problems| {
             problems.between("interval", self.interval, Period::secs(1), Period::minutes(5));
-            if self.external_labels.len() > EXTERNAL_LABELS_MAX {
-                problems.add(
-                    "external_labels",
-                    format!("must name at most {EXTERNAL_LABELS_MAX} labels"),
-                );
-            }
+            problems.names_at_most(
+                "external_labels",
+                self.external_labels.len(),
+                EXTERNAL_LABELS_MAX,
+                "labels",
+            );
             for (name, value) in &self.external_labels {
                 let field = format!("external_labels.{name}");
                 check_label(problems, &field, name);
@@ -198,14 +198,7 @@ impl SpanMetricsSettings {
         self.defaults.check("span_metrics.defaults", problems);
         for (tenant, patch) in &self.tenants {
             let path = format!("span_metrics.tenants.{tenant}");
-            if !is_tenant_id(tenant) {
-                problems.at(path.clone(), |problems| {
-                    problems.add(
-                        "",
-                        "not a tenant id: 1 to 150 of A-Z a-z 0-9 ! _ . * ' ( ) -, and not . or ..",
-                    );
-                });
-            }
+            problems.at(path.clone(), |problems| check_tenant_id(problems, tenant));
             self.defaults.patched(patch).check(&path, problems);
             if let Some(receivers) = &patch.remote_write {
                 remote_write::check(receivers, &format!("{path}.remote_write"), problems);
@@ -283,9 +276,7 @@ impl GeneratorSettings {
 
     fn check(&self, path: &str, problems: &mut Problems) {
         problems.at(path, |problems| {
-            if self.label_sets_max == 0 {
-                problems.add("label_sets_max", "must not be 0: there is no \"unlimited\"");
-            }
+            problems.not_zero("label_sets_max", self.label_sets_max);
             problems.at_most("label_sets_max", self.label_sets_max, 1_000_000);
             problems.between("stale_after", self.stale_after, Period::secs(10), Period::days(1));
             problems.between("late_max", self.late_max, Period::secs(1), Period::days(1));

@@ -254,12 +254,12 @@ impl SpanMetricsProcessor {
 
     /// A mapping must not take the name of another label.
     fn check_mappings(&self, problems: &mut Problems) {
-        if self.dimension_mappings.len() > DIMENSIONS_MAX {
-            problems.add(
-                "dimension_mappings",
-                format!("must name at most {DIMENSIONS_MAX} labels"),
-            );
-        }
+        problems.names_at_most(
+            "dimension_mappings",
+            self.dimension_mappings.len(),
+            DIMENSIONS_MAX,
+            "labels",
+        );
         let intrinsic = [
             "service",
             "span_name",
@@ -334,9 +334,7 @@ fn check_buckets(problems: &mut Problems, buckets: &[f64]) {
 }
 
 fn check_attributes(problems: &mut Problems, field: &str, attributes: &[String]) {
-    if attributes.len() > DIMENSIONS_MAX {
-        problems.add(field, format!("must name at most {DIMENSIONS_MAX} attributes"));
-    }
+    problems.names_at_most(field, attributes.len(), DIMENSIONS_MAX, "attributes");
     for (index, attribute) in attributes.iter().enumerate() {
         if !(1..=ATTRIBUTE_BYTES_MAX).contains(&attribute.len()) {
             problems.add(
@@ -375,9 +373,7 @@ fn check_multiplier(problems: &mut Problems, attribute: &str) {
 }
 
 fn check_policies(problems: &mut Problems, policies: &[FilterPolicy]) {
-    if policies.len() > POLICIES_MAX {
-        problems.add("filter_policies", format!("must name at most {POLICIES_MAX} policies"));
-    }
+    problems.names_at_most("filter_policies", policies.len(), POLICIES_MAX, "policies");
     for (index, policy) in policies.iter().enumerate() {
         let matches = [
             ("include", &policy.include),

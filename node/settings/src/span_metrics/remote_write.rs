@@ -174,14 +174,10 @@ impl RemoteWriteSettings {
             if basic.username.is_empty() || basic.username.contains(':') {
                 problems.add("basic.username", "is missing, or has a colon");
             }
-            if basic.password_file.as_os_str().is_empty() {
-                problems.add("basic.password_file", "is missing");
-            }
+            problems.required("basic.password_file", &basic.password_file);
         }
         if let Some(sigv4) = &self.sigv4 {
-            if sigv4.region.is_empty() {
-                problems.add("sigv4.region", "is missing");
-            }
+            problems.required("sigv4.region", &sigv4.region);
             if sigv4.access_key_id_file.is_some() != sigv4.secret_access_key_file.is_some() {
                 problems.add(
                     "sigv4",
@@ -206,9 +202,7 @@ impl RemoteWriteSettings {
 
     fn check_headers(&self, problems: &mut Problems) {
         let mut seen = BTreeSet::new();
-        if self.header_names().count() > HEADERS_MAX {
-            problems.add("headers", format!("must name at most {HEADERS_MAX} headers"));
-        }
+        problems.names_at_most("headers", self.header_names().count(), HEADERS_MAX, "headers");
         for name in self.header_names() {
             let field = match self.headers.contains_key(name) {
                 true => format!("headers.{name}"),
@@ -240,11 +234,7 @@ fn authority(url: &str) -> Option<&str> {
 }
 
 pub(super) fn check(receivers: &[RemoteWriteSettings], path: &str, problems: &mut Problems) {
-    if receivers.len() > RECEIVERS_MAX {
-        problems.at(path, |problems| {
-            problems.add("", format!("must name at most {RECEIVERS_MAX} receivers"));
-        });
-    }
+    problems.names_at_most(path, receivers.len(), RECEIVERS_MAX, "receivers");
     let mut seen = BTreeSet::new();
     for (index, receiver) in receivers.iter().enumerate() {
         problems.at(format!("{path}.{index}"), |problems| {
