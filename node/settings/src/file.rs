@@ -19,13 +19,9 @@ const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 /// Reads settings from YAML text and validates them. Text without any setting gives the defaults.
 pub fn parse(text: &str) -> Result<NodeSettings, SettingsError> {
-    match shape::read(text) {
-        Ok(settings) => {
-            settings.validate()?;
-            Ok(settings)
-        }
-        Err(problems) => Err(SettingsError::Invalid(problems)),
-    }
+    let settings = shape::read(text).map_err(SettingsError::Invalid)?;
+    settings.validate()?;
+    Ok(settings)
 }
 
 /// Reads, validates and checks the secret files that the settings name.
@@ -46,20 +42,15 @@ pub fn read_text(path: &Path) -> Result<String, SettingsError> {
         path: path.to_owned(),
         source,
     };
-    let metadata = std::fs::metadata(path).map_err(failed)?;
-    if metadata.len() > FILE_BYTES_MAX.0 {
-        let message = format!("{} is larger than {FILE_BYTES_MAX}", path.display());
-        return Err(SettingsError::Invalid(vec![Problem {
-            field: String::new(),
-            message,
-        }]));
+    let invalid = |message| {
+        let field = String::new();
+        SettingsError::Invalid(vec![Problem { field, message }])
+    };
+    if std::fs::metadata(path).map_err(failed)?.len() > FILE_BYTES_MAX.0 {
+        return Err(invalid(format!("{} is larger than {FILE_BYTES_MAX}", path.display())));
     }
-    decode(&std::fs::read(path).map_err(failed)?).map_err(|message| {
-        SettingsError::Invalid(vec![Problem {
-            field: String::new(),
-            message: format!("{}: {message}", path.display()),
-        }])
-    })
+    let bytes = std::fs::read(path).map_err(failed)?;
+    decode(&bytes).map_err(|message| invalid(format!("{}: {message}", path.display())))
 }
 
 /// The text of a file without its byte order mark.

@@ -89,9 +89,7 @@ impl CompactionSettings {
         problems.between("window", self.window, Period::minutes(1), Period::days(7));
         problems.between("interval", self.interval, Period::secs(1), Period::hours(1));
     }
-}
 
-impl CompactionSettings {
     /// Memory for one merge, with a default for when the machine's memory has not been determined.
     pub fn job_memory_bytes(&self) -> u64 {
         self.job_memory.unwrap_or(ByteSize::mib(512)).bytes()

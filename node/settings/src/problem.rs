@@ -22,7 +22,7 @@ pub enum SettingsError {
     #[error("cannot read {path}: {source}", path = .path.display())]
     Read { path: PathBuf, source: std::io::Error },
     /// The file can be read, but must not be used.
-    #[error("{}", Lines(.0))]
+    #[error("{}", lines(.0))]
     Invalid(Vec<Problem>),
 }
 
@@ -48,18 +48,8 @@ impl fmt::Display for Problem {
     }
 }
 
-struct Lines<'a>(&'a [Problem]);
-
-impl fmt::Display for Lines<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, problem) in self.0.iter().enumerate() {
-            if index > 0 {
-                f.write_str("\n")?;
-            }
-            problem.fmt(f)?;
-        }
-        Ok(())
-    }
+fn lines(problems: &[Problem]) -> String {
+    problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n")
 }
 
 /// Collects problems while a section checks itself; tracks the path of the current field.

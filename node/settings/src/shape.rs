@@ -20,13 +20,7 @@ const SECTIONS_MAX: usize = 32;
 const READ_AGAIN_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
-    let first = match read_part(
-        text,
-        Part {
-            only: None,
-            seen: &mut Vec::new(),
-        },
-    ) {
+    let first = match read_part(text, None, &mut Vec::new()) {
         Ok(settings) => return Ok(settings),
         Err(problem) => problem,
     };
@@ -35,20 +29,10 @@ pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
     }
     let mut seen = Vec::new();
     // This pass only collects the keys; its error would repeat the first problem.
-    let _ = read_part(
-        text,
-        Part {
-            only: Some(""),
-            seen: &mut seen,
-        },
-    );
+    let _ = read_part(text, Some(""), &mut seen);
     let mut problems = vec![first];
     for section in &seen {
-        let part = Part {
-            only: Some(section),
-            seen: &mut Vec::new(),
-        };
-        if let Err(problem) = read_part(text, part)
+        if let Err(problem) = read_part(text, Some(section), &mut Vec::new())
             // A syntax error stops every pass at the same place, regardless of the section.
             && problems.iter().all(|known| known.message != problem.message)
         {
@@ -58,8 +42,8 @@ pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
     Err(problems)
 }
 
-fn read_part(text: &str, part: Part<'_>) -> Result<NodeSettings, Problem> {
-    let only = part.only.unwrap_or_default();
+fn read_part(text: &str, only: Option<&str>, seen: &mut Vec<String>) -> Result<NodeSettings, Problem> {
+    let part = Part { only, seen };
     let mut field = String::new();
     let options = serde_saphyr::options! { with_snippet: false };
     let read = serde_saphyr::with_deserializer_from_str_with_options(text, options, |yaml| {
@@ -71,7 +55,7 @@ fn read_part(text: &str, part: Part<'_>) -> Result<NodeSettings, Problem> {
     read.map_err(|error| Problem {
         // An empty path prints as "." or "?"; an unknown section has an empty path.
         field: if field == "." || field == "?" {
-            only.to_owned()
+            only.unwrap_or_default().to_owned()
         } else {
             field
         },
