@@ -53,31 +53,26 @@ impl<'a> ByteReader<'a> {
         Some(*head)
     }
 
-    /// One byte.
     #[inline]
     pub fn u8(&mut self) -> Option<u8> {
         self.array().map(u8::from_le_bytes)
     }
 
-    /// Two bytes.
     #[inline]
     pub fn u16(&mut self) -> Option<u16> {
         self.array().map(u16::from_le_bytes)
     }
 
-    /// Four bytes.
     #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Eight bytes.
     #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// Sixteen bytes.
     #[inline]
     pub fn u128(&mut self) -> Option<u128> {
         self.array().map(u128::from_le_bytes)

@@ -28,7 +28,6 @@ pub enum DictView<'a> {
     Bytes {
         /// Where value `i` starts; the last entry is the length of `bytes`.
         offsets: &'a [u32],
-        /// The values.
         bytes: &'a [u8],
     },
     /// Values of any type, as resource and scope attributes are. `None`: absent there. Values may repeat.
@@ -48,14 +47,11 @@ pub enum Values<'a> {
     Bytes {
         /// Where value `i` starts; the last entry is the length of `bytes`.
         offsets: &'a [u32],
-        /// The values.
         bytes: &'a [u8],
     },
     /// Signed integers, durations in nanoseconds, and times as `u64` bits.
     Int(&'a [i64]),
-    /// Doubles.
     Double(&'a [f64]),
-    /// Booleans.
     Bool(&'a [bool]),
     /// Span ids.
     Fixed8(&'a [[u8; 8]]),
@@ -65,7 +61,6 @@ pub enum Values<'a> {
     Raw {
         /// Where value `i` starts; the last entry is the length of `bytes`.
         offsets: &'a [u32],
-        /// The messages.
         bytes: &'a [u8],
     },
 }
@@ -73,14 +68,11 @@ pub enum Values<'a> {
 /// One physical column of a chunk, borrowed.
 #[derive(Debug, Clone, Copy)]
 pub struct ColumnView<'a> {
-    /// Which rows.
     pub rows: Rows<'a>,
-    /// Which values.
     pub values: Values<'a>,
 }
 
 impl<'a> DictView<'a> {
-    /// Number of values.
     pub fn len(&self) -> usize {
         match self {
             Self::Bytes { offsets, .. } => offsets.len().saturating_sub(1),
@@ -88,7 +80,6 @@ impl<'a> DictView<'a> {
         }
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -104,7 +95,6 @@ pub fn slice_at<'a>(offsets: &[u32], bytes: &'a [u8], index: usize) -> &'a [u8] 
 }
 
 impl Values<'_> {
-    /// Number of values.
     pub fn len(&self) -> usize {
         match self {
             Self::Dict { ids, .. } => ids.len(),
@@ -117,20 +107,17 @@ impl Values<'_> {
         }
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Owned dictionary.
 #[derive(Debug, Clone)]
 pub enum Dict {
     /// See [`DictView::Bytes`].
     Bytes {
         /// One more than there are values.
         offsets: Vec<u32>,
-        /// The values.
         bytes: Vec<u8>,
     },
     /// See [`DictView::Values`].
@@ -150,14 +137,10 @@ pub enum OwnedValues {
     Bytes {
         /// One more than there are values.
         offsets: Vec<u32>,
-        /// The values.
         bytes: Vec<u8>,
     },
-    /// Signed integers.
     Int(Vec<i64>),
-    /// Doubles.
     Double(Vec<f64>),
-    /// Booleans.
     Bool(Vec<bool>),
     /// Span ids.
     Fixed8(Vec<[u8; 8]>),
@@ -167,7 +150,6 @@ pub enum OwnedValues {
     Raw {
         /// One more than there are values.
         offsets: Vec<u32>,
-        /// The messages.
         bytes: Vec<u8>,
     },
 }
@@ -208,7 +190,6 @@ pub struct Seconds {
 pub struct Column {
     /// `None`: one value per row of the chunk.
     pub rows: Option<Vec<u32>>,
-    /// The values.
     pub values: OwnedValues,
 }
 
@@ -221,7 +202,6 @@ impl Dict {
         }
     }
 
-    /// Borrows it.
     pub fn view(&self) -> DictView<'_> {
         match self {
             Self::Bytes { offsets, bytes } => DictView::Bytes { offsets, bytes },
@@ -247,7 +227,6 @@ impl Column {
         }
     }
 
-    /// Borrows it.
     pub fn view(&self) -> ColumnView<'_> {
         let rows = self.rows.as_deref().map_or(Rows::All, Rows::Sparse);
         let values = match &self.values {
@@ -269,12 +248,10 @@ impl Column {
 pub enum ColumnCow<'a> {
     /// Stored in the chunk in this form.
     Borrowed(ColumnView<'a>),
-    /// Gathered.
     Owned(Arc<Column>),
 }
 
 impl ColumnCow<'_> {
-    /// Borrows it.
     pub fn view(&self) -> ColumnView<'_> {
         match self {
             Self::Borrowed(view) => *view,

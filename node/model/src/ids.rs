@@ -24,7 +24,7 @@ impl TraceId {
         Some(Self(u128::from_str_radix(text, 16).ok()?.to_be_bytes()))
     }
 
-    /// The id as it orders: big-endian, so that integer order equals byte order.
+    /// The id as a big-endian number, so that integer order equals byte order.
     pub fn to_u128(self) -> u128 {
         u128::from_be_bytes(self.0)
     }

@@ -10,7 +10,6 @@ use std::fmt;
 pub struct Limit {
     /// The limit's name in the settings file; empty for one that no setting changes.
     pub setting: &'static str,
-    /// How much it allows.
     pub max: u64,
 }
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 /// The answered quantile differs from the exact one by at most this part of it.
 pub const RELATIVE_ERROR: f64 = 0.01;
-/// Smallest size told from zero: a nanosecond in seconds, a thousand times over.
+/// Smaller magnitudes count as zero: a thousandth of a nanosecond, in seconds.
 pub const SMALLEST: f64 = 1e-12;
 
 /// One over the logarithm of γ, the factor between bucket edges: `(1 + e) / (1 - e)` for a relative error `e` of 0.01.
@@ -81,7 +81,7 @@ impl NanosCodes {
         NanosCodes { edges: &EDGES }
     }
 
-    /// Orders as durations do.
+    /// The code of a duration. Longer durations never have smaller codes.
     #[inline(always)]
     pub fn of(self, nanos: i64) -> i32 {
         if nanos <= 0 {

@@ -16,37 +16,21 @@ pub use request::{Fault, Owner, Visit, walk};
 
 /// Field numbers of `Span`.
 pub mod span_field {
-    /// `trace_id`
     pub const TRACE_ID: u32 = 1;
-    /// `span_id`
     pub const SPAN_ID: u32 = 2;
-    /// `trace_state`
     pub const TRACE_STATE: u32 = 3;
-    /// `parent_span_id`
     pub const PARENT_SPAN_ID: u32 = 4;
-    /// `name`
     pub const NAME: u32 = 5;
-    /// `kind`
     pub const KIND: u32 = 6;
-    /// `start_time_unix_nano`
     pub const START: u32 = 7;
-    /// `end_time_unix_nano`
     pub const END: u32 = 8;
-    /// `attributes`
     pub const ATTRIBUTES: u32 = 9;
-    /// `dropped_attributes_count`
     pub const DROPPED_ATTRIBUTES: u32 = 10;
-    /// `events`
     pub const EVENTS: u32 = 11;
-    /// `dropped_events_count`
     pub const DROPPED_EVENTS: u32 = 12;
-    /// `links`
     pub const LINKS: u32 = 13;
-    /// `dropped_links_count`
     pub const DROPPED_LINKS: u32 = 14;
-    /// `status`
     pub const STATUS: u32 = 15;
-    /// `flags`
     pub const FLAGS: u32 = 16;
 }
 
@@ -98,13 +82,10 @@ pub struct SpanView<'a> {
     pub parent_span_id: &'a [u8],
     /// W3C `tracestate`.
     pub trace_state: &'a [u8],
-    /// The operation.
     pub name: &'a [u8],
     /// `SpanKind`, unchecked.
     pub kind: u64,
-    /// Start in nanoseconds since the epoch.
     pub start_unix_nanos: u64,
-    /// End in nanoseconds since the epoch.
     pub end_unix_nanos: u64,
     /// Attributes the sender dropped.
     pub dropped_attributes: u64,
@@ -130,7 +111,6 @@ pub enum Repeated<'a> {
     /// A singular string or message field that occurs again, with its previous value. For a string the last value wins;
     /// messages are merged.
     Again {
-        /// The field.
         number: u32,
         /// The field's previous bytes.
         before: &'a [u8],
@@ -202,7 +182,7 @@ pub fn read_span<'a, E: From<Malformed>>(
     Ok(view)
 }
 
-/// `Status`, read.
+/// The fields of a `Status` message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StatusView<'a> {
     /// Developer-facing text.
@@ -227,7 +207,7 @@ pub fn read_status(message: &[u8]) -> Result<StatusView<'_>, Malformed> {
     Ok(view)
 }
 
-/// A `KeyValue` message, read.
+/// The fields of a `KeyValue` message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KeyValueView<'a> {
     /// The key; empty when absent.
@@ -293,19 +273,15 @@ pub fn attributes(message: &[u8], number: u32) -> impl Iterator<Item = Result<(&
 /// A span's fields in the form the table keeps them, ready to be written as OTLP.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SpanParts<'a> {
-    /// The trace.
     pub trace_id: [u8; 16],
-    /// The span.
     pub span_id: [u8; 8],
     /// All zero for a root.
     pub parent_span_id: [u8; 8],
     /// W3C `tracestate`.
     pub trace_state: &'a [u8],
-    /// The operation.
     pub name: &'a [u8],
     /// `SpanKind`.
     pub kind: u8,
-    /// Start in nanoseconds since the epoch.
     pub start_unix_nanos: u64,
     /// End minus start, wrapping, so that an end before the start survives.
     pub duration_nanos: i64,

@@ -47,7 +47,6 @@ pub enum Field<'a> {
 pub struct Entry<'a> {
     /// The field number, never 0.
     pub number: u32,
-    /// The value.
     pub value: Field<'a>,
     /// Tag and value as encoded in the message.
     pub raw: &'a [u8],

@@ -77,7 +77,7 @@ pub struct TraceSize {
 
 const NO_COLUMN: u32 = u32::MAX;
 
-/// See the module's documentation.
+/// The spans of one tenant in columns.
 #[derive(Debug, Clone, Default)]
 pub struct SpanTable {
     traces: Vec<TraceId>,
@@ -131,7 +131,6 @@ pub struct SpanTable {
 }
 
 impl SpanTable {
-    /// An empty table.
     pub fn new() -> Self {
         Self {
             min_start: u64::MAX,
@@ -145,7 +144,6 @@ impl SpanTable {
         self.trace.len()
     }
 
-    /// Whether there is no row.
     pub fn is_empty(&self) -> bool {
         self.trace.is_empty()
     }

@@ -72,7 +72,6 @@ impl TimeCoverage {
         &self.intervals
     }
 
-    /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
         self.intervals.is_empty()
     }

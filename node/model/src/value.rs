@@ -9,11 +9,8 @@ pub enum Value {
     Empty,
     /// UTF-8 text.
     String(String),
-    /// A boolean.
     Bool(bool),
-    /// A signed integer.
     Int(i64),
-    /// A double.
     Double(f64),
     /// A list; members may be of different types.
     Array(Vec<Value>),
@@ -28,11 +25,8 @@ pub enum Value {
 pub enum ValueRef<'a> {
     /// UTF-8 text. Checked where the message was scanned, not here.
     String(&'a [u8]),
-    /// A boolean.
     Bool(bool),
-    /// A signed integer.
     Int(i64),
-    /// A double.
     Double(f64),
     /// The bytes of the `AnyValue` message for everything else: empty, array, map, bytes.
     Raw(&'a [u8]),
@@ -40,23 +34,16 @@ pub enum ValueRef<'a> {
 
 /// `AnyValue` field numbers.
 pub mod field {
-    /// `string_value`
     pub const STRING: u32 = 1;
-    /// `bool_value`
     pub const BOOL: u32 = 2;
-    /// `int_value`
     pub const INT: u32 = 3;
-    /// `double_value`
     pub const DOUBLE: u32 = 4;
-    /// `array_value`
     pub const ARRAY: u32 = 5;
-    /// `kvlist_value`
     pub const KV_LIST: u32 = 6;
-    /// `bytes_value`
     pub const BYTES: u32 = 7;
-    /// `string_value_strindex`, which traces do not use
+    /// `string_value_strindex`, which traces do not use.
     pub const STRING_INDEX: u32 = 8;
-    /// `key_strindex` of `KeyValue`, likewise
+    /// `key_strindex` of `KeyValue`, which traces do not use either.
     pub const KEY_INDEX: u32 = 3;
 }
 

@@ -11,11 +11,8 @@ use crate::value::ValueRef;
 pub enum ValueType {
     /// UTF-8 text.
     String = 1,
-    /// Signed integers.
     Int = 2,
-    /// Doubles.
     Double = 3,
-    /// Booleans.
     Bool = 4,
     /// Anything nested or empty, as `AnyValue` messages.
     Raw = 5,
@@ -50,11 +47,8 @@ pub enum AttributeData {
     },
     /// Text that hardly repeats. Holds its own row numbers.
     Plain(SparseBytes),
-    /// Signed integers.
     Int(Vec<i64>),
-    /// Doubles.
     Double(Vec<f64>),
-    /// Booleans.
     Bool(Vec<bool>),
     /// `AnyValue` messages. Holds its own row numbers.
     Raw(SparseBytes),
@@ -89,7 +83,6 @@ impl AttributeColumn {
         }
     }
 
-    /// The attribute's key.
     pub fn key(&self) -> &[u8] {
         &self.key
     }

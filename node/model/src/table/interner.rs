@@ -61,7 +61,6 @@ impl Interner {
         self.offsets.len() - 1
     }
 
-    /// Whether nothing was interned.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
