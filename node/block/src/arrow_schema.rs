@@ -14,7 +14,7 @@ use flatbuffers::{FlatBufferBuilder, TableFinishedWIPOffset, WIPOffset, field_in
 
 use crate::schema::{Form, Schema};
 
-/// The key under which readers look for it.
+/// The footer key under which Arrow readers look for the schema.
 pub(crate) const KEY: &str = "ARROW:schema";
 
 /// A message's prefix: a marker, then the message's length in four bytes.

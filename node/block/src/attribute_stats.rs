@@ -80,7 +80,7 @@ impl OtherKeys {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the statistics had room for every key.
     pub(crate) fn is_whole(&self) -> bool {
         self.0.as_ref().is_some_and(|keys| keys.values.is_empty())
     }

@@ -84,12 +84,12 @@ impl Dictionary {
 /// A data page of some rows.
 #[derive(Debug)]
 pub(crate) struct DataPage<'a> {
-    /// In the row group.
+    /// Counted from the start of the row group.
     pub first_row: u32,
     pub rows: u32,
     /// Definition levels; empty if every row has a value.
     pub levels: &'a [u8],
-    /// Encoded.
+    /// Decompressed, but still encoded.
     pub values: &'a [u8],
     pub count: usize,
 }

@@ -229,7 +229,7 @@ impl Chunker {
         self.table.resize(slots, NONE);
     }
 
-    /// Whole numbers: a dictionary where it pays, else BYTE_STREAM_SPLIT for eight bytes and PLAIN for four.
+    /// Encodes integers: a dictionary where it pays, else BYTE_STREAM_SPLIT for eight bytes and PLAIN for four.
     pub(crate) fn numbers(
         &mut self,
         extent: Extent<'_>,
@@ -300,7 +300,7 @@ impl Chunker {
         (distinct > 0 && number_dictionary_pays(values.len(), distinct)).then_some(distinct)
     }
 
-    /// Values as they are.
+    /// Encodes values in the encoding that the caller chose.
     pub(crate) fn given(&mut self, extent: Extent<'_>, data: Data<'_>, compress: Compress) -> io::Result<EncodedChunk> {
         self.finish(extent, Encoded::Given(data), compress)
     }

@@ -37,7 +37,6 @@ pub enum Error {
     #[error("block {object}: format version {found} is newer than {known}")]
     TooNew {
         object: Arc<str>,
-        /// The version found.
         found: u16,
         /// The newest version understood.
         known: u16,

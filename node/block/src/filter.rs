@@ -80,7 +80,7 @@ impl TraceFilter {
     }
 }
 
-/// Meant to be cached; 4 bytes per trace and about 0.5 per span.
+/// All Bloom filters of a section. Meant to be cached; 4 bytes per trace and about 0.5 per span.
 #[derive(Debug, Clone)]
 pub struct Filters {
     bytes: Bytes,
@@ -136,15 +136,15 @@ impl Filters {
         }
         let seed = attribute.seed();
         let hash = bloom::hash(seed, value);
-        let asked = |seed| self.filter(seed).is_none_or(|f| bloom::may_contain(f, hash));
-        let in_column = index.attribute_column(attribute).is_some() && asked(seed);
-        let tailed = || {
+        let may_hold = |seed| self.filter(seed).is_none_or(|f| bloom::may_contain(f, hash));
+        let in_column = index.attribute_column(attribute).is_some() && may_hold(seed);
+        let is_in_tail = || {
             index
                 .fences()
                 .iter()
                 .any(|f| f.tail_is_open || f.tail_keys.binary_search(&number).is_ok())
         };
-        in_column || (tailed() && asked(TAIL_SEED))
+        in_column || (is_in_tail() && may_hold(TAIL_SEED))
     }
 
     /// Bytes held on the heap.

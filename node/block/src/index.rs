@@ -39,9 +39,7 @@ pub struct Fence {
     /// First byte in the object.
     pub offset: u64,
     pub length: u64,
-    /// Spans.
     pub rows: u32,
-    /// Traces.
     pub traces: u32,
     /// Earliest start of a span, nanoseconds since the epoch.
     pub min_start: u64,
@@ -75,7 +73,6 @@ pub struct AttributeSummary {
 /// Totals of a section.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Spans.
     pub spans: u64,
     /// Traces, those cut into pieces counted once.
     pub traces: u64,
@@ -403,7 +400,7 @@ impl BlockIndex {
         Some(keys)
     }
 
-    /// Whether [`BlockIndex::span_keys`] knows them.
+    /// Whether [`BlockIndex::span_keys`] returns the keys.
     pub fn lists_span_keys(&self) -> bool {
         self.catalogue_is_whole || self.other_keys.is_some()
     }
@@ -424,7 +421,7 @@ impl BlockIndex {
         }
     }
 
-    /// Whether the values that are listed of an attribute have this one; `None` where they are not listed.
+    /// Whether `value` is among an attribute's listed values; `None` where they are not listed.
     pub(crate) fn lists_value(&self, number: u32, value: &[u8]) -> Option<bool> {
         self.attribute_stats.lists(number, value)
     }

@@ -43,7 +43,7 @@ impl NestedKeys {
         }
     }
 
-    /// The part of the index. A list that is missing is one flag.
+    /// Encodes the lists as a part of the index; a discarded list is only a flag.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for listed in &self.0 {
@@ -56,7 +56,7 @@ impl NestedKeys {
     }
 }
 
-/// Whether there was room for all of them.
+/// Adds the attribute keys of raw events or links; false if the list became too long.
 fn add_all(listed: &mut DistinctTexts, number: u32, raw: SparseView<'_>) -> Result<bool, Malformed> {
     for row in 0..raw.rows.len() {
         let mut messages = Fields::new(raw.text.get(row));

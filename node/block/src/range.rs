@@ -81,11 +81,11 @@ pub(crate) async fn read_checked<T>(
     reader: &Arc<dyn RangeReader>,
     object: &Arc<str>,
     range: Range<u64>,
-    take_apart: impl Fn(Bytes) -> Result<T>,
+    parse: impl Fn(Bytes) -> Result<T>,
 ) -> Result<T> {
     let ranges = std::slice::from_ref(&range);
     let one = |parts: Vec<Bytes>| match parts.into_iter().next() {
-        Some(bytes) => take_apart(bytes),
+        Some(bytes) => parse(bytes),
         None => Err(Error::corrupt(object, range.start, "answer to a range")),
     };
     let first = ReadAttempt::First.read(reader, object, ranges).await.and_then(one);

@@ -248,7 +248,6 @@ impl RowGroup {
         self.group
     }
 
-    /// Spans.
     pub fn len(&self) -> usize {
         self.index.fences()[self.group].rows as usize
     }

@@ -22,7 +22,6 @@ use crate::schema::AttributeKey;
 pub struct TextView<'a> {
     /// Where string `i` starts.
     pub offsets: &'a [u32],
-    /// The strings.
     pub bytes: &'a [u8],
 }
 
@@ -48,18 +47,14 @@ impl<'a> TextView<'a> {
 /// Byte strings of some rows, ascending.
 #[derive(Debug, Clone, Copy)]
 pub struct SparseView<'a> {
-    /// Which rows.
     pub rows: &'a [u32],
-    /// The strings of those rows.
     pub text: TextView<'a>,
 }
 
 /// Numbers of some rows, ascending.
 #[derive(Debug, Clone, Copy)]
 pub struct CountsView<'a> {
-    /// Which rows.
     pub rows: &'a [u32],
-    /// The counts of those rows.
     pub counts: &'a [u32],
 }
 
@@ -67,20 +62,18 @@ pub struct CountsView<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct AttributeView<'a> {
     pub key: &'a [u8],
-    /// The type of its values.
     pub value_type: ValueType,
     /// Rows and values. Rows are sparse, each once.
     pub column: ColumnView<'a>,
 }
 
-/// Borrowed rows of one tenant.
+/// Borrowed rows of one tenant. Slices have one entry per row, except for `traces` and the dictionaries.
 #[derive(Debug, Clone)]
 pub struct RowsView<'a> {
     /// Distinct traces, in any order.
     pub traces: &'a [TraceId],
     /// Per row: index into `traces`.
     pub trace: &'a [u32],
-    /// Per row.
     pub span_id: &'a [[u8; 8]],
     /// Per row; all zero for a root.
     pub parent_span_id: &'a [[u8; 8]],
@@ -88,11 +81,9 @@ pub struct RowsView<'a> {
     pub start: &'a [u64],
     /// Per row: nanoseconds, wrapping.
     pub duration: &'a [i64],
-    /// Per row.
     pub kind: &'a [u8],
     /// Per row: 0 for no status, else the code plus one.
     pub status: &'a [u8],
-    /// Per row.
     pub flags: &'a [u32],
     /// Per row: index into `names`.
     pub name: &'a [u32],
@@ -108,13 +99,12 @@ pub struct RowsView<'a> {
     pub scopes: TextView<'a>,
     /// W3C `tracestate`.
     pub trace_state: SparseView<'a>,
-    /// Status text.
     pub status_message: SparseView<'a>,
-    /// Raw fields.
+    /// Raw OTLP fields, tags included.
     pub events: SparseView<'a>,
-    /// Raw fields.
+    /// Raw OTLP fields, tags included.
     pub links: SparseView<'a>,
-    /// Raw fields.
+    /// Raw OTLP fields, tags included.
     pub extra: SparseView<'a>,
     /// Raw `attributes` fields without a column.
     pub tail: SparseView<'a>,
@@ -332,7 +322,6 @@ pub(crate) fn value_at<'a>(values: &Values<'a>, at: usize) -> Option<ValueRef<'a
 pub struct Text {
     /// Where string `i` starts; one entry more than there are strings.
     pub offsets: Vec<u32>,
-    /// The strings.
     pub bytes: Vec<u8>,
 }
 
@@ -370,7 +359,6 @@ impl Text {
 pub struct Sparse {
     /// Which rows, ascending.
     pub rows: Vec<u32>,
-    /// The strings of those rows.
     pub text: Text,
 }
 
@@ -387,7 +375,6 @@ impl Sparse {
 #[derive(Debug, Clone)]
 pub struct Attribute {
     pub key: AttributeKey,
-    /// Rows and values.
     pub column: Column,
 }
 
@@ -570,7 +557,7 @@ impl SpanRows {
     }
 }
 
-/// Maps a source's ids to local ones.
+/// Maps a section's ids of resources or scopes to those of a table.
 #[derive(Default)]
 struct Ids(Vec<Option<u32>>);
 

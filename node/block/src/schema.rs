@@ -1,7 +1,7 @@
 //! Which columns a block has: the fixed ones, and the attributes chosen for it.
 //!
 //! Choosing is pure: column statistics in, [`Schema`] out. The statistics come from live tables or from the catalogues
-//! of blocks that are about to be merged ([`ColumnStats::gather`], `BlockIndex::column_stats`), so a streaming writer
+//! of blocks that are about to be merged ([`BlockStats::add_table`], [`crate::BlockIndex::add_stats`]), so a streaming writer
 //! knows its schema before the first row.
 
 use std::collections::HashMap;
@@ -61,7 +61,6 @@ pub enum Field {
     RootName,
     /// W3C `tracestate`.
     TraceState,
-    /// Status text.
     StatusMessage,
     /// Attributes the sender dropped.
     DroppedAttributes,
@@ -195,7 +194,6 @@ impl Form {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AttributeKey {
     pub key: Box<[u8]>,
-    /// The type of its values.
     pub value_type: ValueType,
 }
 
@@ -248,7 +246,6 @@ pub struct ColumnStats {
 /// Statistics of all attributes in the input of one block.
 #[derive(Debug, Clone, Default)]
 pub struct BlockStats {
-    /// Spans.
     pub spans: u64,
     /// By attribute.
     pub attributes: HashMap<AttributeKey, ColumnStats>,

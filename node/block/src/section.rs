@@ -99,7 +99,7 @@ impl Section {
         }
     }
 
-    /// The bloom section's bytes. Attribute filters share a budget; the largest go first.
+    /// The bloom section's bytes. Attribute filters share a budget; the largest are left out first.
     pub(crate) fn blooms(&mut self, schema: &Schema) -> Vec<u8> {
         let distinct = |hashes: &mut Vec<u64>| {
             hashes.sort_unstable();
@@ -133,7 +133,7 @@ impl Section {
             (TRACE_CHECK_SEED, bloom::build(&checks, size)),
         ];
         for (seed, hashes, size) in wanted {
-            // A filter a page long costs nothing against the block's own overhead, so tiny blocks have theirs too.
+            // Up to 4 KiB a filter is negligible beside the block's own overhead, so tiny blocks have filters too.
             if size <= room || size <= 4096 {
                 room = room.saturating_sub(size);
                 filters.push((seed, bloom::build(hashes, size)));

@@ -25,7 +25,7 @@ use crate::section::service_name;
 pub const SERVICES_MAX: usize = 1_000;
 /// Cells of one grain. Beyond it the summary has only the next coarser one.
 const CELLS_MAX: usize = 1_000_000;
-/// The same for the memory of these cells.
+/// Memory of the cells of one grain, with the same consequence.
 const BYTES_MAX: usize = 64 << 20;
 
 /// The length of a summary's intervals.

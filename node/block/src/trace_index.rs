@@ -28,7 +28,7 @@ use crate::page::crc32;
 use crate::range::{RangeReader, read_checked};
 use crate::reader::SectionLocation;
 
-/// Entries that come from blocks and not from a former index, at most, unless a single block has more: 8 bytes each while
+/// Entries that come from blocks and not from an existing index, at most, unless a single block has more: 8 bytes each while
 /// the index is built, 64 MiB together.
 pub const ENTRIES_MAX: usize = 8 << 20;
 /// Entries of one index, at most: about 1.3 GB.
@@ -49,7 +49,7 @@ fn hash_of(trace: &TraceId) -> u64 {
     XxHash3_64::oneshot(&trace.0) >> (64 - HASH_BITS)
 }
 
-/// A block the index knows.
+/// A block that the index covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexedBlock {
     /// The object's path.

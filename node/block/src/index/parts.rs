@@ -175,7 +175,7 @@ fn compressed(plain: &[u8]) -> Result<Vec<u8>> {
     Ok(zstd::bulk::compress(plain, ZSTD_LEVEL)?)
 }
 
-/// Each is a length or an offset within a section, which has room for no more.
+/// Appends lengths or offsets within a section, all of which fit into 32 bits.
 fn put_u32s<const N: usize>(out: &mut Vec<u8>, numbers: [usize; N]) {
     for number in numbers {
         out.extend_from_slice(&(number as u32).to_le_bytes());

@@ -135,7 +135,6 @@ impl StoredStats {
         self.by_key.get(place).copied()
     }
 
-    /// One entry.
     pub(super) fn summary(&self, number: u32) -> Option<AttributeSummary> {
         self.head(number)?.summary()
     }

@@ -157,7 +157,7 @@ impl RowGroup {
     }
 }
 
-/// Numbers out of their dictionary; text stays in it.
+/// Resolves a dictionary of numbers; text keeps its dictionary. `None` if the values are not of `value_type`.
 fn materialize(mut decoded: Decoded, value_type: ValueType) -> Option<Decoded> {
     match (&decoded.values, value_type) {
         (Plain::Ids { .. }, ValueType::Int) => decoded.values = Plain::Numbers(decoded.values.into_numbers()?),

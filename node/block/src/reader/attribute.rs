@@ -57,18 +57,24 @@ impl RowGroup {
     /// A column over the ids of resources or scopes with a dictionary of one value for each of them.
     pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
         let ids = self.numbers32(field, &(0..self.len() as u32))?;
-        self.of_resources(field, None, ids, dict)
+        self.checked_owner_column(field, None, ids, dict)
     }
 
-    /// The same for `rows` only (ascending).
+    /// [`RowGroup::owner_column`] for `rows` only (ascending).
     pub fn owner_column_at(&self, field: Field, dict: Arc<Dict>, rows: &[u32]) -> Result<Column> {
         // Beyond 32 bits there is no such resource.
         let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
         let ids = self.numbers_at(field, rows)?.into_iter().map(narrow).collect();
-        self.of_resources(field, Some(rows.to_vec()), ids, dict)
+        self.checked_owner_column(field, Some(rows.to_vec()), ids, dict)
     }
 
-    fn of_resources(&self, field: Field, rows: Option<Vec<u32>>, ids: Vec<u32>, dict: Arc<Dict>) -> Result<Column> {
+    fn checked_owner_column(
+        &self,
+        field: Field,
+        rows: Option<Vec<u32>>,
+        ids: Vec<u32>,
+        dict: Arc<Dict>,
+    ) -> Result<Column> {
         let owners = dict.view().len() as u32;
         // A loop without early exit, so that it is vectorized.
         if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {

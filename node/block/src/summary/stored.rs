@@ -210,14 +210,14 @@ fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 
         return Err(Error::TooNew { object, found, known });
     }
     let mut parts: [Part; 3] = Default::default();
-    let mut behind = end - TAIL_BYTES as u64;
+    let mut part_end = end - TAIL_BYTES as u64;
     for (at, part) in parts.iter_mut().enumerate().rev() {
         let [stored, plain, crc] = [0, 1, 2].map(|field| number(3 * at + field));
-        let start = behind
+        let start = part_end
             .checked_sub(stored.into())
             .filter(|_| stored.max(plain) <= PART_BYTES_MAX);
-        let range = start.ok_or_else(|| corrupt(object, end))?..behind;
-        behind = range.start;
+        let range = start.ok_or_else(|| corrupt(object, end))?..part_end;
+        part_end = range.start;
         *part = Part { range, plain, crc };
     }
     Ok(Some(parts))
@@ -256,9 +256,9 @@ impl StoredSummary {
                 true => Ok(bytes),
                 false => Err(corrupt(object, range.start)),
             };
-            let at_hand = (range.start >= start)
+            let fetched = (range.start >= start)
                 .then(|| last.slice((range.start - start) as usize..(range.end - start) as usize));
-            let stored = match at_hand.map(checked) {
+            let stored = match fetched.map(checked) {
                 Some(Ok(stored)) => stored,
                 Some(Err(_)) | None => {
                     summary.reads += 1;

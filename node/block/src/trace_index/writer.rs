@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! trace ids of a block ─► a sorted run in memory ─┐
-//! pages of a former index, some at a time ────────┴► the smallest hash first ─► pages ─► the sink
+//! pages of an existing index, some at a time ─────┴► the smallest hash first ─► pages ─► the sink
 //! ```
-//! However large the index is, memory holds the runs of new blocks, some pages of each former index, and 13 bytes for each page
-//! that was written.
+//! However large the index is, memory holds the runs of new blocks, some pages of each existing index, and 13 bytes for
+//! each page that was written.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -26,7 +26,7 @@ use crate::range::read_checked;
 use crate::reader::{Block, SectionLocation};
 use model::TenantId;
 
-/// Pages of a former index that are read at once: a megabyte.
+/// Pages of an existing index that are read at once: a megabyte.
 const PAGES_READ: usize = 64;
 
 const GROUP_BITS: u32 = 16;
@@ -48,7 +48,7 @@ enum Source {
     /// A new block's entries, each a hash followed by a row group, in reverse order.
     Run { block: u32, entries: Vec<u64> },
     /// An existing index's entries.
-    Former {
+    Existing {
         index: TraceIndex,
         /// The new number of each of its blocks; `None`: left out.
         numbers: Vec<Option<u32>>,
@@ -73,7 +73,7 @@ impl Source {
                 block: *block,
                 group: (entry & ((1 << GROUP_BITS) - 1)) as u32,
             })),
-            Self::Former {
+            Self::Existing {
                 index,
                 numbers,
                 next_page,
@@ -175,7 +175,7 @@ impl TraceIndexWriter {
         let numbers = (0..).zip(&index.blocks);
         let numbers = numbers.map(|(number, block)| kept(&number).then(|| self.list(block)));
         let numbers = numbers.collect();
-        self.sources.push(Source::Former {
+        self.sources.push(Source::Existing {
             index: index.clone(),
             numbers,
             next_page: 0,
@@ -274,7 +274,7 @@ impl TraceIndexWriter {
     /// The bytes of an index of blocks alone, and where its directory starts in them.
     pub fn finish(self) -> Result<(Vec<u8>, u64)> {
         let written = self.write(Vec::new()).now_or_never();
-        let (bytes, directory, _) = written.expect("only former indexes have to be waited for")?;
+        let (bytes, directory, _) = written.expect("only existing indexes have to be waited for")?;
         Ok((bytes, directory))
     }
 }
