@@ -68,12 +68,11 @@ struct ScopeGroup {
     spans: Vec<u8>,
 }
 
-/// A trace, assembled.
+/// The result of a [`TraceAssembler`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AssembledTrace {
     /// The `Trace` message; empty when there is no span.
     pub bytes: Vec<u8>,
-    /// Spans in it.
     pub span_count: usize,
     /// Duplicate spans that were dropped.
     pub duplicate_count: usize,

@@ -76,7 +76,6 @@ struct Run {
 pub struct Routed {
     /// The shard that owns every trace in it.
     pub shard: ShardId,
-    /// The spans.
     pub sub_batch: SubBatch,
 }
 
@@ -118,8 +117,8 @@ pub fn scan<'a>(
         checker: Checker::new(limits),
         known: [BTreeMap::new(), BTreeMap::new()],
         seen: [0; 2],
-        resource_began: Mark::default(),
-        scope_began: Mark::default(),
+        resource_start: Mark::default(),
+        scope_start: Mark::default(),
         has_untimed: false,
         scan: Scan {
             outcome: Outcome::default(),
@@ -190,11 +189,11 @@ struct Scanner<'a, 'l, F> {
     checker: Checker<'l>,
     /// By [`OwnerKind::number`].
     known: [BTreeMap<Name<'a>, Shared>; 2],
-    /// Different ones so far, likewise.
+    /// Distinct resources and scopes so far, by [`OwnerKind::number`].
     seen: [usize; 2],
     /// Where the present `ResourceSpans` and `ScopeSpans` began.
-    resource_began: Mark,
-    scope_began: Mark,
+    resource_start: Mark,
+    scope_start: Mark,
     /// Whether a span had neither start nor end.
     has_untimed: bool,
     scan: Scan<'a>,
@@ -212,31 +211,31 @@ struct Mark {
 impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
     #[inline]
     fn span(&mut self, span: &'a [u8]) -> Result<(), Fault<'a>> {
-        self.take(span)
+        self.scan_span(span)
     }
 
     fn scope_ends(&mut self, scope: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>> {
         match self.shared(scope, &SCOPE, place)? {
             Ok(scope) => {
-                let rows = &mut self.scan.rows[self.scope_began.rows..];
+                let rows = &mut self.scan.rows[self.scope_start.rows..];
                 rows.iter_mut().for_each(|row| row.scope = scope);
             }
-            Err(reason) => self.scan.roll_back(self.scope_began, reason),
+            Err(reason) => self.scan.roll_back(self.scope_start, reason),
         }
-        self.scope_began = self.scan.mark();
+        self.scope_start = self.scan.mark();
         Ok(())
     }
 
     fn resource_ends(&mut self, resource: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>> {
         match self.shared(resource, &RESOURCE, place)? {
             Ok(resource) => {
-                let rows = &mut self.scan.rows[self.resource_began.rows..];
+                let rows = &mut self.scan.rows[self.resource_start.rows..];
                 rows.iter_mut().for_each(|row| row.resource = resource);
             }
-            Err(reason) => self.scan.roll_back(self.resource_began, reason),
+            Err(reason) => self.scan.roll_back(self.resource_start, reason),
         }
-        self.resource_began = self.scan.mark();
-        self.scope_began = self.resource_began;
+        self.resource_start = self.scan.mark();
+        self.scope_start = self.resource_start;
         Ok(())
     }
 }
@@ -303,7 +302,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     }
 
     #[inline]
-    fn take(&mut self, raw: &'a [u8]) -> Result<(), Fault<'a>> {
+    fn scan_span(&mut self, raw: &'a [u8]) -> Result<(), Fault<'a>> {
         self.scan.outcome.received += 1;
         let Checked {
             view,
@@ -406,17 +405,17 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Rejects the spans accepted since `began`, because their resource or scope is rejected.
-    fn roll_back(&mut self, began: Mark, reason: Rejection) {
-        let spans = self.rows.len() - began.rows;
-        self.outcome.cut = began.cut;
-        self.outcome.repaired = began.repaired;
+    /// Rejects the spans accepted since `start`, because their resource or scope is rejected.
+    fn roll_back(&mut self, start: Mark, reason: Rejection) {
+        let spans = self.rows.len() - start.rows;
+        self.outcome.cut = start.cut;
+        self.outcome.repaired = start.repaired;
         self.outcome.reject(reason, spans as u64);
-        self.rows.truncate(began.rows);
-        self.runs.truncate(began.runs);
+        self.rows.truncate(start.rows);
+        self.runs.truncate(start.runs);
         if let Some(run) = self.runs.last_mut() {
             // The last run may extend past the mark.
-            run.row_count = run.row_count.min(began.rows as u32 - run.first_row);
+            run.row_count = run.row_count.min(start.rows as u32 - run.first_row);
         }
     }
 

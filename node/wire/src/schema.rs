@@ -4,7 +4,6 @@
 //! struct is ever built in between. The tables are generated from `proto/*.proto` together with the Rust types and checked
 //! in; `tests/generated.rs` regenerates and compares.
 
-/// One message.
 #[derive(Debug)]
 pub struct Message {
     /// The message's name, for errors.
@@ -13,7 +12,6 @@ pub struct Message {
     pub fields: &'static [Field],
 }
 
-/// One field.
 #[derive(Debug)]
 pub struct Field {
     /// The protobuf field number.
@@ -21,7 +19,6 @@ pub struct Field {
     /// The field's name in JSON.
     pub json: &'static str,
     pub kind: Kind,
-    /// How often it occurs.
     pub shape: Shape,
 }
 
@@ -43,7 +40,6 @@ pub enum Shape {
 /// The type of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
-    /// `double`
     Double,
     /// `int32`: a number in JSON.
     Int32,
@@ -57,16 +53,12 @@ pub enum Kind {
     Fixed32,
     /// `fixed64`: a string in JSON.
     Fixed64,
-    /// `bool`
     Bool,
-    /// `string`
     Text,
     /// `bytes`: base64 in JSON.
     Bytes,
     /// `bytes` that hold an id: hex in OTLP/JSON, base64 in Tempo's answers.
     Id,
-    /// An enumeration.
     Enum(&'static [(i32, &'static str)]),
-    /// A message.
     Message(&'static Message),
 }

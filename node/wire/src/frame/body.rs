@@ -62,12 +62,10 @@ impl<'a> Contents<'a> {
         })
     }
 
-    /// Resources in the body.
     pub fn resource_count(&self) -> u32 {
         self.resources.len() as u32
     }
 
-    /// Scopes in the body.
     pub fn scope_count(&self) -> u32 {
         self.scopes.len() as u32
     }

@@ -50,7 +50,6 @@ impl EntryBuilder {
         self.sub_batches.len()
     }
 
-    /// Whether nothing has been added.
     pub fn is_empty(&self) -> bool {
         self.sub_batches.is_empty()
     }

@@ -82,9 +82,9 @@ impl<'l> Checker<'l> {
         if let Some(message) = view.status {
             self.status(message)?;
         }
-        self.findings.excess.attributes += beyond(attributes, self.limits.attributes_max);
-        self.findings.excess.events += beyond(events, self.limits.events_max);
-        self.findings.excess.links += beyond(links, self.limits.links_max);
+        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
+        self.findings.excess.events += excess_over(events, self.limits.events_max);
+        self.findings.excess.links += excess_over(links, self.limits.links_max);
         Ok(Checked {
             view,
             findings: self.findings,
@@ -126,7 +126,7 @@ impl<'l> Checker<'l> {
         while let Some(entry) = fields.next_field()? {
             attributes += usize::from(is_attribute(self, entry)?);
         }
-        self.findings.excess.attributes += beyond(attributes, self.limits.attributes_max);
+        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
         Ok(self.findings)
     }
 
@@ -145,7 +145,7 @@ impl<'l> Checker<'l> {
                 _ => {}
             }
         }
-        self.findings.excess.attributes += beyond(attributes, self.limits.attributes_max);
+        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
         Ok(())
     }
 
@@ -165,14 +165,14 @@ impl<'l> Checker<'l> {
                 _ => {}
             }
         }
-        self.findings.excess.attributes += beyond(attributes, self.limits.attributes_max);
+        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
         Ok(())
     }
 
     #[inline]
     fn key_value(&mut self, message: &[u8], depth: usize) -> Result<(), Malformed> {
         self.node()?;
-        if let Some((key, scalar)) = usual_attribute(message) {
+        if let Some((key, scalar)) = short_attribute(message) {
             self.text(key);
             self.findings.excess.keys += u64::from(key.len() > self.limits.key_bytes_max);
             if let Some(value) = scalar {
@@ -292,7 +292,7 @@ impl<'l> Checker<'l> {
 ///
 /// These are most of the bytes of most requests, and this is several times faster than walking two messages.
 #[inline]
-fn usual_attribute(message: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
+fn short_attribute(message: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     let [0x0a, key_length @ 0..=0x7f, rest @ ..] = message else {
         return None;
     };
@@ -317,6 +317,6 @@ pub(super) fn is_text(bytes: &[u8]) -> bool {
     bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }
 
-fn beyond(count: usize, max: usize) -> u64 {
+fn excess_over(count: usize, max: usize) -> u64 {
     count.saturating_sub(max) as u64
 }

@@ -80,7 +80,7 @@ pub(super) fn shorten(
     })
 }
 
-/// See the module's documentation.
+/// Copies a message with its texts repaired and its excess cut.
 #[derive(Debug)]
 pub(super) struct Rewriter<'l> {
     limits: &'l IngestLimits,
@@ -88,7 +88,7 @@ pub(super) struct Rewriter<'l> {
     value_bytes_max: usize,
     /// Why values are cut to it.
     reason: String,
-    /// For bytes that are not UTF-8.
+    /// Replaces bytes that are not UTF-8.
     replacement: &'static str,
     /// Values cut so far.
     values_cut: Cell<u64>,

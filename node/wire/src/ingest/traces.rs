@@ -30,7 +30,6 @@ const CROWDED_VALUE_BYTES: usize = 2 << 10;
 pub struct TraceLimits {
     /// OTLP bytes of its spans.
     pub bytes_max: u64,
-    /// Maximum spans per trace.
     pub spans_max: u64,
 }
 
@@ -181,7 +180,7 @@ impl SubBatch {
         let contents = self.contents()?;
         let spans = contents.spans().map(|span| {
             let span = span?;
-            let (trace_id, start_unix_nanos) = place(span.span)?;
+            let (trace_id, start_unix_nanos) = trace_and_start(span.span)?;
             Ok((trace_id, start_unix_nanos, span))
         });
         let spans: Vec<(TraceId, u64, FrameSpan<'_>)> = spans.collect::<Result<_, Error>>()?;
@@ -238,7 +237,7 @@ impl SubBatch {
 }
 
 /// Trace and start of a span that was checked.
-fn place(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
+fn trace_and_start(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
     let view = otlp::read_span(span, |_: Repeated<'_>| Ok::<_, Malformed>(())).map_err(|_| FrameReason::Count)?;
     let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| FrameReason::Count)?;
     Ok((TraceId(trace_id), view.start_unix_nanos))

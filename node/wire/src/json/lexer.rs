@@ -29,17 +29,17 @@ pub(super) struct Lexer<'a> {
     text: &'a [u8],
     pub(super) at: usize,
     depth: usize,
-    broken: InvalidText,
+    invalid_text: InvalidText,
 }
 
 impl<'a> Lexer<'a> {
     /// Reads `text`, which is UTF-8 unless invalid text is to be kept.
-    pub(super) fn new(text: &'a [u8], broken: InvalidText) -> Self {
+    pub(super) fn new(text: &'a [u8], invalid_text: InvalidText) -> Self {
         Self {
             text,
             at: 0,
             depth: 0,
-            broken,
+            invalid_text,
         }
     }
 
@@ -224,7 +224,7 @@ impl<'a> Lexer<'a> {
             self.at = after_first;
         }
         match char::from_u32(first) {
-            None if self.broken == InvalidText::Refused => Err(JsonReason::Escape),
+            None if self.invalid_text == InvalidText::Refused => Err(JsonReason::Escape),
             character => Ok(character),
         }
     }

@@ -40,12 +40,12 @@ pub(super) struct Reader<'t> {
 impl<'t> Reader<'t> {
     /// Reads `text`, which must be UTF-8 in strict mode.
     pub(super) fn new(text: &'t [u8], dialect: Dialect, tolerated: Option<Tolerated>) -> Self {
-        let broken = match tolerated {
+        let invalid_text = match tolerated {
             None => InvalidText::Refused,
             Some(_) => InvalidText::Kept,
         };
         Self {
-            lexer: Lexer::new(text, broken),
+            lexer: Lexer::new(text, invalid_text),
             dialect,
             out: Vec::with_capacity(text.len() / 2),
             tolerated,

@@ -10,7 +10,7 @@ use prost::Message as _;
 
 use super::{Exemplar, Histogram, Label, Sample, v2};
 
-/// The message that is written.
+/// The version of the remote write protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
     V1,
@@ -170,7 +170,7 @@ impl RequestWriter {
     }
 }
 
-/// The table of 2.0.
+/// The symbol table of a 2.0 request.
 #[derive(Debug, Default)]
 struct Symbols {
     places: HashMap<Box<str>, u32>,
