@@ -78,7 +78,7 @@ mod tests {
     use crate::format::{TRACE_FILTER_BITS, VALUE_FILTER_BITS};
 
     #[test]
-    fn every_key_is_found_and_strangers_mostly_not() {
+    fn no_false_negatives_and_few_false_positives() {
         for (rate, bits) in [(0.01, VALUE_FILTER_BITS), (0.001, TRACE_FILTER_BITS)] {
             let keys: Vec<u64> = (0..20_000u64).map(|i| hash(7, &i.to_le_bytes())).collect();
             let filter = build(&keys, bytes_for(keys.len(), bits));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_filter_knows_nothing() {
+    fn an_empty_filter_rules_out_nothing() {
         assert!(may_contain(&[], 5));
         assert!(!may_contain(&build(&[], 32), 5));
     }

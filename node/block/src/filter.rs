@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn two_filters_let_no_stranger_pass_that_one_would() {
+    fn the_second_filter_removes_false_positives_of_the_first() {
         let (reader, bloom) = section(20_000);
         let filter = block_on(TraceFilter::read(&reader, "block", bloom.clone(), 20_000)).unwrap();
         assert!((0..20_000).all(|n| filter.may_contain((&id(n)).into())));

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_stand_in_the_order_of_their_rows() {
+    fn verdict_bits_are_in_row_order() {
         for entries in [3, 256, 300] {
             let verdict = |id: usize| [Verdict::No, Verdict::Yes, Verdict::Unsure][id * 7 % 3];
             let verdicts: Vec<Verdict> = (0..entries).map(verdict).collect();

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_bytes_are_malformed_not_endless() {
+    fn malformed_runs_are_refused() {
         for bytes in [
             &[][..],
             &[0x00],

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_are_as_the_format_says_and_come_back() {
+    fn streams_follow_the_format_and_round_trip() {
         for n in [0usize, 1, 7, 8, 9, 100, 8192] {
             let values: Vec<u64> = (0..n as u64).map(|i| i.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect();
             let mut bytes = Vec::new();

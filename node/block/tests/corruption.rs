@@ -148,7 +148,7 @@ fn a_truncated_object_in_a_store_is_corrupt_and_a_missing_one_missing() {
 }
 
 #[test]
-fn a_newer_version_says_so() {
+fn a_newer_format_version_is_reported() {
     let (mut bytes, block) = small_block();
     let at = block.sections[0].index.start as usize + 4;
     bytes[at] = 2;

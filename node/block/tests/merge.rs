@@ -43,7 +43,7 @@ proptest! {
 }
 
 #[test]
-fn batches_do_not_leave_ragged_row_groups() {
+fn batches_do_not_leave_small_row_groups() {
     let tenant = tenant("t");
     let spans = sample_spans(6_000);
     let tables: Vec<SpanTable> = spans.chunks(1_000).map(table).collect();
@@ -94,7 +94,7 @@ fn rows_deferred_to_the_next_batch_are_not_lost() {
 }
 
 #[test]
-fn pieces_of_a_trace_meet() {
+fn pieces_of_a_trace_are_joined() {
     let tenant = tenant("t");
     let spans = sample_spans(10);
     // Children first, their root in a later block.

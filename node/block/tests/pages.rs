@@ -37,7 +37,7 @@ fn values(columns: &[Column]) -> BTreeMap<u32, String> {
 }
 
 #[test]
-fn a_few_pages_say_what_all_of_them_say() {
+fn decoding_some_rows_agrees_with_decoding_all() {
     let mut spans = sample_spans(5 * PAGE_ROWS as usize - 100);
     for (i, owned) in spans.iter_mut().enumerate() {
         let key = if i % 2_000 < 1_000 { "often" } else { "seldom" };

@@ -149,7 +149,7 @@ fn an_empty_section_opens() {
 }
 
 #[test]
-fn a_field_that_was_not_fetched_is_an_error_of_ours() {
+fn a_field_that_was_not_fetched_is_the_callers_error() {
     let spans = sample_spans(10);
     let table = table(&spans);
     let (bytes, block) = write(&[(&tenant("t"), &[&table])]);

@@ -111,7 +111,7 @@ fn a_bit_that_flips_on_the_wire_costs_one_request() {
 }
 
 #[test]
-fn a_bit_that_flipped_at_rest_is_named() {
+fn a_bit_that_flipped_at_rest_is_reported() {
     let (bytes, block) = write(&[(&tenant("acme"), &[&table(&sample_spans(12))])]);
     for wrong in 0..REQUESTS {
         let reader = Flipping::new(&bytes, wrong, true);
@@ -130,7 +130,7 @@ fn a_bit_that_flipped_at_rest_is_named() {
 }
 
 #[test]
-fn a_trace_index_is_looked_at_twice_too() {
+fn a_corrupt_read_of_a_trace_index_is_retried() {
     let acme = tenant("acme");
     let (bytes, block) = write(&[(&acme, &[&table(&sample_spans(12))])]);
     let opened = open(&bytes, &block, 0).unwrap();

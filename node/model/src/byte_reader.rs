@@ -113,7 +113,7 @@ mod tests {
     use crate::proto::write_varint;
 
     #[test]
-    fn what_is_not_there_is_none_and_moves_nothing() {
+    fn a_read_past_the_end_is_none_and_consumes_nothing() {
         let mut reader = ByteReader::new(&[1, 2, 3]);
         assert_eq!((reader.u32(), reader.take(4), reader.len()), (None, None, 3));
         assert_eq!((reader.u16(), reader.u8(), reader.u8()), (Some(0x0201), Some(3), None));
@@ -126,7 +126,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_come_back(number: u64, small: u32, wide: u128, text: Vec<u8>) {
+        fn values_round_trip(number: u64, small: u32, wide: u128, text: Vec<u8>) {
             let mut out = Vec::new();
             write_varint(&mut out, number);
             write_varint(&mut out, small.into());

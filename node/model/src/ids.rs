@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn placement_covers_all_shards_and_stays_put() {
+    fn placement_covers_all_shards_and_is_stable() {
         let tenant = TenantId::single();
         assert_eq!(tenant.placement_hash(&TraceId([7; 16])), 9_801_249_766_788_879_070);
         let mut seen = [false; 8];

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_stand_in_groups() {
+    fn digits_are_grouped_by_three() {
         for (number, text) in [
             (0, "0"),
             (12, "12"),

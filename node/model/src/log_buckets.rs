@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_written_out_factor_is_the_right_one() {
+    fn the_constant_factor_matches_its_formula() {
         assert!(
             (BUCKETS_PER_E_FOLD * GAMMA.ln() - 1.0).abs() < 1e-14,
             "{:?}",

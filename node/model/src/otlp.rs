@@ -367,7 +367,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_short_way_to_a_key_value_agrees_with_the_long_one(
+        fn the_fast_path_for_key_values_agrees_with_the_general_one(
             key in "[a-z]{0,140}", value in prop::collection::vec(any::<u8>(), 0..140), cut in 0usize..300, flip in any::<(u8, u8)>(),
         ) {
             let mut message = Vec::new();

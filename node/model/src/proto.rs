@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_bytes_are_named() {
+    fn malformed_bytes_give_the_matching_error() {
         let bad = |bytes: &[u8]| Fields::new(bytes).next_field().unwrap_err();
         assert_eq!(bad(&[0x08]), Malformed::Truncated);
         assert_eq!(bad(&[0x08, 0x80]), Malformed::Truncated);

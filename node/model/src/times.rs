@@ -164,7 +164,7 @@ mod tests {
     const HOUR: u64 = JOINED_WITHIN_NANOS;
 
     #[test]
-    fn a_stray_does_not_widen_the_rest() {
+    fn an_outlier_does_not_widen_other_intervals() {
         let now = 500_000 * HOUR;
         let mut coverage = TimeCoverage::default();
         for second in 0..100 {

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_of_keys_is_the_nodes_own_business() {
+    fn the_hash_ignores_the_folder_of_key_files() {
         let hash = |file: &str| {
             let issuer = format!("{{issuer: a, audiences: [b], jwks_file: {file}}}");
             let settings = parse(&format!("{{access: {{issuers: {{a: {issuer}}}}}}}")).unwrap();
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn names_digests_and_the_anonymous_grant_stand_once() {
+    fn names_digests_and_the_anonymous_grant_are_unique() {
         let grants = format!(
             "{{grants: [
                 {{name: a, token_sha256: [{ONE}], roles: [write]}},

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_needs_a_door_and_addresses() {
+    fn joining_needs_a_peer_port_and_addresses() {
         assert_eq!(wrong("cluster: {join: [\"a:1\"]}"), ["cluster.join"]);
         let text = "{listen: {peer: 127.0.0.1:1}, cluster: {plaintext: true, join: [\"a:1\", \"a/b\"]}}";
         assert_eq!(wrong(text), ["cluster.join.1"]);

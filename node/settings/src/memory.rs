@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_wins() {
+    fn a_configured_budget_overrides_its_share() {
         let text = "memory: {heads: 300MiB, in_flight: 20MiB, in_flight_per_shard: 3MiB, block_cache: 4MiB, \
                     column_cache: 5MiB, queries: 6MiB, span_metrics: 7MiB, summaries: 8MiB}\ncompaction: {job_memory: 99MiB, jobs_max: 5}";
         for available in [MEMORY_LEAST, ByteSize::gib(64)] {

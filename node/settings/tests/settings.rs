@@ -276,7 +276,7 @@ log: {format: xml, level: 7}
 }
 
 #[test]
-fn a_fault_of_the_text_is_said_once() {
+fn a_syntax_error_is_reported_once() {
     for text in [
         "flush: {tail_age: 1m}\nshards: {count: 2}\nwal: {",
         "flush: {tail_age: 1m}\nshards: {count: 2}\nflush: {tail_age: 2m}",

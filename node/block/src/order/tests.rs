@@ -124,7 +124,7 @@ fn shape(spans: &[Made]) -> String {
 }
 
 #[test]
-fn spans_stand_in_preorder() {
+fn spans_are_in_preorder() {
     // A tree, given backwards; siblings by start.
     assert_eq!(
         shape(&[(4, 2, 40), (3, 1, 30), (2, 1, 20), (1, 0, 10)]),
@@ -176,7 +176,7 @@ fn row_groups_fill_up_to_their_bound_and_never_split_a_trace() {
 }
 
 #[test]
-fn only_a_monstrous_trace_is_cut_and_no_link_leaves_a_piece() {
+fn only_an_oversized_trace_is_cut_and_no_link_leaves_a_piece() {
     let max = u64::from(TRACE_ROWS_MAX);
     for (length, groups) in [
         (max - 1, vec![TRACE_ROWS_MAX - 1]),
@@ -206,7 +206,7 @@ fn row_groups_are_bounded_in_text_too() {
 }
 
 #[test]
-fn a_small_last_group_goes_back_and_leaves_no_trace() {
+fn a_small_last_row_group_is_removed_from_the_layout() {
     let full = u64::from(ROW_GROUP_ROWS);
     let rows = Rows::chains(&[full, 3, 4]);
     let mut layout = lay_out(&[rows.view()], Duplicates::Keep);
@@ -228,7 +228,7 @@ fn a_small_last_group_goes_back_and_leaves_no_trace() {
 }
 
 #[test]
-fn spans_equal_in_all_they_say_are_kept_once() {
+fn identical_spans_are_kept_once() {
     let spans: &[Made] = &[(1, 0, 10), (2, 1, 20)];
     let (one, two) = (Rows::new(&[(1, spans)]), Rows::new(&[(1, spans)]));
     let mut other = Rows::new(&[(1, spans)]);

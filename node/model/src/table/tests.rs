@@ -193,7 +193,7 @@ fn one_key_of_two_types_and_twice_in_one_span() {
 }
 
 #[test]
-fn resources_come_apart_again() {
+fn owner_blobs_round_trip() {
     for (message, url) in [
         (None, &b""[..]),
         (Some(&b""[..]), b"u"),

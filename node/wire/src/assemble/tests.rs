@@ -101,7 +101,7 @@ fn equal_owners_are_grouped_in_the_order_they_came() {
 
 /// As some exporters write "none": zeros, or texts that are no ids.
 #[test]
-fn an_answer_has_no_ids_that_are_none() {
+fn an_answer_has_no_invalid_ids() {
     let link = |trace: &[u8], span: &[u8]| Link {
         trace_id: trace.to_vec(),
         span_id: span.to_vec(),
@@ -205,7 +205,7 @@ fn answers_have_every_message() {
 }
 
 #[test]
-fn a_trace_has_a_size() {
+fn the_size_of_a_trace_is_limited() {
     let fill = |bytes_max: usize| {
         let mut assembler = TraceAssembler::new(bytes_max);
         for id in 1..=10 {

@@ -85,7 +85,7 @@ fn an_entry_carries_sub_batches_of_several_tenants() {
 }
 
 #[test]
-fn an_entry_has_a_size() {
+fn the_size_of_an_entry_is_limited() {
     let sized = |length: usize| {
         let tenant = TenantId::single();
         let body = vec![0; length];

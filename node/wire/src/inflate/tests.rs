@@ -119,7 +119,7 @@ fn bombs_stop_early() {
 }
 
 #[test]
-fn the_ratio_is_looked_at_from_a_size_on() {
+fn the_ratio_is_checked_only_above_a_size() {
     let length = 3 << 20;
     for encoding in [Encoding::Gzip, Encoding::Zstd, Encoding::Zlib, Encoding::Lz4] {
         let body = deflate(encoding, &vec![0; length]);

@@ -125,7 +125,7 @@ proptest! {
 }
 
 #[test]
-fn a_marker_keeps_its_bits() {
+fn the_staleness_marker_keeps_its_bits() {
     let sample = Sample {
         value: STALE,
         timestamp: 1,

@@ -125,7 +125,7 @@ fn a_trace_has_so_many_live_bytes() {
 }
 
 #[test]
-fn what_fits_into_the_largest_trace_is_let_pass() {
+fn a_sub_batch_that_fits_the_largest_trace_skips_the_limit() {
     let (sub_batch, _) = sub_batch_of(spans_of(1, 4, 50));
     let limits = TraceLimits {
         bytes_max: 2 * (1000 + u64::from(sub_batch.header().body_bytes)),

@@ -18,7 +18,7 @@ fn read_as(text: &[u8]) -> (usize, String) {
 }
 
 #[test]
-fn what_is_right_needs_no_words() {
+fn a_valid_request_has_no_warning() {
     for text in ["{}", &with(""), &with(SPAN), &with(&format!("{SPAN},{SPAN}"))] {
         assert_eq!(read_as(text.as_bytes()).1, "", "{text}");
     }
