@@ -144,8 +144,8 @@ pub struct Blocks {
 
 impl Blocks {
     /// Blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters in memory.
-    pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Result<Self> {
-        Ok(Self {
+    pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Self {
+        Self {
             store,
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
@@ -156,7 +156,7 @@ impl Blocks {
             // In addition to `cache_bytes`; 4 bytes per trace.
             trace_filters: Cache::with_weighter(4096, (cache_bytes / 4).max(1 << 20), FilterByBytes),
             unlistable: AtomicU64::new(0),
-        })
+        }
     }
 
     /// The block, if it is open already.

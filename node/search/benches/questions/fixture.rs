@@ -255,7 +255,7 @@ fn open_blocks(store: &Store, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(StoreReader::new(Arc::clone(store.inner())));
     let reader = Arc::new(JoiningReader::new(reader));
     let reader = Arc::new(ColumnCache::new(reader, CACHE_BYTES));
-    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20).unwrap())
+    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
 }
 
 pub enum Ask {

@@ -324,7 +324,7 @@ fn empty_caches() -> Arc<QueryCaches> {
 
 fn open_blocks(store: &Store, reads: Arc<WatchedReader>, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(JoiningReader::new(reads));
-    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20).unwrap())
+    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
 }
 
 /// A plan without exemplars.

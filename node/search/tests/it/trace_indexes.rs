@@ -214,7 +214,7 @@ fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<InStep>) {
         fixture.dir.path(),
         64 << 20,
     );
-    (Arc::new(blocks.unwrap()), reader)
+    (Arc::new(blocks), reader)
 }
 
 #[tokio::test]

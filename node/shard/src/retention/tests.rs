@@ -485,7 +485,7 @@ async fn cached_parts_of_what_was_forgotten_go_too() {
     let cache = DiskCache::open(Arc::new(StoreReader::new(store)), dir.path(), 1 << 30, free).unwrap();
     let cache = Arc::new(cache);
     let reader = Arc::clone(&cache) as _;
-    let blocks = Blocks::new(fixture.store.clone(), reader, fixture.dir.path(), 1 << 20).unwrap();
+    let blocks = Blocks::new(fixture.store.clone(), reader, fixture.dir.path(), 1 << 20);
     for record in fixture.view().blocks_of(&a) {
         blocks.open(&fixture.view(), record).await.unwrap();
     }

@@ -65,7 +65,7 @@ impl StoredBlocks {
             Arc::clone(&columns) as _,
             spool_dir,
             context.budgets.block_cache.bytes(),
-        )?);
+        ));
         Ok(Self {
             store,
             reads,
