@@ -15,7 +15,6 @@
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
 
 use std::fs;
-use std::hash::Hasher as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -109,10 +108,7 @@ fn file_of(dir: &Path, key: u128) -> PathBuf {
 }
 
 fn key_of(object: &str, range: &Range<u64>) -> u128 {
-    let mut bytes = Vec::with_capacity(object.len() + 16);
-    bytes.extend_from_slice(&range.start.to_le_bytes());
-    bytes.extend_from_slice(&range.end.to_le_bytes());
-    bytes.extend_from_slice(object.as_bytes());
+    let bytes = [&range.start.to_le_bytes(), &range.end.to_le_bytes(), object.as_bytes()].concat();
     (u128::from(range_cache::hash(object)) << 64) | u128::from(XxHash3_64::oneshot(&bytes))
 }
 
@@ -122,9 +118,7 @@ fn object_of(key: u128) -> u64 {
 }
 
 fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES as usize] {
-    let mut hasher = XxHash3_64::new();
-    hasher.write(bytes);
-    hasher.finish().to_le_bytes()
+    XxHash3_64::oneshot(bytes).to_le_bytes()
 }
 
 impl DiskCache {
@@ -210,12 +204,8 @@ impl RangeStore for RangesOnDisk {
                 self.page_cache.read(&file, &content).and_then(checked)
             })
             .collect();
-        let is_waited_for = |at: &usize| found[*at].is_none();
-        let (places, keys): (Vec<usize>, Vec<u128>) = keys
-            .into_iter()
-            .enumerate()
-            .filter_map(|(at, key)| key.filter(|_| is_waited_for(&at)).map(|key| (at, key)))
-            .unzip();
+        let unread = (0..keys.len()).filter(|at| found[*at].is_none());
+        let (places, keys): (Vec<usize>, Vec<u128>) = unread.filter_map(|at| Some((at, keys[at]?))).unzip();
         if keys.is_empty() {
             return found;
         }
@@ -283,9 +273,7 @@ fn write_file(dir: &Path, key: u128, bytes: &[u8]) -> std::io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let unfinished = dir.join(format!("{key:032x}.{number}"));
-    let mut content = Vec::with_capacity(bytes.len() + CHECKSUM_BYTES as usize);
-    content.extend_from_slice(bytes);
-    content.extend_from_slice(&checksum(bytes));
+    let content = [bytes, &checksum(bytes)].concat();
     let written = permissions::write(&unfinished, &content).and_then(|_| fs::rename(&unfinished, file_of(dir, key)));
     if written.is_err() {
         let _ = fs::remove_file(&unfinished);

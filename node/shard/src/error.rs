@@ -114,6 +114,12 @@ impl Error {
         }
     }
 
+    /// The error and its causes on one line.
+    pub(crate) fn with_causes(&self) -> String {
+        let causes = std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
+        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
+    }
+
     /// The damaged object, if the error is permanent.
     pub fn damaged_object(&self) -> Option<&str> {
         let Self::Block(error) = self else { return None };

@@ -18,7 +18,6 @@ use twox_hash::XxHash3_64;
 use crate::blocks::location_of;
 use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
-use crate::rebuild::sentence;
 use crate::store::{Store, object_of};
 
 /// How much is read.
@@ -132,7 +131,7 @@ async fn read_whole(
         if let Err(error) = read_block(reader, &path, record).await {
             match error.kind() {
                 block::Kind::Unavailable => return Err(error.into()),
-                _ => problems.push(sentence(&error.into())),
+                _ => problems.push(Error::from(error).with_causes()),
             }
         }
     }

@@ -129,7 +129,7 @@ pub async fn rebuild(
         }
         let bytes = store.get(key).await?;
         match read_object(store, key, *object, &bytes, new_block_id).await {
-            Err(error) => report.unreadable.push((key.clone(), sentence(&error))),
+            Err(error) => report.unreadable.push((key.clone(), error.with_causes())),
             Ok((object, records)) => match range {
                 Some(range) => flushes
                     .entry(range.group)
@@ -291,16 +291,6 @@ async fn read_object(
         etag: None,
     };
     Ok((record, records))
-}
-
-pub(crate) fn sentence(error: &Error) -> String {
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
 }
 
 #[cfg(test)]
