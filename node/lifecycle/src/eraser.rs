@@ -133,27 +133,20 @@ impl Eraser {
         let (tenant, findings) = (claim.job().tenant.clone(), findings.unwrap_or_default());
         let is_allowed = &|| {
             let limits = host.limits();
-            findings
-                .queries
-                .iter()
-                .all(|query| limits.erase_of(tenant.as_str()).contains(query))
+            let erase = limits.erase_of(tenant.as_str());
+            findings.queries.iter().all(|query| erase.contains(query))
         };
         if !is_allowed() {
             return true;
         }
         let erased = Arc::clone(&findings.traces);
         let keeps = Arc::new(move |trace: &TraceId| erased.binary_search(trace).is_err());
-        match compactor
-            .rewrite(
-                claim,
-                Rewrite {
-                    keeps,
-                    thins: false,
-                    is_allowed,
-                },
-            )
-            .await
-        {
+        let rewrite = Rewrite {
+            keeps,
+            thins: false,
+            is_allowed,
+        };
+        match compactor.rewrite(claim, rewrite).await {
             Ok(None) => {}
             Ok(Some(traces)) => {
                 let queries: Vec<_> = findings.queries.iter().map(|query| without_texts(query)).collect();
@@ -248,18 +241,11 @@ impl Round<'_> {
         };
         self.vacated
             .extend(clean.tainted.iter().filter(|object| view.object(**object).is_some()));
-        let left = clean
-            .tainted
-            .iter()
-            .filter(|object| view.knows_object(**object))
-            .count();
+        let left = clean.tainted.iter().filter(|id| view.knows_object(**id)).count();
         // A merge chooses its output's id before it reads, so an earlier merge has an earlier id, whenever it is
         // announced.
         let named_by = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
-        let orphans = view
-            .announced()
-            .filter(|object| object.0.unix_millis() <= named_by)
-            .count();
+        let orphans = view.announced().filter(|id| id.0.unix_millis() <= named_by).count();
         let were_gone = std::mem::replace(&mut clean.were_gone, left == 0);
         if left > 0 {
             Some(format!(
@@ -283,29 +269,22 @@ async fn held_traces(
     let blocks = host.background_context().blocks;
     let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
     let filtering = move || {
-        traces
-            .iter()
-            .copied()
-            .filter(|trace| filter.may_contain(trace.into()))
-            .collect()
+        let suspects = traces.iter().filter(|trace| filter.may_contain((*trace).into()));
+        suspects.copied().collect()
     };
     let suspects: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
-    if !suspects.is_empty() {
-        let open = blocks.open(view, record).await?;
-        let groups: BTreeSet<usize> = suspects
-            .iter()
-            .flat_map(|trace| open.index().groups_of_trace(trace))
-            .collect();
-        for group in groups {
-            if open
-                .block()
-                .trace_ids(group)
-                .await?
-                .iter()
-                .any(|trace| suspects.binary_search(trace).is_ok())
-            {
-                return Ok(suspects.len() as u64);
-            }
+    if suspects.is_empty() {
+        return Ok(0);
+    }
+    let open = blocks.open(view, record).await?;
+    let groups: BTreeSet<usize> = suspects
+        .iter()
+        .flat_map(|trace| open.index().groups_of_trace(trace))
+        .collect();
+    for group in groups {
+        let ids = open.block().trace_ids(group).await?;
+        if ids.iter().any(|trace| suspects.binary_search(trace).is_ok()) {
+            return Ok(suspects.len() as u64);
         }
     }
     Ok(0)

@@ -49,11 +49,8 @@ impl Scanner {
     /// Searches the live spans and the newest unseen blocks of each of [`Erasures::tenants`]. True if blocks are left.
     pub async fn pass(&mut self, host: &dyn Host, tenants: &BTreeSet<TenantId>) -> bool {
         self.tenants.retain(|tenant, _| tenants.contains(tenant));
-        self.erasures
-            .0
-            .lock()
-            .findings
-            .retain(|tenant, _| tenants.contains(tenant));
+        let published = &self.erasures.0;
+        published.lock().findings.retain(|tenant, _| tenants.contains(tenant));
         let mut is_left = false;
         for tenant in tenants {
             let progress = self.tenants.entry(tenant.clone()).or_default();
@@ -80,11 +77,8 @@ impl Scanner {
                 self.epochs += 1;
                 (findings.epoch, findings.changed_at) = (self.epochs, host.clock().monotonic());
             }
-            self.erasures
-                .0
-                .lock()
-                .findings
-                .insert(tenant.clone(), Arc::new(findings.clone()));
+            let findings = Arc::new(findings.clone());
+            published.lock().findings.insert(tenant.clone(), findings);
         }
         is_left
     }
@@ -141,15 +135,9 @@ impl Progress {
         let is_new = |block: &BlockId| !self.seen.contains(block) && !self.unreadable.contains_key(block);
         let mut unseen: Vec<_> = snapshot.blocks().filter(|record| is_new(&record.id)).collect();
         if unseen.is_empty() {
-            let rested = self
-                .unreadable
-                .iter()
-                .filter(|(_, (failed, _))| *failed + RETRY_AFTER <= now);
-            return rested
-                .min_by_key(|(_, (failed, _))| *failed)
-                .map(|(block, _)| *block)
-                .into_iter()
-                .collect();
+            let oldest = self.unreadable.iter().min_by_key(|(_, (failed, _))| *failed);
+            let due = oldest.filter(|(_, (failed, _))| *failed + RETRY_AFTER <= now);
+            return Vec::from_iter(due.map(|(block, _)| *block));
         }
         unseen.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
         // Every trace may match.

@@ -142,17 +142,12 @@ impl Thinner {
         };
         let kept = kept_traces(host, record, &limits).await?;
         let keeps = Arc::new(move |trace: &TraceId| kept.binary_search(trace).is_ok());
-        if let Some(removed) = compactor
-            .rewrite(
-                claim,
-                Rewrite {
-                    keeps,
-                    thins: true,
-                    is_allowed,
-                },
-            )
-            .await?
-        {
+        let rewrite = Rewrite {
+            keeps,
+            thins: true,
+            is_allowed,
+        };
+        if let Some(removed) = compactor.rewrite(claim, rewrite).await? {
             tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
         }
         Ok(())
@@ -171,10 +166,6 @@ async fn kept_traces(host: &dyn Host, record: &BlockRecord, limits: &Limits) -> 
         bail!("only {} of its {} traces were judged", selection.traces, record.traces);
     }
     let stand_in = selection.first_of_sample().filter(|_| selection.found.is_empty());
-    Ok(selection
-        .found
-        .into_iter()
-        .map(|(trace, _)| trace)
-        .chain(stand_in)
-        .collect())
+    let found = selection.found.into_iter().map(|(trace, _)| trace);
+    Ok(found.chain(stand_in).collect())
 }

@@ -71,24 +71,14 @@ pub async fn run(snapshot: &Arc<Snapshot>, wanted: &RetentionRules, context: &Qu
             continue;
         }
         let selection = select(snapshot, Target::Blocks(&ids), &rules(queries, Some(sample))?, context).await?;
+        let mut add_row = |rule, counts: &dyn Fn(u64) -> bool| trial.rows.push(share(rule, &selection, &sizes, counts));
         for (number, query) in queries.iter().enumerate() {
-            trial
-                .rows
-                .push(share(format!("{verb} {query}"), &selection, &sizes, |bits| {
-                    bits & 1 << number != 0
-                }));
+            add_row(format!("{verb} {query}"), &|bits| bits & 1 << number != 0);
         }
         if sample > 0.0 {
-            trial.rows.push(share(
-                format!("{verb} {sample} % of the others"),
-                &selection,
-                &sizes,
-                |bits| bits == SAMPLED,
-            ));
+            add_row(format!("{verb} {sample} % of the others"), &|bits| bits == SAMPLED);
         }
-        trial
-            .rows
-            .push(share(format!("{verb}, all together"), &selection, &sizes, |_| true));
+        add_row(format!("{verb}, all together"), &|_| true);
         trial.traces = selection.traces;
         trial.missing.extend(selection.missing);
     }
@@ -107,11 +97,8 @@ async fn weigh(
             break;
         }
         let open = context.blocks.open(&snapshot.view, record).await?;
-        let rows = open
-            .block()
-            .row_group(0, Columns::All)
-            .await
-            .map_err(shard::Error::from)?;
+        let rows = open.block().row_group(0, Columns::All).await;
+        let rows = rows.map_err(shard::Error::from)?;
         weighed += rows.len();
         // Decoded, a row group is some eight times as large.
         let held = 8 * rows.bytes();
@@ -172,17 +159,9 @@ impl fmt::Display for Trial {
             self.blocks, self.traces
         )?;
         writeln!(f, "{:>10} {:>8} {:>8}  RULE", "TRACES", "SHARE", "BYTES")?;
-        for Share {
-            rule,
-            traces,
-            bytes_percent,
-        } in &self.rows
-        {
-            writeln!(
-                f,
-                "{traces:>10} {:>6.2} % {bytes_percent:>6.2} %  {rule}",
-                percent(*traces, self.traces)
-            )?;
+        for row in &self.rows {
+            let (traces, bytes, share) = (row.traces, row.bytes_percent, percent(row.traces, self.traces));
+            writeln!(f, "{traces:>10} {share:>6.2} % {bytes:>6.2} %  {}", row.rule)?;
         }
         self.missing
             .iter()
