@@ -555,12 +555,7 @@ impl EdgeSets {
         for set in self.sets.iter_mut() {
             let labels = &set.labels;
             let mut push = |name: &Arc<str>, beginning: &SeriesStart, value| {
-                out.push(Series {
-                    name: Arc::clone(name),
-                    labels: labels.clone(),
-                    started_ms: beginning.started_ms,
-                    value,
-                });
+                out.push(Series::new(name, labels, beginning.started_ms, value));
             };
             let is_zero = |beginning: &mut SeriesStart| beginning.is_zero(now, options.interval) && !is_last;
             let counter = |parts: u64, is_zero: bool| Value::Counter(if is_zero { 0.0 } else { spans(parts) });
@@ -576,10 +571,9 @@ impl EdgeSets {
             let beginning = set.beginning.latest(&mut self.form_since);
             let is_new = is_zero(beginning);
             for (name, durations) in [(&names.server, &totals.server), (&names.client, &totals.client)] {
-                let values = name
-                    .iter()
-                    .flat_map(|name| durations.show(form, is_new).map(move |value| (name, value)));
-                values.for_each(|(name, value)| push(name, beginning, value));
+                let Some(name) = name else { continue };
+                let values = durations.show(form, is_new);
+                values.for_each(|value| push(name, beginning, value));
             }
             if let Some((beginning, durations)) = &mut totals.messaging {
                 let is_new = is_zero(beginning);

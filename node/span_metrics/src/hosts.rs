@@ -5,12 +5,11 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use settings::span_metrics::processors::Processor;
 
-use crate::label_sets::{LabelSets, Now, SetId, SetSize};
+use crate::label_sets::{LabelSets, Now, SetId};
 use crate::memory::Budgets;
 use crate::options::Options;
-use crate::page_text::PageText;
 use crate::resource::Resource;
-use crate::series::{Labels, Series, Value};
+use crate::series::{Labels, Series};
 use crate::slice::Slice;
 
 #[derive(Debug)]
@@ -58,27 +57,15 @@ impl HostSets {
 
     fn admit(&mut self, slice: &Slice<'_>, resource: u32, options: &Options, now: Now) -> Option<SetId> {
         let resource = Resource::read(slice.table.resources().get(resource));
-        let named = |key: &String| {
-            resource
-                .get(key)
-                .map(|host| (Arc::from(key.as_str()), Arc::clone(host)))
-        };
+        let named = |key: &String| Some((Arc::from(key.as_str()), Arc::clone(resource.get(key)?)));
         let (source, host) = self.identifiers.iter().find_map(named)?;
         let labels = Labels::new(vec![("grafana_host_id".into(), host), ("host_source".into(), source)]);
-        let size = SetSize {
-            heap: 0,
-            text: PageText::default().single(&self.metric),
-        };
-        Some(self.sets.admit(labels, options.label_sets_max(), size, now, || ()))
+        let sets_max = options.label_sets_max();
+        Some(self.sets.admit_info(&self.metric, labels, sets_max, now))
     }
 
-    pub(crate) fn collect(&mut self, now: Now, out: &mut Vec<Series>) {
-        out.extend(self.sets.iter_mut().map(|set| Series {
-            name: Arc::clone(&self.metric),
-            labels: set.labels.clone(),
-            started_ms: now.unix_ms,
-            value: Value::Gauge(1.0),
-        }));
+    pub(crate) fn collect(&self, now: Now, out: &mut Vec<Series>) {
+        self.sets.collect_info(&self.metric, now, out);
     }
 
     pub(crate) fn expire(&mut self, options: &Options, now: Now) {

@@ -14,7 +14,7 @@ use hashbrown::{DefaultHashBuilder, HashMap};
 
 use crate::memory::{Budgets, Reservation};
 use crate::page_text::PageText;
-use crate::series::Labels;
+use crate::series::{Labels, Series, Value};
 
 /// Label that marks an overflow set.
 const OVERFLOW: &str = "metric_overflow";
@@ -268,6 +268,19 @@ impl<V> LabelSets<V> {
         self.overflowed
             .iter()
             .map(|(service, seen)| (service.as_ref(), seen.len()))
+    }
+}
+
+/// Sets of an info metric: a gauge that is always 1, and whose labels are the information.
+impl LabelSets<()> {
+    pub(crate) fn admit_info(&mut self, metric: &str, labels: Labels, sets_max: usize, now: Now) -> SetId {
+        let text = PageText::default().single(metric);
+        self.admit(labels, sets_max, SetSize { heap: 0, text }, now, || ())
+    }
+
+    pub(crate) fn collect_info(&self, metric: &Arc<str>, now: Now, out: &mut Vec<Series>) {
+        let series = |set: &Set<()>| Series::new(metric, &set.labels, now.unix_ms, Value::Gauge(1.0));
+        out.extend(self.sets.iter().map(series));
     }
 }
 

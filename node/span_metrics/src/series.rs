@@ -67,6 +67,17 @@ pub struct Series {
     pub value: Value,
 }
 
+impl Series {
+    pub(crate) fn new(name: &Arc<str>, labels: &Labels, started_ms: u64, value: Value) -> Self {
+        Self {
+            name: Arc::clone(name),
+            labels: labels.clone(),
+            started_ms,
+            value,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     Counter(f64),

@@ -181,13 +181,9 @@ impl SpanSets {
         let sets_max = options.label_sets_max();
         let set = self.sets.admit(labels, sets_max, size, now, new);
         let info = self.labels.of_target(span_values.resource);
-        let info_size = SetSize {
-            heap: 0,
-            text: PageText::default().single(&self.names.info),
-        };
         Some(Target {
             set,
-            info: info.map(|labels| self.infos.admit(labels, sets_max, info_size, now, || ())),
+            info: info.map(|labels| self.infos.admit_info(&self.names.info, labels, sets_max, now)),
             last_row: None,
         })
     }
@@ -198,12 +194,7 @@ impl SpanSets {
         for set in self.sets.iter_mut() {
             let (labels, totals) = (&set.labels, &set.value);
             let is_zero = |beginning: &mut SeriesStart| beginning.is_zero(now, options.interval) && !is_last;
-            let series = |name: &Arc<str>, beginning: &SeriesStart, value| Series {
-                name: Arc::clone(name),
-                labels: labels.clone(),
-                started_ms: beginning.started_ms,
-                value,
-            };
+            let series = |name, beginning: &SeriesStart, value| Series::new(name, labels, beginning.started_ms, value);
             let is_new = is_zero(&mut set.beginning);
             let counter = |value: f64| Value::Counter(if is_new { 0.0 } else { value });
             if let Some(name) = &names.calls {
@@ -218,12 +209,7 @@ impl SpanSets {
                 out.push(series(name, &set.beginning, counter(totals.size as f64)));
             }
         }
-        out.extend(self.infos.iter_mut().map(|set| Series {
-            name: Arc::clone(&names.info),
-            labels: set.labels.clone(),
-            started_ms: now.unix_ms,
-            value: Value::Gauge(1.0),
-        }));
+        self.infos.collect_info(&names.info, now, out);
     }
 
     pub(crate) fn expire(&mut self, options: &Options, now: Now) {

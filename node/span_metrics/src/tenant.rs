@@ -225,7 +225,7 @@ impl TenantCounters {
         if let Some(edges) = &mut self.edges {
             edges.collect(options, now, is_last, &mut series);
         }
-        if let Some(hosts) = &mut self.hosts {
+        if let Some(hosts) = &self.hosts {
             hosts.collect(now, &mut series);
         }
         self.collect_overflowed(now, &mut series);
@@ -240,12 +240,8 @@ impl TenantCounters {
         let (name, label): (Arc<str>, Arc<str>) = (OVERFLOW.into(), SERVICE.into());
         out.extend(by_service.into_iter().map(|(service, sets)| {
             let service = service.map(|service| (Arc::clone(&label), Arc::clone(service)));
-            Series {
-                name: Arc::clone(&name),
-                labels: Labels::new(service.into_iter().collect()),
-                started_ms: now.unix_ms,
-                value: Value::Gauge(sets as f64),
-            }
+            let labels = Labels::new(service.into_iter().collect());
+            Series::new(&name, &labels, now.unix_ms, Value::Gauge(sets as f64))
         }));
     }
 
