@@ -94,16 +94,14 @@ fn read(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
 impl Condition {
     fn holds(&self, span_values: &SpanValues<'_>) -> bool {
         let text = |text: Option<&Arc<str>>| text.is_some_and(|text| self.wanted.is(text));
+        let named =
+            |names: &[&str], number: u8| names.get(usize::from(number)).is_some_and(|name| self.wanted.is(name));
         match &self.field {
             Field::Resource(key) => text(span_values.resource.get(key)),
             Field::Span(attribute) => text(attribute.of_span(span_values).as_ref()),
             Field::Name => self.wanted.is(span_values.name),
-            Field::Kind => KINDS
-                .get(usize::from(span_values.kind))
-                .is_some_and(|kind| self.wanted.is(kind)),
-            Field::Status => STATUSES
-                .get(usize::from(span_values.status))
-                .is_some_and(|status| self.wanted.is(status)),
+            Field::Kind => named(&KINDS, span_values.kind),
+            Field::Status => named(&STATUSES, span_values.status),
         }
     }
 }

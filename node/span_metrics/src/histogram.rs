@@ -10,18 +10,12 @@ use crate::series::{Exemplar, Histogram, Value};
 use crate::weights::spans;
 
 /// The kind and bucket bounds of one metric's histograms.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct HistogramForm {
     kind: HistogramKind,
     /// Upper bounds of classic buckets.
     seconds: Arc<[f64]>,
     nanos: Arc<[u64]>,
-}
-
-impl PartialEq for HistogramForm {
-    fn eq(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.seconds == other.seconds
-    }
 }
 
 impl HistogramForm {

@@ -121,15 +121,10 @@ impl SpanLabels {
             };
             push(name, Some(text));
         }
-        let of_number = |pairs: &[Pair], number: u8| pairs.get(usize::from(number)).cloned();
-        for (name, value) in [
-            of_number(&self.kinds, span_values.kind),
-            of_number(&self.statuses, span_values.status),
-        ]
-        .into_iter()
-        .flatten()
-        {
-            push(&name, Some(value));
+        let kind = self.kinds.get(usize::from(span_values.kind));
+        let status = self.statuses.get(usize::from(span_values.status));
+        for (name, value) in kind.into_iter().chain(status) {
+            push(name, Some(Arc::clone(value)));
         }
         if let Some((name, source)) = &self.status_message {
             push(name, span_values.source(*source));
@@ -158,10 +153,7 @@ impl SpanLabels {
     pub(crate) fn of_target(&self, resource: &Resource) -> Option<Labels> {
         const NOT_REPEATED: [&str; 3] = ["service.name", "service.namespace", "service.instance.id"];
         let target = self.target.as_ref()?;
-        let mut pairs: Vec<Pair> = job(resource)
-            .map(|job| (Arc::clone(&target.job), job))
-            .into_iter()
-            .collect();
+        let mut pairs = Vec::from_iter(job(resource).map(|job| (Arc::clone(&target.job), job)));
         if let (Some(name), Some(instance)) = (&target.instance, resource.get("service.instance.id")) {
             pairs.push((Arc::clone(name), Arc::clone(instance)));
         }
