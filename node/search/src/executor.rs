@@ -32,7 +32,7 @@ use crate::job::Job;
 use crate::remote_scan::{RemoteMatches, RemoteQuery};
 use crate::snapshot::Snapshot;
 use crate::split_traces::{Joiner, open_places};
-use crate::stats::{JobStats, ScanStats};
+use crate::stats::ScanStats;
 use crate::trace::{TraceSources, whole_trace};
 
 /// Receives partial results while a query runs.
@@ -161,7 +161,7 @@ struct State {
 /// A thread's context for reading again from row groups that it has scanned.
 pub(crate) struct DeferredReads {
     fetching: FetchContext,
-    cost: JobStats,
+    cost: ScanStats,
 }
 
 impl DeferredReads {
@@ -178,8 +178,7 @@ impl DeferredReads {
     ///
     /// Errors: every error of `outcome` other than unreadable data.
     pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
-        self.cost.bytes += chunk.fetched_bytes();
-        self.cost.reads += chunk.fetches();
+        chunk.count_reads(&mut self.cost);
         match outcome {
             Ok(done) => Ok(Some(done)),
             Err(error) if is_unreadable(&error) => {
@@ -300,7 +299,7 @@ impl<W: ScanOperator> Shared<W> {
         while let Some(at) = self.take_job() {
             let job = &self.jobs[at];
             let outcome = if self.work.can_skip(job) {
-                Ok(JobStats::default())
+                Ok(ScanStats::default())
             } else {
                 self.run_job(job, &mut part, &budget, &slot)
             };
@@ -336,7 +335,7 @@ impl<W: ScanOperator> Shared<W> {
     fn read_deferred(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> query::Result<()> {
         let mut deferred = DeferredReads {
             fetching: self.fetching(budget, slot),
-            cost: JobStats::default(),
+            cost: ScanStats::default(),
         };
         slot.take();
         let read = self.work.read_deferred(&mut deferred);
@@ -356,13 +355,13 @@ impl<W: ScanOperator> Shared<W> {
     }
 
     /// Returns whether the query continues.
-    fn end_job(&self, at: usize, outcome: query::Result<JobStats>) -> bool {
+    fn end_job(&self, at: usize, outcome: query::Result<ScanStats>) -> bool {
         let continues = self.count_job(at, outcome);
         self.job_events.notify_waiters();
         continues
     }
 
-    fn count_job(&self, at: usize, outcome: query::Result<JobStats>) -> bool {
+    fn count_job(&self, at: usize, outcome: query::Result<ScanStats>) -> bool {
         let mut state = self.state.lock();
         state.in_flight.remove(&at);
         match outcome {
@@ -424,9 +423,9 @@ impl<W: ScanOperator> Shared<W> {
         part: &mut W::Part,
         budget: &Budget,
         slot: &Arc<CpuSlot>,
-    ) -> query::Result<JobStats> {
+    ) -> query::Result<ScanStats> {
         budget.check()?;
-        let mut cost = JobStats::default();
+        let mut cost = ScanStats::default();
         match job {
             Job::Live(chunk) => {
                 slot.take();
@@ -458,7 +457,7 @@ impl<W: ScanOperator> Shared<W> {
                     false => Ok(ChunkOutcome::Skipped),
                 });
                 slot.give_back();
-                (cost.bytes, cost.reads) = (chunk.fetched_bytes(), chunk.fetches());
+                chunk.count_reads(&mut cost);
                 match seen? {
                     ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
                     ChunkOutcome::Inspected(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
@@ -506,8 +505,7 @@ impl<W: ScanOperator> Shared<W> {
                     Ok(())
                 });
                 slot.give_back();
-                let joined = joined?;
-                (cost.bytes, cost.reads, cost.missing) = (joined.bytes, joined.reads, joined.missing);
+                cost.count(joined?);
                 cost.missing.extend(missing);
                 cost.joined = traces.len() as u64;
             }

@@ -29,6 +29,7 @@ use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
 use crate::scan_plan::OPENED_AT_ONCE;
 use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
 use crate::trace::live_traces;
 
 /// Most rows of a joined chunk, unless a single trace has more: the size of a few row groups.
@@ -87,22 +88,6 @@ pub(crate) fn open_places(
     (open, missing)
 }
 
-/// The read cost of a join.
-#[derive(Debug, Default)]
-pub(crate) struct JoinCost {
-    pub(crate) bytes: u64,
-    pub(crate) reads: u64,
-    /// Human-readable descriptions of unreadable data.
-    pub(crate) missing: Vec<String>,
-}
-
-impl JoinCost {
-    fn count(&mut self, chunk: &RowGroupChunk) {
-        self.bytes += chunk.fetched_bytes();
-        self.reads += chunk.fetches();
-    }
-}
-
 /// The parts of traces by location: a row group, or `None` for live spans.
 type Found = BTreeMap<Option<Group>, Vec<Run>>;
 
@@ -111,7 +96,7 @@ type Found = BTreeMap<Option<Group>, Vec<Run>>;
 struct Groups {
     open: BTreeMap<Group, RowGroupChunk>,
     unreadable: BTreeSet<Group>,
-    cost: JoinCost,
+    cost: ScanStats,
 }
 
 impl Joiner<'_> {
@@ -123,9 +108,9 @@ impl Joiner<'_> {
         &self,
         traces: &[TraceId],
         mut visit: impl FnMut(&dyn Chunk) -> query::Result<()>,
-    ) -> query::Result<JoinCost> {
+    ) -> query::Result<ScanStats> {
         if traces.is_empty() {
-            return Ok(JoinCost::default());
+            return Ok(ScanStats::default());
         }
         let mut traces = traces.to_vec();
         traces.sort_unstable();
@@ -229,7 +214,7 @@ impl Groups {
         open.retain(|group, chunk| {
             let stays = wanted.contains(group) && !unreadable.contains(group);
             if !stays {
-                cost.count(chunk);
+                chunk.count_reads(cost);
             }
             stays
         });

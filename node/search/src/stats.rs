@@ -36,18 +36,15 @@ pub struct ScanStats {
 }
 
 impl ScanStats {
-    pub(crate) fn count(&mut self, cost: JobStats) {
-        self.inspected.add(cost.inspected);
-        self.bytes += cost.bytes;
-        self.reads += cost.reads;
-        self.row_groups += cost.row_groups;
-        self.row_groups_skipped += cost.row_groups_skipped;
-        self.joined += cost.joined;
-        self.missing.extend(cost.missing);
-    }
-
     /// Adds the statistics of another part of the query.
     pub fn add(&mut self, other: ScanStats) {
+        self.count(other);
+        self.missing.sort();
+        self.missing.dedup();
+    }
+
+    /// Adds the cost of one job, and leaves [`ScanStats::missing`] unsorted.
+    pub(crate) fn count(&mut self, other: ScanStats) {
         self.inspected.add(other.inspected);
         self.bytes += other.bytes;
         self.reads += other.reads;
@@ -62,19 +59,5 @@ impl ScanStats {
         self.joined += other.joined;
         self.memory_bytes = self.memory_bytes.max(other.memory_bytes);
         self.missing.extend(other.missing);
-        self.missing.sort();
-        self.missing.dedup();
     }
-}
-
-/// The cost of one job.
-#[derive(Default)]
-pub(crate) struct JobStats {
-    pub(crate) inspected: Inspected,
-    pub(crate) bytes: u64,
-    pub(crate) reads: u64,
-    pub(crate) row_groups: u32,
-    pub(crate) row_groups_skipped: u32,
-    pub(crate) joined: u64,
-    pub(crate) missing: Vec<String>,
 }

@@ -35,6 +35,7 @@ use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
 use crate::caches::names::NameList;
 use crate::fair_scheduler::CpuSlot;
+use crate::stats::ScanStats;
 
 /// If at most one in this many rows of a column is wanted, only those rows are decoded. Otherwise the whole column is
 /// decoded and cached.
@@ -123,13 +124,10 @@ impl RowGroupChunk {
         }
     }
 
-    /// Bytes fetched so far.
-    pub fn fetched_bytes(&self) -> u64 {
-        self.fetched.load(Ordering::Relaxed)
-    }
-
-    pub fn fetches(&self) -> u64 {
-        self.fetches.load(Ordering::Relaxed)
+    /// Adds the bytes and requests of the reads so far to `stats`.
+    pub(crate) fn count_reads(&self, stats: &mut ScanStats) {
+        stats.bytes += self.fetched.load(Ordering::Relaxed);
+        stats.reads += self.fetches.load(Ordering::Relaxed);
     }
 
     fn wait(&self, reading: impl Future<Output = block::Result<RowGroup>>) -> query::Result<RowGroup> {

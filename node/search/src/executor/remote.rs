@@ -16,7 +16,7 @@ use model::{BlockId, NodeId};
 use super::{ScanOperator, Shared};
 use crate::job::Job;
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse, RemoteScanners};
-use crate::stats::JobStats;
+use crate::stats::ScanStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
 const JOBS_MIN: usize = 4;
@@ -143,7 +143,7 @@ impl<W: ScanOperator> Shared<W> {
                         .spawn(move || shared.merge_response(&answer, &taken));
                     taking.await.expect("merging a remote response does not panic")
                 }
-                RemoteOutcome::Abandoned => taken.iter().all(|at| self.end_job(*at, Ok(JobStats::default()))),
+                RemoteOutcome::Abandoned => taken.iter().all(|at| self.end_job(*at, Ok(ScanStats::default()))),
                 RemoteOutcome::Failed => {
                     self.requeue(&taken);
                     false
@@ -177,7 +177,7 @@ impl<W: ScanOperator> Shared<W> {
             self.job_events.notify_waiters();
             let (over, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
             for at in over {
-                self.end_job(at, Ok(JobStats::default()));
+                self.end_job(at, Ok(ScanStats::default()));
             }
             let may_go = |at: &usize| self.jobs.get(*at).is_some_and(|job| self.work.may_run_remotely(job));
             let (going, staying): (Vec<_>, Vec<_>) = wanted.into_iter().partition(may_go);
@@ -271,13 +271,11 @@ impl<W: ScanOperator> Shared<W> {
             }
             Ok(true) => {}
         }
-        let mut cost = Some(JobStats {
-            inspected: stats.inspected,
-            bytes: stats.bytes,
-            reads: stats.reads,
-            row_groups: stats.row_groups,
-            row_groups_skipped: stats.row_groups_skipped,
-            ..JobStats::default()
+        // The jobs are counted here, as they end.
+        let mut cost = Some(ScanStats {
+            jobs: 0,
+            jobs_done: 0,
+            ..stats
         });
         for at in done {
             self.end_job(at, Ok(cost.take().unwrap_or_default()));
