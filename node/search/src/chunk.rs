@@ -7,7 +7,7 @@
 mod gather;
 pub(crate) mod hidden;
 pub(crate) mod joined;
-pub mod nested;
+mod nested;
 pub mod row_group;
 
 #[cfg(test)]
@@ -51,44 +51,30 @@ impl<'a> TableChunk<'a> {
 
     fn gathered(&self, column: &ColumnRef) -> Result<Vec<Column>, Malformed> {
         let table = self.table;
-        let all = |values| vec![Column { rows: None, values }];
+        let ints = |values| {
+            let values = OwnedValues::Int(values);
+            vec![Column { rows: None, values }]
+        };
+        let starts = table.start_unix_nanos();
+        let start = |row: u32| starts.get(row as usize).copied().unwrap_or(0);
         Ok(match column {
-            ColumnRef::Kind => all(OwnedValues::Int(
-                table.kind().iter().map(|kind| i64::from(*kind)).collect(),
-            )),
+            ColumnRef::Kind => ints(table.kind().iter().map(|kind| i64::from(*kind)).collect()),
             ColumnRef::Status => {
                 let codes = table.status().iter().map(|status| i64::from(status.saturating_sub(1)));
-                all(OwnedValues::Int(codes.collect()))
+                ints(codes.collect())
             }
-            ColumnRef::Start => all(OwnedValues::Int(
-                table
-                    .start_unix_nanos()
-                    .iter()
-                    .map(|start| start.cast_signed())
-                    .collect(),
-            )),
-            ColumnRef::EventName => vec![nested::event_names(self.events())?],
-            ColumnRef::EventTimeSinceStart => {
-                let starts = table.start_unix_nanos();
-                vec![nested::event_times(self.events(), |row| {
-                    starts.get(row as usize).copied().unwrap_or(0)
-                })?]
+            ColumnRef::Start => ints(starts.iter().map(|start| start.cast_signed()).collect()),
+            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _) => {
+                nested::columns(raw_rows(table.events()), column, start)?
             }
-            ColumnRef::LinkTraceId => vec![nested::link_trace_ids(self.links())?],
-            ColumnRef::LinkSpanId => vec![nested::link_span_ids(self.links())?],
+            ColumnRef::LinkTraceId | ColumnRef::LinkSpanId | ColumnRef::Attribute(Scope::Link, _) => {
+                nested::columns(raw_rows(table.links()), column, start)?
+            }
             ColumnRef::InstrumentationName => self.scope_column(ResourceField::Text(SCOPE_NAME))?,
             ColumnRef::InstrumentationVersion => self.scope_column(ResourceField::Text(SCOPE_VERSION))?,
-            ColumnRef::Attribute(Scope::Span, key) => nested::tail_attribute(self.tail(), key.as_bytes())?,
-            ColumnRef::Attribute(Scope::Event, key) => {
-                nested::nested_attribute(self.events(), Nested::Events, key.as_bytes())?
-            }
-            ColumnRef::Attribute(Scope::Link, key) => {
-                nested::nested_attribute(self.links(), Nested::Links, key.as_bytes())?
-            }
+            ColumnRef::Attribute(Scope::Span, key) => nested::tail_attribute(raw_rows(table.tail()), key.as_bytes())?,
             ColumnRef::Attribute(Scope::Resource, key) => {
-                nested::resource_column(table.resource().to_vec(), self.resource_values(key)?)
-                    .into_iter()
-                    .collect()
+                nested::resource_column(table.resource(), self.resource_values(key)?)
             }
             ColumnRef::Attribute(Scope::Instrumentation, key) => self.scope_column(ResourceField::Attribute {
                 number: SCOPE_ATTRIBUTES,
@@ -156,21 +142,7 @@ impl<'a> TableChunk<'a> {
 
     fn scope_column(&self, wanted: ResourceField<'_>) -> Result<Vec<Column>, Malformed> {
         let values = nested::resource_values(interned(self.table.scopes()), wanted)?;
-        Ok(nested::resource_column(self.table.scope().to_vec(), values)
-            .into_iter()
-            .collect())
-    }
-
-    fn events(&self) -> RawRows<'a> {
-        raw_rows(self.table.events())
-    }
-
-    fn links(&self) -> RawRows<'a> {
-        raw_rows(self.table.links())
-    }
-
-    fn tail(&self) -> RawRows<'a> {
-        raw_rows(self.table.tail())
+        Ok(nested::resource_column(self.table.scope(), values))
     }
 }
 
@@ -246,7 +218,7 @@ impl Chunk for TableChunk<'_> {
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let keys = match scope {
-            Scope::Span => nested::tail_keys(self.tail()).map(|mut keys| {
+            Scope::Span => nested::tail_keys(raw_rows(self.table.tail())).map(|mut keys| {
                 let columns = self
                     .table
                     .attributes()
@@ -259,8 +231,8 @@ impl Chunk for TableChunk<'_> {
             }),
             Scope::Resource => nested::resource_keys(interned(self.table.resources()), RESOURCE_ATTRIBUTES),
             Scope::Instrumentation => nested::resource_keys(interned(self.table.scopes()), SCOPE_ATTRIBUTES),
-            Scope::Event => nested::nested_keys(self.events(), Nested::Events),
-            Scope::Link => nested::nested_keys(self.links(), Nested::Links),
+            Scope::Event => nested::nested_keys(raw_rows(self.table.events()), Nested::Events),
+            Scope::Link => nested::nested_keys(raw_rows(self.table.links()), Nested::Links),
         };
         keys.map_err(|error| corrupt("live spans", error))
     }

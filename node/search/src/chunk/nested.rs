@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::column::{Column, Dict, OwnedValues};
+use model::column::{Column, ColumnRef, Dict, OwnedValues};
 use model::proto::{Field, Fields, Malformed};
-use model::{Value, ValueRef, otlp};
+use model::{Scope, Value, ValueRef, otlp};
 
 /// Field numbers inside `Event` and `Link`.
 mod field {
@@ -20,18 +20,18 @@ mod field {
 
 /// Raw fields per row: events, links, or tail attributes, tags included.
 #[derive(Debug, Clone, Copy)]
-pub struct RawRows<'a> {
+pub(super) struct RawRows<'a> {
     /// Ascending.
-    pub rows: &'a [u32],
+    pub(super) rows: &'a [u32],
     /// One more than there are rows.
-    pub offsets: &'a [u32],
+    pub(super) offsets: &'a [u32],
     /// The fields, concatenated.
-    pub bytes: &'a [u8],
+    pub(super) bytes: &'a [u8],
 }
 
 /// The message type of the raw fields, which determines the field number of their attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Nested {
+pub(super) enum Nested {
     Events,
     Links,
 }
@@ -81,33 +81,25 @@ impl Typed {
     }
 
     fn into_columns(self) -> Vec<Column> {
+        let (rows, offsets, bytes) = self.text;
+        let text = sparse(rows, OwnedValues::Bytes { offsets, bytes });
+        let (rows, offsets, bytes) = self.raw;
         let all = [
-            (
-                self.text.0,
-                OwnedValues::Bytes {
-                    offsets: self.text.1,
-                    bytes: self.text.2,
-                },
-            ),
-            (self.int.0, OwnedValues::Int(self.int.1)),
-            (self.double.0, OwnedValues::Double(self.double.1)),
-            (self.bool.0, OwnedValues::Bool(self.bool.1)),
-            (
-                self.raw.0,
-                OwnedValues::Raw {
-                    offsets: self.raw.1,
-                    bytes: self.raw.2,
-                },
-            ),
+            text,
+            sparse(self.int.0, OwnedValues::Int(self.int.1)),
+            sparse(self.double.0, OwnedValues::Double(self.double.1)),
+            sparse(self.bool.0, OwnedValues::Bool(self.bool.1)),
+            sparse(rows, OwnedValues::Raw { offsets, bytes }),
         ];
-        let present = all.into_iter().filter(|(rows, _)| !rows.is_empty());
-        present
-            .map(|(rows, values)| Column {
-                rows: Some(rows),
-                values,
-            })
+        all.into_iter()
+            .filter(|column| !column.view().values.is_empty())
             .collect()
     }
+}
+
+fn sparse(rows: Vec<u32>, values: OwnedValues) -> Column {
+    let rows = Some(rows);
+    Column { rows, values }
 }
 
 fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u32, value: &[u8]) {
@@ -120,8 +112,25 @@ fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u
     offsets.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
 }
 
+/// Decodes a column of events or links from their messages; `start` gives the start of a row's span.
+pub(super) fn columns(
+    raw: RawRows<'_>,
+    column: &ColumnRef,
+    start: impl Fn(u32) -> u64,
+) -> Result<Vec<Column>, Malformed> {
+    Ok(match column {
+        ColumnRef::EventName => vec![event_names(raw)?],
+        ColumnRef::EventTimeSinceStart => vec![event_times(raw, start)?],
+        ColumnRef::LinkTraceId => vec![link_ids(raw, field::LINK_TRACE_ID, OwnedValues::Fixed16)?],
+        ColumnRef::LinkSpanId => vec![link_ids(raw, field::LINK_SPAN_ID, OwnedValues::Fixed8)?],
+        ColumnRef::Attribute(Scope::Event, key) => nested_attribute(raw, Nested::Events, key.as_bytes())?,
+        ColumnRef::Attribute(Scope::Link, key) => nested_attribute(raw, Nested::Links, key.as_bytes())?,
+        _ => Vec::new(),
+    })
+}
+
 /// The attribute `key` of events or links, one column per physical type.
-pub fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<Column>, Malformed> {
+fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let number = attributes_field(nested);
     let mut typed = Typed::default();
     for message in raw.messages() {
@@ -137,7 +146,7 @@ pub fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<
 }
 
 /// The attribute `key` from the tail, one column per physical type.
-pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
+pub(super) fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let mut typed = Typed::default();
     for message in raw.messages() {
         let (row, message) = message?;
@@ -150,7 +159,7 @@ pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malfo
 }
 
 /// Keys of all attributes of events or links, each once.
-pub fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Malformed> {
+pub(super) fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Malformed> {
     let number = attributes_field(nested);
     let mut keys = Keys::default();
     for message in raw.messages() {
@@ -163,7 +172,7 @@ pub fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Ma
 }
 
 /// Keys of all attributes in the tail, each once.
-pub fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
+pub(super) fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for message in raw.messages() {
         keys.add(otlp::read_key_value(message?.1)?.key);
@@ -198,23 +207,18 @@ impl Keys {
 }
 
 /// Names of events, one per event.
-pub fn event_names(raw: RawRows<'_>) -> Result<Column, Malformed> {
+fn event_names(raw: RawRows<'_>) -> Result<Column, Malformed> {
     let mut names = (Vec::new(), vec![0], Vec::new());
     for message in raw.messages() {
         let (row, message) = message?;
         push_bytes(&mut names, row, bytes_field(message, field::EVENT_NAME)?);
     }
-    Ok(Column {
-        rows: Some(names.0),
-        values: OwnedValues::Bytes {
-            offsets: names.1,
-            bytes: names.2,
-        },
-    })
+    let (rows, offsets, bytes) = names;
+    Ok(sparse(rows, OwnedValues::Bytes { offsets, bytes }))
 }
 
 /// Time of each event since the start of its span, in nanoseconds; `start` gives the start of a row's span.
-pub fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Column, Malformed> {
+fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Column, Malformed> {
     let (mut rows, mut times) = (Vec::new(), Vec::new());
     for message in raw.messages() {
         let (row, message) = message?;
@@ -228,31 +232,15 @@ pub fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Colum
         rows.push(row);
         times.push(time.wrapping_sub(start(row)).cast_signed());
     }
-    Ok(Column {
-        rows: Some(rows),
-        values: OwnedValues::Int(times),
-    })
+    Ok(sparse(rows, OwnedValues::Int(times)))
 }
 
-/// Trace ids of links. Malformed and all-zero ids are left out.
-pub fn link_trace_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
-    let (rows, ids) = fixed(raw, field::LINK_TRACE_ID)?;
-    Ok(Column {
-        rows: Some(rows),
-        values: OwnedValues::Fixed16(ids),
-    })
-}
-
-/// Span ids of links. Malformed and all-zero ids are left out.
-pub fn link_span_ids(raw: RawRows<'_>) -> Result<Column, Malformed> {
-    let (rows, ids) = fixed(raw, field::LINK_SPAN_ID)?;
-    Ok(Column {
-        rows: Some(rows),
-        values: OwnedValues::Fixed8(ids),
-    })
-}
-
-fn fixed<const N: usize>(raw: RawRows<'_>, number: u32) -> Result<(Vec<u32>, Vec<[u8; N]>), Malformed> {
+/// Trace ids or span ids of links. Malformed and all-zero ids are left out.
+fn link_ids<const N: usize>(
+    raw: RawRows<'_>,
+    number: u32,
+    values: fn(Vec<[u8; N]>) -> OwnedValues,
+) -> Result<Column, Malformed> {
     let (mut rows, mut ids) = (Vec::new(), Vec::new());
     for message in raw.messages() {
         let (row, message) = message?;
@@ -263,7 +251,7 @@ fn fixed<const N: usize>(raw: RawRows<'_>, number: u32) -> Result<(Vec<u32>, Vec
             ids.push(id);
         }
     }
-    Ok((rows, ids))
+    Ok(sparse(rows, values(ids)))
 }
 
 fn bytes_field(message: &[u8], number: u32) -> Result<&[u8], Malformed> {
@@ -279,7 +267,7 @@ fn bytes_field(message: &[u8], number: u32) -> Result<&[u8], Malformed> {
 
 /// Selects one field of the messages in a resource or scope table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ResourceField<'a> {
+pub(super) enum ResourceField<'a> {
     /// An attribute of the `Resource` (field 1) or `InstrumentationScope` (field 3).
     Attribute {
         /// The field number of the message's attributes.
@@ -291,7 +279,7 @@ pub enum ResourceField<'a> {
 }
 
 /// One value per resource or scope, in the order of ids.
-pub fn resource_values<'a>(
+pub(super) fn resource_values<'a>(
     blobs: impl Iterator<Item = &'a [u8]>,
     wanted: ResourceField<'_>,
 ) -> Result<Vec<Option<Value>>, Malformed> {
@@ -319,7 +307,10 @@ fn resource_value(message: &[u8], wanted: ResourceField<'_>) -> Result<Option<Va
 }
 
 /// The distinct attribute keys of all resources or scopes; `number` is the field number of the attributes.
-pub fn resource_keys<'a>(blobs: impl Iterator<Item = &'a [u8]>, number: u32) -> Result<Vec<Arc<str>>, Malformed> {
+pub(super) fn resource_keys<'a>(
+    blobs: impl Iterator<Item = &'a [u8]>,
+    number: u32,
+) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for blob in blobs {
         for pair in otlp::attributes(model::table::read_owner(blob)?.0.unwrap_or_default(), number) {
@@ -329,14 +320,12 @@ pub fn resource_keys<'a>(blobs: impl Iterator<Item = &'a [u8]>, number: u32) -> 
     Ok(keys.finish())
 }
 
-/// A column that gives each row the value of its resource or scope.
-pub fn resource_column(ids: Vec<u32>, values: Vec<Option<Value>>) -> Option<Column> {
+/// A column that gives each row the value of its resource or scope; no column if none has a value.
+pub(super) fn resource_column(ids: &[u32], values: Vec<Option<Value>>) -> Vec<Column> {
     if values.iter().all(Option::is_none) {
-        return None;
+        return Vec::new();
     }
-    let dict = Arc::new(Dict::Values(values));
-    Some(Column {
-        rows: None,
-        values: OwnedValues::Dict { ids, dict },
-    })
+    let (ids, dict) = (ids.to_vec(), Arc::new(Dict::Values(values)));
+    let values = OwnedValues::Dict { ids, dict };
+    vec![Column { rows: None, values }]
 }

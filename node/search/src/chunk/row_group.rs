@@ -254,12 +254,12 @@ impl RowGroupChunk {
                     self.fetch_fields(&fields, |row_group| row_group.field(Field::Start))?,
                 ])
             }
-            ColumnRef::EventName
-            | ColumnRef::EventTimeSinceStart
-            | ColumnRef::Attribute(Scope::Event, _)
-            | ColumnRef::LinkTraceId
-            | ColumnRef::LinkSpanId
-            | ColumnRef::Attribute(Scope::Link, _) => self.read_nested(column),
+            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _) => {
+                self.read_nested(Field::Events, column)
+            }
+            ColumnRef::LinkTraceId | ColumnRef::LinkSpanId | ColumnRef::Attribute(Scope::Link, _) => {
+                self.read_nested(Field::Links, column)
+            }
             ColumnRef::InstrumentationName => self.scope_text(SCOPE_NAME),
             ColumnRef::InstrumentationVersion => self.scope_text(SCOPE_VERSION),
             ColumnRef::TraceState => self.field(Field::TraceState),

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
+use model::proto::Malformed;
 use query::source::{Chunk as _, ColumnRef};
 
 use super::{RowGroupChunk, TailAttributes};
@@ -66,27 +67,15 @@ impl RowGroupChunk {
         if let Some(known) = self.cached_keys(group, scope) {
             return Ok(known);
         }
-        if let Some(listed) = listed {
-            let texts = listed.iter().filter_map(|key| std::str::from_utf8(key).ok());
-            return Ok(self.cache_keys(group, scope, texts.map(Arc::from).collect()));
-        }
-        let (field, nested) = match scope {
-            Scope::Event => (Field::Events, Nested::Events),
-            _ => (Field::Links, Nested::Links),
+        let keys = match (listed, scope) {
+            (Some(listed), _) => {
+                let texts = listed.iter().filter_map(|key| std::str::from_utf8(key).ok());
+                Ok(texts.map(Arc::from).collect())
+            }
+            (None, Scope::Event) => nested::nested_keys(self.messages(Field::Events)?.raw(), Nested::Events),
+            (None, _) => nested::nested_keys(self.messages(Field::Links)?.raw(), Nested::Links),
         };
-        let messages = self.fetch_fields(&[field], |row_group| row_group.column(field.ordinal()))?;
-        let plain = plain_bytes(&messages.values);
-        let rows: Vec<u32> = (0..plain.0.len().saturating_sub(1) as u32).collect();
-        let raw = RawRows {
-            rows: &rows,
-            offsets: &plain.0,
-            bytes: &plain.1,
-        };
-        let mut keys =
-            nested::nested_keys(raw, nested).map_err(|error| corrupt("events or links of a block", error))?;
-        keys.sort_unstable();
-        keys.dedup();
-        Ok(self.cache_keys(group, scope, keys))
+        Ok(self.cache_keys(group, scope, keys.map_err(damaged)?))
     }
 
     /// Keys in the tail, if some of them found no room in the block's catalogue.
@@ -95,62 +84,35 @@ impl RowGroupChunk {
         if !fence.is_some_and(|fence| fence.tail_is_open) {
             return Ok(Vec::new());
         }
-        let fields = self.fetch_fields(&[Field::Tail], |row_group| row_group.column(Field::Tail.ordinal()))?;
+        let tail = self.messages(Field::Tail)?;
         self.fetching.budget.check()?;
-        let (offsets, bytes) = plain_bytes(&fields.values);
-        let rows: Vec<u32> = (0..offsets.len().saturating_sub(1) as u32).collect();
-        let raw = RawRows {
-            rows: &rows,
-            offsets: &offsets,
-            bytes: &bytes,
-        };
-        nested::tail_keys(raw).map_err(|error| corrupt("attributes of a block", error))
+        nested::tail_keys(tail.raw()).map_err(|error| corrupt("attributes of a block", error))
     }
 
-    pub(super) fn read_nested(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
-        if let ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key) = column
+    /// Decodes a column of the events or links in `field`.
+    pub(super) fn read_nested(&self, field: Field, column: &ColumnRef) -> query::Result<Vec<Column>> {
+        if let ColumnRef::Attribute(scope, key) = column
             && !self.nested_keys(*scope)?.contains(key)
         {
             return Ok(Vec::new());
         }
-        let is_event = matches!(
-            column,
-            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _)
-        );
-        let field = if is_event { Field::Events } else { Field::Links };
-        let messages = self.fetch_fields(&[field], |row_group| row_group.column(field.ordinal()))?;
-        let all_rows: Vec<u32>;
-        let rows = match &messages.rows {
-            Some(rows) => rows.as_slice(),
-            None => {
-                all_rows = (0..self.row_count() as u32).collect();
-                &all_rows
-            }
+        let messages = self.messages(field)?;
+        let starts = match column {
+            ColumnRef::EventTimeSinceStart => self.columns(&ColumnRef::Start)?,
+            _ => Vec::new(),
         };
-        let plain = plain_bytes(&messages.values);
-        let raw = RawRows {
-            rows,
-            offsets: &plain.0,
-            bytes: &plain.1,
+        let start = |row: u32| match starts.first().map(|column| column.view().values) {
+            Some(model::Values::Int(starts)) => starts.get(row as usize).map_or(0, |s| s.cast_unsigned()),
+            _ => 0,
         };
-        let damaged = |error| corrupt("events or links of a block", error);
-        match column {
-            ColumnRef::EventName => nested::event_names(raw).map(|column| vec![column]),
-            ColumnRef::EventTimeSinceStart => {
-                let starts = self.columns(&ColumnRef::Start)?;
-                let start = |row: u32| match starts.first().map(|column| column.view().values) {
-                    Some(model::Values::Int(starts)) => starts.get(row as usize).map_or(0, |s| s.cast_unsigned()),
-                    _ => 0,
-                };
-                nested::event_times(raw, start).map(|column| vec![column])
-            }
-            ColumnRef::LinkTraceId => nested::link_trace_ids(raw).map(|column| vec![column]),
-            ColumnRef::LinkSpanId => nested::link_span_ids(raw).map(|column| vec![column]),
-            ColumnRef::Attribute(Scope::Event, key) => nested::nested_attribute(raw, Nested::Events, key.as_bytes()),
-            ColumnRef::Attribute(_, key) => nested::nested_attribute(raw, Nested::Links, key.as_bytes()),
-            _ => Ok(Vec::new()),
-        }
-        .map_err(damaged)
+        nested::columns(messages.raw(), column, start).map_err(damaged)
+    }
+
+    fn messages(&self, field: Field) -> query::Result<Messages> {
+        let column = self.fetch_fields(&[field], |row_group| row_group.column(field.ordinal()))?;
+        let rows = column.rows.unwrap_or_else(|| (0..self.row_count() as u32).collect());
+        let (offsets, bytes) = plain_bytes(column.values);
+        Ok(Messages { rows, offsets, bytes })
     }
 
     pub(super) fn scope_text(&self, number: u32) -> query::Result<Vec<Column>> {
@@ -165,24 +127,38 @@ impl RowGroupChunk {
     }
 }
 
-/// The bytes of a binary column, dictionary resolved.
-fn plain_bytes(values: &OwnedValues) -> (Vec<u32>, Vec<u8>) {
-    match values {
-        OwnedValues::Bytes { offsets, bytes } | OwnedValues::Raw { offsets, bytes } => (offsets.clone(), bytes.clone()),
-        OwnedValues::Dict { ids, dict } => {
-            let (mut offsets, mut bytes) = (vec![0], Vec::new());
-            for id in ids {
-                if let Dict::Bytes {
-                    offsets: starts,
-                    bytes: text,
-                } = &**dict
-                {
-                    bytes.extend_from_slice(model::column::slice_at(starts, text, *id as usize));
-                }
-                offsets.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-            }
-            (offsets, bytes)
-        }
-        _ => (vec![0], Vec::new()),
+/// A decoded column of events, links or the tail: the owned form of [`RawRows`].
+struct Messages {
+    rows: Vec<u32>,
+    offsets: Vec<u32>,
+    bytes: Vec<u8>,
+}
+
+impl Messages {
+    fn raw(&self) -> RawRows<'_> {
+        let Self { rows, offsets, bytes } = self;
+        RawRows { rows, offsets, bytes }
     }
+}
+
+fn damaged(error: Malformed) -> query::Error {
+    corrupt("events or links of a block", error)
+}
+
+/// The bytes of a binary column, dictionary resolved.
+fn plain_bytes(values: OwnedValues) -> (Vec<u32>, Vec<u8>) {
+    let (mut plain_offsets, mut plain) = (vec![0], Vec::new());
+    match values {
+        OwnedValues::Bytes { offsets, bytes } | OwnedValues::Raw { offsets, bytes } => return (offsets, bytes),
+        OwnedValues::Dict { ids, dict } => {
+            for id in ids {
+                if let Dict::Bytes { offsets, bytes } = &*dict {
+                    plain.extend_from_slice(model::column::slice_at(offsets, bytes, id as usize));
+                }
+                plain_offsets.push(u32::try_from(plain.len()).unwrap_or(u32::MAX));
+            }
+        }
+        _ => {}
+    }
+    (plain_offsets, plain)
 }
