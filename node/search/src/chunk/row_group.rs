@@ -11,6 +11,7 @@ mod messages;
 mod prefetch;
 mod pruning;
 mod sorted;
+mod stored;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -29,8 +30,8 @@ use query::value::Static;
 use shard::blocks::OpenBlock;
 
 pub(crate) use self::prefetch::prefetch_all;
+use self::stored::Stored;
 use super::gather::only_rows;
-use super::{SCOPE_NAME, SCOPE_VERSION};
 use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
 use crate::caches::names::NameList;
@@ -216,22 +217,6 @@ impl RowGroupChunk {
         self.fetch(&ordinals, decode)
     }
 
-    fn field(&self, field: Field) -> query::Result<Vec<Column>> {
-        Ok(vec![self.fetch_fields(&[field], |row_group| row_group.field(field))?])
-    }
-
-    /// Whether the attribute can be read from [`Field::Service`], which holds only string values of `service.name`.
-    fn is_service(&self, scope: Scope, key: &Arc<str>) -> query::Result<bool> {
-        if scope != Scope::Resource || **key != *"service.name" {
-            return Ok(false);
-        }
-        let owners = self.owner_values(scope, key)?;
-        Ok(owners.is_some_and(|owners| match &*owners {
-            Dict::Values(values) => values.iter().all(|value| matches!(value, Some(Value::String(_)))),
-            Dict::Bytes { .. } => false,
-        }))
-    }
-
     /// For each row, the value of its resource or scope.
     fn resource_field(&self, field: Field, owners: &Arc<Dict>) -> query::Result<Vec<Column>> {
         let read = |row_group: &RowGroup| row_group.owner_column(field, Arc::clone(owners));
@@ -239,56 +224,26 @@ impl RowGroupChunk {
     }
 
     fn read(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
-        match column {
-            ColumnRef::Name => self.field(Field::Name),
-            ColumnRef::Kind => self.field(Field::Kind),
-            ColumnRef::Status => self.field(Field::Status),
-            ColumnRef::StatusMessage => self.field(Field::StatusMessage),
-            ColumnRef::Duration => Ok(self.field(Field::Duration)?.into_iter().map(plain_ints).collect()),
-            ColumnRef::SpanId => self.field(Field::SpanId),
-            ColumnRef::ParentSpanId => self.field(Field::ParentSpanId),
-            ColumnRef::ParentDistance => self.field(Field::ParentDistance),
-            ColumnRef::Start => {
-                let fields = [Field::TraceStart, Field::Start];
-                Ok(vec![
-                    self.fetch_fields(&fields, |row_group| row_group.field(Field::Start))?,
-                ])
-            }
-            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _) => {
-                self.read_nested(Field::Events, column)
-            }
-            ColumnRef::LinkTraceId | ColumnRef::LinkSpanId | ColumnRef::Attribute(Scope::Link, _) => {
-                self.read_nested(Field::Links, column)
-            }
-            ColumnRef::InstrumentationName => self.scope_text(SCOPE_NAME),
-            ColumnRef::InstrumentationVersion => self.scope_text(SCOPE_VERSION),
-            ColumnRef::TraceState => self.field(Field::TraceState),
-            ColumnRef::Attribute(Scope::Span, key) => {
-                let columns = RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes());
-                match columns.split_last() {
-                    None => Ok(Vec::new()),
-                    Some((last, others)) if *last == Field::Tail.ordinal() && self.wants_whole_tail() => {
-                        let mut found = match others {
-                            [] => Vec::new(),
-                            others => {
-                                self.fetch(others, |row_group| row_group.attribute_outside_tail(key.as_bytes()))?
-                            }
-                        };
-                        let in_tail = self.tail()?.get(key.as_bytes());
-                        found.extend(in_tail.into_iter().flatten().cloned());
-                        Ok(found)
-                    }
-                    Some(_) => self.fetch(&columns, |row_group| row_group.attribute(key.as_bytes())),
+        let read = |fields: &[Field], field| self.fetch_fields(fields, |row_group| row_group.field(field));
+        match self.stored(column)? {
+            Stored::Field(field @ Field::Duration) => Ok(vec![plain_ints(read(&[field], field)?)]),
+            Stored::Field(field) => Ok(vec![read(&[field], field)?]),
+            Stored::Start => Ok(vec![read(&[Field::TraceStart, Field::Start], Field::Start)?]),
+            Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Tail.ordinal()]) {
+                Some(others) if self.wants_whole_tail() => {
+                    let mut found = match others {
+                        [] => Vec::new(),
+                        others => self.fetch(others, |row_group| row_group.attribute_outside_tail(key))?,
+                    };
+                    found.extend(self.tail()?.get(key).into_iter().flatten().cloned());
+                    Ok(found)
                 }
-            }
-            ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => self.field(Field::Service),
-            ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                match self.owner_values(*scope, key)? {
-                    Some(owners) => self.resource_field(resource_of(*scope), &owners),
-                    None => Ok(Vec::new()),
-                }
-            }
-            ColumnRef::TraceId => Ok(Vec::new()),
+                _ => self.fetch(&columns, |row_group| row_group.attribute(key)),
+            },
+            Stored::Owner(field, owners) => self.resource_field(field, &owners),
+            Stored::ScopeText(number) => self.scope_text(number),
+            Stored::Nested(field) => self.read_nested(field, column),
+            Stored::Absent | Stored::TraceId => Ok(Vec::new()),
         }
     }
 
@@ -437,51 +392,25 @@ impl RowGroupChunk {
         if rows.len() * FEW_ROWS > self.row_count() {
             return Ok(None);
         }
-        let fields: &[Field] = match column {
-            ColumnRef::Name => &[Field::Name],
-            ColumnRef::Kind => &[Field::Kind],
-            ColumnRef::Status => &[Field::Status],
-            ColumnRef::Duration => &[Field::Duration],
-            ColumnRef::SpanId => &[Field::SpanId],
-            ColumnRef::ParentSpanId => &[Field::ParentSpanId],
-            ColumnRef::ParentDistance => &[Field::ParentDistance],
-            ColumnRef::Start => &[Field::Start, Field::TraceStart],
-            ColumnRef::Attribute(Scope::Span, key) => {
-                let columns = RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes());
-                if columns.is_empty() {
-                    return Ok(Some(Vec::new()));
-                }
+        let read = |fields: &[Field]| self.fetch_fields(fields, |row_group| row_group.field_at(fields[0], rows));
+        Ok(Some(match self.stored(column)? {
+            Stored::Field(Field::StatusMessage | Field::TraceState) => return Ok(None),
+            Stored::Field(Field::Duration) => vec![plain_ints(read(&[Field::Duration])?)],
+            Stored::Field(field) => vec![read(&[field])?],
+            Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
+            Stored::Attribute(key, columns) => {
                 if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail() {
                     return Ok(None);
                 }
-                let read = |row_group: &RowGroup| row_group.attribute_at(key.as_bytes(), rows);
-                return self.fetch(&columns, read).map(Some);
+                self.fetch(&columns, |row_group| row_group.attribute_at(key, rows))?
             }
-            ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => &[Field::Service],
-            ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                let Some(owners) = self.owner_values(*scope, key)? else {
-                    return Ok(Some(Vec::new()));
-                };
-                let field = resource_of(*scope);
+            Stored::Owner(field, owners) => {
                 let read = |row_group: &RowGroup| row_group.owner_column_at(field, Arc::clone(&owners), rows);
-                return Ok(Some(vec![self.fetch_fields(&[field], read)?]));
+                vec![self.fetch_fields(&[field], read)?]
             }
-            _ => return Ok(None),
-        };
-        let read = |row_group: &RowGroup| row_group.field_at(fields[0], rows);
-        let mut read = self.fetch_fields(fields, read)?;
-        if matches!(column, ColumnRef::Duration) {
-            read = plain_ints(read);
-        }
-        Ok(Some(vec![read]))
-    }
-}
-
-/// The column that says which resource or instrumentation scope a row belongs to.
-fn resource_of(scope: Scope) -> Field {
-    match scope {
-        Scope::Resource => Field::Resource,
-        _ => Field::Scope,
+            Stored::Absent => Vec::new(),
+            Stored::ScopeText(_) | Stored::Nested(_) | Stored::TraceId => return Ok(None),
+        }))
     }
 }
 

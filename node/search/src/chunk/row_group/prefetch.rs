@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use model::Scope;
 use query::source::{ColumnRef, Expected};
 
-use super::{RowGroupChunk, SHARED_ID_HINTS, resource_of};
+use super::{RowGroupChunk, SHARED_ID_HINTS, Stored};
 use crate::caches::decoded_cache::Part;
 
 /// Most row groups fetched concurrently.
@@ -108,36 +108,15 @@ impl RowGroupChunk {
     /// Adds the file columns that `column` is certain to need. The tail, events and links are left out: they are large
     /// and may not have to be read.
     pub(super) fn stored_columns(&self, column: &ColumnRef, out: &mut Vec<usize>) -> query::Result<()> {
-        let field = match column {
-            ColumnRef::Name => Field::Name,
-            ColumnRef::Kind => Field::Kind,
-            ColumnRef::Status => Field::Status,
-            ColumnRef::StatusMessage => Field::StatusMessage,
-            ColumnRef::Duration => Field::Duration,
-            ColumnRef::SpanId => Field::SpanId,
-            ColumnRef::ParentSpanId => Field::ParentSpanId,
-            ColumnRef::ParentDistance => Field::ParentDistance,
-            ColumnRef::TraceState => Field::TraceState,
-            ColumnRef::Start => {
-                out.push(Field::TraceStart.ordinal());
-                Field::Start
+        match self.stored(column)? {
+            Stored::Field(field) | Stored::Owner(field, _) => out.push(field.ordinal()),
+            Stored::Start => out.extend([Field::TraceStart, Field::Start].map(Field::ordinal)),
+            Stored::Attribute(_, columns) => {
+                out.extend(columns.iter().filter(|column| **column != Field::Tail.ordinal()))
             }
-            ColumnRef::Attribute(Scope::Span, key) => {
-                let columns = RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes());
-                out.extend(columns.into_iter().filter(|column| *column != Field::Tail.ordinal()));
-                return Ok(());
-            }
-            ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => Field::Service,
-            ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                if self.owner_values(*scope, key)?.is_none() {
-                    return Ok(());
-                }
-                resource_of(*scope)
-            }
-            ColumnRef::InstrumentationName | ColumnRef::InstrumentationVersion => Field::Scope,
-            _ => return Ok(()),
-        };
-        out.push(field.ordinal());
+            Stored::ScopeText(_) => out.push(Field::Scope.ordinal()),
+            Stored::Nested(_) | Stored::Absent | Stored::TraceId => {}
+        }
         Ok(())
     }
 }

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
-use model::Scope;
 use model::column::{Dict, Seconds, Sorted, Verdict};
-use query::source::{ColumnRef, Distinct};
+use query::source::{Chunk as _, ColumnRef, Distinct};
 
-use super::{RowGroupChunk, resource_of};
+use super::{RowGroupChunk, Stored};
 use crate::caches::decoded_cache::{Decoded, Part};
 
 type Judge<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
@@ -20,49 +19,32 @@ impl RowGroupChunk {
             return Ok(None);
         }
         let values = |dict: &Dict| judge(Distinct::Values(dict.view()));
-        let field = match column {
-            ColumnRef::Name => Field::Name,
-            ColumnRef::Kind => Field::Kind,
-            ColumnRef::Status => Field::Status,
-            ColumnRef::Duration => {
-                let ranges = |dict: &Dict| judge(Distinct::Ranges(&duration_ranges(dict)));
-                return self.fetch_fields(&[Field::DurationBucket], |row_group| {
-                    row_group.sort_rows_by(Field::DurationBucket, wanted, &ranges)
-                });
-            }
-            ColumnRef::Attribute(Scope::Span, key) => {
-                let columns = RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes());
-                return match columns.as_slice() {
-                    [] => Ok(Some(self.no_rows())),
-                    [one] if *one != Field::Tail.ordinal() => {
-                        self.fetch(&[*one], |row_group| row_group.sort_rows(*one, wanted, &values))
-                    }
-                    _ => Ok(None),
-                };
-            }
-            ColumnRef::Attribute(scope, key) if self.is_service(*scope, key)? => Field::Service,
-            ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                let Some(owners) = self.owner_values(*scope, key)? else {
-                    return Ok(Some(self.no_rows()));
-                };
-                let field = resource_of(*scope);
-                let of_resources = values(&owners);
-                let of_ids = |ids: &Dict| {
-                    let verdict = |id: Option<i64>| of_resources.get(usize::try_from(id?).ok()?).copied();
-                    numbers(ids).map(|id| verdict(id).unwrap_or(Verdict::No)).collect()
-                };
-                return self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, &of_ids));
-            }
-            _ => return Ok(None),
+        let sort_by = |field, judge: &dyn Fn(&Dict) -> Vec<Verdict>| {
+            self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, judge))
         };
-        self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, &values))
-    }
-
-    fn no_rows(&self) -> Sorted {
-        use query::source::Chunk as _;
-        Sorted {
-            kept: vec![0; self.row_count().div_ceil(64)],
-            unsure: Vec::new(),
+        match self.stored(column)? {
+            Stored::Field(field @ (Field::Name | Field::Kind | Field::Status | Field::Service)) => {
+                sort_by(field, &values)
+            }
+            Stored::Field(Field::Duration) => {
+                let ranges = |dict: &Dict| judge(Distinct::Ranges(&duration_ranges(dict)));
+                sort_by(Field::DurationBucket, &ranges)
+            }
+            Stored::Attribute(_, columns) if columns.len() == 1 && columns[0] != Field::Tail.ordinal() => {
+                self.fetch(&columns, |row_group| row_group.sort_rows(columns[0], wanted, &values))
+            }
+            Stored::Owner(field, owners) => {
+                let of_owners = values(&owners);
+                let verdict = |id: Option<i64>| of_owners.get(usize::try_from(id?).ok()?).copied();
+                sort_by(field, &|ids| {
+                    numbers(ids).map(|id| verdict(id).unwrap_or(Verdict::No)).collect()
+                })
+            }
+            Stored::Absent => Ok(Some(Sorted {
+                kept: vec![0; self.row_count().div_ceil(64)],
+                unsure: Vec::new(),
+            })),
+            _ => Ok(None),
         }
     }
 
