@@ -16,8 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::TraceId;
-use model::column::{Column, Seconds};
-use model::column::{ColumnRef, Note};
+use model::column::{Column, ColumnRef, Note, Seconds};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
@@ -65,21 +64,13 @@ impl Trees {
 }
 
 /// A decoded part of a row group. Clones share the data.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub enum Decoded {
     Columns(Arc<[Arc<Column>]>),
     Traces(Arc<Traces>),
     Trees(Arc<Trees>),
     Seconds(Arc<Seconds>),
     Note { note: Note, bytes: usize },
-}
-
-impl std::fmt::Debug for Decoded {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Decoded")
-            .field("bytes", &self.heap_bytes())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Decoded {

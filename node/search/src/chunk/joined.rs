@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, Rows, Values};
+use model::column::{Column, ColumnCow, Dict, DictView, OwnedValues, Rows, Values};
 use model::{Scope, TraceId, Value};
 use parking_lot::Mutex;
 use query::budget::{BATCH, Budget};
@@ -49,12 +49,6 @@ pub(crate) struct Run {
 pub(crate) struct Source<'a> {
     pub(crate) place: Place<'a>,
     pub(crate) runs: Vec<Run>,
-}
-
-impl Source<'_> {
-    fn chunk(&self) -> &dyn Chunk {
-        self.place.chunk()
-    }
 }
 
 impl Place<'_> {
@@ -354,11 +348,7 @@ impl<'a> JoinedChunk<'a> {
             rows.extend(runs.iter().flat_map(|run| (run.at..).take(run.rows.len())));
             let Some(trees) = chunk.preorder()? else {
                 let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
-                parents.extend(
-                    rows_there
-                        .iter()
-                        .map(|row| id_at(named.iter().map(ColumnCow::view), *row).unwrap_or_default()),
-                );
+                parents.extend(rows_there.iter().map(|row| id_at(&named, *row).unwrap_or_default()));
                 return Ok(());
             };
             let distance = |row: u32| trees.parent_distance.get(row as usize).copied().unwrap_or(0).min(row);
@@ -372,10 +362,9 @@ impl<'a> JoinedChunk<'a> {
             };
             let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
             let parent = |row: &u32| {
-                let named = id_at(named.iter().map(ColumnCow::view), *row);
-                named.or_else(|| match distance(*row) {
+                id_at(&named, *row).or_else(|| match distance(*row) {
                     0 => None,
-                    distance => id_at(ids.iter().map(ColumnCow::view), row - distance),
+                    distance => id_at(&ids, row - distance),
                 })
             };
             parents.extend(rows_there.iter().map(|row| parent(row).unwrap_or_default()));
@@ -399,7 +388,7 @@ impl<'a> JoinedChunk<'a> {
 
     /// The range from the first to the last instant of all sources.
     fn range(&self, of: impl Fn(&dyn Chunk) -> TimeRange) -> TimeRange {
-        let ranges = self.sources.iter().map(|source| of(source.chunk()));
+        let ranges = self.sources.iter().map(|source| of(source.place.chunk()));
         let both = |a: TimeRange, b: TimeRange| TimeRange {
             start_unix_nanos: a.start_unix_nanos.min(b.start_unix_nanos),
             end_unix_nanos: a.end_unix_nanos.max(b.end_unix_nanos),
@@ -421,8 +410,9 @@ fn position(rows: Rows<'_>, row: u32) -> Option<usize> {
 }
 
 /// The value of `row` in a span id column.
-fn id_at<'v>(mut columns: impl Iterator<Item = ColumnView<'v>>, row: u32) -> Option<[u8; 8]> {
-    columns.find_map(|column| match column.values {
+fn id_at(columns: &[ColumnCow<'_>], row: u32) -> Option<[u8; 8]> {
+    let mut views = columns.iter().map(ColumnCow::view);
+    views.find_map(|column| match column.values {
         Values::Fixed8(ids) => ids.get(position(column.rows, row)?).copied(),
         _ => None,
     })
@@ -515,7 +505,7 @@ impl Chunk for JoinedChunk<'_> {
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         self.sources
             .iter()
-            .any(|source| source.chunk().may_contain(column, value))
+            .any(|source| source.place.chunk().may_contain(column, value))
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use block::{Columns, Field, RowGroup};
+use block::{Columns, Fence, Field, RowGroup};
 use futures::FutureExt as _;
 use hashbrown::HashMap;
 use model::column::{Column, ColumnCow, ColumnView, Dict, OwnedValues, Rows, Seconds, Sorted, Values, Verdict};
@@ -170,15 +170,18 @@ impl RowGroupChunk {
         self.decoded.load(Ordering::Relaxed)
     }
 
+    fn fence(&self) -> Option<&Fence> {
+        self.block.index().fences().get(self.group)
+    }
+
     /// Where `part` is cached; `None` for a spooled block, which will soon be read under another name.
     fn cache_entry(&self, part: &Part) -> Option<(&DecodedCache, Key)> {
         if self.block.is_spooled() {
             return None;
         }
-        let fence = self.block.index().fences().get(self.group)?;
         let key = Key {
             object: Arc::clone(self.block.block().object()),
-            offset: fence.offset,
+            offset: self.fence()?.offset,
             part: part.clone(),
         };
         Some((&self.fetching.caches.decoded, key))
@@ -292,26 +295,21 @@ impl RowGroupChunk {
     }
 
     fn loaded_traces(&self) -> query::Result<&Traces> {
-        if self.traces.get().is_none() {
-            let loaded = match self.cached(&Part::Traces)? {
-                Some(Decoded::Traces(traces)) => traces,
-                _ => {
-                    let before = self.decoded_bytes();
-                    let loaded = Arc::new(self.load_traces()?);
-                    self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
-                    loaded
-                }
-            };
-            self.hold(loaded.heap_bytes())?;
-            // If another thread set it first, the value is the same.
-            let _ = self.traces.set(loaded);
+        if let Some(traces) = self.traces.get() {
+            return Ok(traces);
         }
-        self.traces
-            .get()
-            .map(|traces| &**traces)
-            .ok_or(query::Error::Inconsistent {
-                what: "traces were just loaded",
-            })
+        let loaded = match self.cached(&Part::Traces)? {
+            Some(Decoded::Traces(traces)) => traces,
+            _ => {
+                let before = self.decoded_bytes();
+                let loaded = Arc::new(self.load_traces()?);
+                self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
+                loaded
+            }
+        };
+        self.hold(loaded.heap_bytes())?;
+        // If another thread set it first, the value is the same.
+        Ok(self.traces.get_or_init(|| loaded))
     }
 
     /// A column that was decoded before, by this chunk or by another of the same row group.
@@ -335,11 +333,8 @@ impl RowGroupChunk {
     fn read_and_cache(&self, column: &ColumnRef) -> query::Result<Arc<[Arc<Column>]>> {
         let before = self.decoded_bytes();
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        self.store_in_cache(
-            &Part::Column(column.clone()),
-            Decoded::Columns(Arc::clone(&read)),
-            before,
-        );
+        let part = Part::Column(column.clone());
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
         Ok(read)
     }
 
@@ -360,8 +355,7 @@ impl RowGroupChunk {
 
     /// [`Chunk::columns_once`] for a caller that reads only the values at `rows`. If these are few, only they are cached.
     pub(super) fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        let is_at_hand = self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()));
-        if is_at_hand || 2 * rows.len() > self.row_count() {
+        if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
             return self.columns_once(column);
         }
         let before = self.decoded_bytes();
@@ -381,6 +375,11 @@ impl RowGroupChunk {
     fn is_cached(&self, part: &Part) -> bool {
         let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
+    }
+
+    /// Whether this chunk or the cache has the whole column.
+    fn is_decoded(&self, column: &ColumnRef) -> bool {
+        self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
     }
 
     /// Decodes only the pages that hold `rows`. `None` if the rows are too many for that to pay, or the column has no
@@ -452,24 +451,18 @@ fn read_error(error: block::Error) -> query::Error {
 
 impl Chunk for RowGroupChunk {
     fn row_count(&self) -> usize {
-        self.block
-            .index()
-            .fences()
-            .get(self.group)
-            .map_or(0, |fence| fence.rows as usize)
+        self.fence().map_or(0, |fence| fence.rows as usize)
     }
 
     fn time_range(&self) -> TimeRange {
-        let fence = self.block.index().fences().get(self.group);
-        fence.map_or(TimeRange::ALWAYS, |fence| TimeRange {
+        self.fence().map_or(TimeRange::ALWAYS, |fence| TimeRange {
             start_unix_nanos: fence.min_start,
             end_unix_nanos: fence.max_end,
         })
     }
 
     fn start_range(&self) -> TimeRange {
-        let fence = self.block.index().fences().get(self.group);
-        fence.map_or(TimeRange::ALWAYS, |fence| TimeRange {
+        self.fence().map_or(TimeRange::ALWAYS, |fence| TimeRange {
             start_unix_nanos: fence.min_start,
             end_unix_nanos: fence.max_start,
         })
@@ -599,16 +592,11 @@ impl Chunk for RowGroupChunk {
         let Some(any) = values.iter().flatten().next() else {
             return Ok(None);
         };
-        Ok(
-            match self
-                .resource_field(Field::Resource, any)?
-                .pop()
-                .map(|column| column.values)
-            {
-                Some(OwnedValues::Dict { ids, .. }) => Some(Resources { ids, values }),
-                _ => None,
-            },
-        )
+        let column = self.resource_field(Field::Resource, any)?.pop();
+        Ok(match column.map(|column| column.values) {
+            Some(OwnedValues::Dict { ids, .. }) => Some(Resources { ids, values }),
+            _ => None,
+        })
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {

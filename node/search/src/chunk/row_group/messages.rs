@@ -27,18 +27,16 @@ impl RowGroupChunk {
 
     /// The tail, decoded into columns.
     pub(super) fn tail(&self) -> query::Result<&TailAttributes> {
-        if self.tail.get().is_none() {
-            let tail = self.fetch_fields(&[Field::Tail], RowGroup::tail_attributes)?;
-            let of = |(key, columns): (&Vec<u8>, &Vec<Column>)| {
-                key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
-            };
-            self.hold(tail.iter().map(of).sum())?;
-            // If another thread set it first, the value is the same.
-            let _ = self.tail.set(tail);
+        if let Some(tail) = self.tail.get() {
+            return Ok(tail);
         }
-        self.tail.get().ok_or(query::Error::Inconsistent {
-            what: "the tail was just loaded",
-        })
+        let tail = self.fetch_fields(&[Field::Tail], RowGroup::tail_attributes)?;
+        let of = |(key, columns): (&Vec<u8>, &Vec<Column>)| {
+            key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
+        };
+        self.hold(tail.iter().map(of).sum())?;
+        // If another thread set it first, the value is the same.
+        Ok(self.tail.get_or_init(|| tail))
     }
 
     /// Whether no event or link here has an attribute of this key, by the index or by the keys cached from earlier
@@ -80,8 +78,7 @@ impl RowGroupChunk {
 
     /// Keys in the tail, if some of them found no room in the block's catalogue.
     pub(super) fn open_tail_keys(&self) -> query::Result<Vec<Arc<str>>> {
-        let fence = self.block.index().fences().get(self.group);
-        if !fence.is_some_and(|fence| fence.tail_is_open) {
+        if !self.fence().is_some_and(|fence| fence.tail_is_open) {
             return Ok(Vec::new());
         }
         let tail = self.messages(Field::Tail)?;

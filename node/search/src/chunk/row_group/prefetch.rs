@@ -89,19 +89,14 @@ impl RowGroupChunk {
             columns.push(Field::StartSeconds.ordinal());
         }
         for column in &expected.columns {
-            if !self.columns.lock().contains_key(column) && !self.is_cached(&Part::Column(column.clone())) {
+            if !self.is_decoded(column) {
                 self.stored_columns(column, &mut columns)?;
             }
         }
         columns.sort_unstable();
         columns.dedup();
-        let is_prefetched = |column: &usize| {
-            self.prefetched
-                .lock()
-                .iter()
-                .any(|(_, prefetched)| prefetched.has(&[*column]))
-        };
-        columns.retain(|column| !is_prefetched(column));
+        let prefetched = self.prefetched.lock();
+        columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
         Ok(columns)
     }
 

@@ -15,7 +15,7 @@ type Judge<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
 impl RowGroupChunk {
     /// See [`query::source::Chunk::sort_rows`].
     pub(super) fn sorted(&self, column: &ColumnRef, wanted: &[u64], judge: Judge<'_>) -> query::Result<Option<Sorted>> {
-        if self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone())) {
+        if self.is_decoded(column) {
             return Ok(None);
         }
         let values = |dict: &Dict| judge(Distinct::Values(dict.view()));
