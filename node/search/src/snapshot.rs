@@ -19,6 +19,7 @@ use shard::{Error, Result};
 /// Most catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second attempt is
 /// already rare.
 const ATTEMPTS: usize = 16;
+
 #[derive(Debug, Clone)]
 pub struct Snapshot {
     pub view: Arc<CatalogView>,
@@ -105,10 +106,8 @@ impl Snapshot {
     }
 
     /// Live tables, newest last within a shard.
-    pub fn chunks(&self) -> impl Iterator<Item = (&Arc<Shard>, &Arc<HeadChunk>)> {
-        self.tails
-            .iter()
-            .flat_map(|(shard, tail)| tail.chunks.iter().map(move |chunk| (shard, chunk)))
+    pub fn chunks(&self) -> impl Iterator<Item = &Arc<HeadChunk>> {
+        self.tails.iter().flat_map(|(_, tail)| &tail.chunks)
     }
 
     /// Blocks on local disk.

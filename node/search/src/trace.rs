@@ -64,9 +64,8 @@ pub async fn whole_trace(
     if snapshot.hidden.binary_search(&trace).is_ok() {
         return live_traces(snapshot, &[], bytes_max);
     }
-    let traces = &[trace];
     let mut whole = match sources.recent {
-        true => live_traces(snapshot, traces, bytes_max),
+        true => live_traces(snapshot, &[trace], bytes_max),
         false => WholeTrace {
             spans: SpanTable::new(),
             ..WholeTrace::default()
@@ -75,7 +74,7 @@ pub async fn whole_trace(
     let lookup = Lookup {
         snapshot,
         blocks,
-        traces,
+        trace,
     };
     let mut pieces = std::pin::pin!(lookup.pieces(sources).await);
     while let Some(piece) = pieces.next().await {
@@ -101,7 +100,7 @@ pub(crate) fn live_traces(snapshot: &Snapshot, traces: &[TraceId], bytes_max: u6
         missing: snapshot.missing.clone(),
         ..WholeTrace::default()
     };
-    for (_, chunk) in snapshot.chunks() {
+    for chunk in snapshot.chunks() {
         let table = chunk.table();
         let mut is_wanted = vec![false; table.traces().len()];
         let found = traces.iter().filter_map(|trace| table.find_trace(trace));

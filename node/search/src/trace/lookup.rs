@@ -9,7 +9,8 @@
 //! ```
 //! An unreadable index only slows the lookup: its blocks are then read one by one.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use block::{Columns, RowGroup, SpanRows};
@@ -46,16 +47,16 @@ struct IndexLookup {
     covered: HashMap<u32, Arc<BlockRecord>>,
 }
 
-/// Looks up several traces in blocks, as opposed to the heads. Reads are lazy.
+/// Looks up a trace in blocks, as opposed to the heads. Reads are lazy.
 #[derive(Clone, Copy)]
 pub(super) struct Lookup<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) blocks: &'a Arc<Blocks>,
-    pub(super) traces: &'a [TraceId],
+    pub(super) trace: TraceId,
 }
 
 impl<'a> Lookup<'a> {
-    /// Pieces of the traces, in no particular order.
+    /// Pieces of the trace, in no particular order.
     pub(super) async fn pieces(self, places: TraceSources) -> impl Stream<Item = Found> + 'a {
         let mut readings = Vec::new();
         let mut indexes = Vec::new();
@@ -82,7 +83,7 @@ impl<'a> Lookup<'a> {
             let Some(section) = spooled.section_of(tenant) else {
                 continue;
             };
-            if !self.traces.iter().any(|trace| spooled.holds_trace(tenant, trace)) {
+            if !spooled.holds_trace(tenant, &self.trace) {
                 continue;
             }
             readings.push(Box::pin(async move {
@@ -96,18 +97,13 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Adds reads for the open blocks that may hold the traces. Returns the blocks that are not open.
+    /// Adds reads for the open blocks that may hold the trace. Returns the blocks that are not open.
     fn read_open_blocks(self, places: TraceSources, readings: &mut Vec<Reading<'a>>) -> Vec<Arc<BlockRecord>> {
         let mut closed = Vec::new();
-        for record in self.snapshot.blocks().map(Arc::clone) {
-            let window = places.window;
-            if !record.overlaps(window.start_unix_nanos, window.end_unix_nanos)
-                || !self.traces.iter().any(|trace| record.may_contain(trace))
-            {
-                continue;
-            }
+        let records = self.snapshot.blocks_in(places.window);
+        for record in records.filter(|record| record.may_contain(&self.trace)).map(Arc::clone) {
             match self.blocks.cached(record.id) {
-                Some(open) if self.traces.iter().any(|trace| open.may_contain_trace(trace)) => {
+                Some(open) if open.may_contain_trace(&self.trace) => {
                     readings.push(Box::pin(async move { found_in(&record, self.read_open(&open).await) }));
                 }
                 Some(_) => {}
@@ -150,30 +146,24 @@ impl<'a> Lookup<'a> {
         closed
     }
 
-    /// Looks the traces up in an index, and returns the reads of the row groups that it names.
+    /// Looks the trace up in an index, and returns the reads of the row groups that it names.
     async fn find(self, lookup: IndexLookup) -> Vec<Reading<'a>> {
-        let finding = self.traces.iter().map(|trace| lookup.index.find(trace));
-        let mut found: BTreeMap<_, Vec<TraceId>> = BTreeMap::new();
-        for (trace, places) in self.traces.iter().zip(futures::future::join_all(finding).await) {
-            match places {
-                Ok(places) => places
-                    .into_iter()
-                    .for_each(|at| found.entry(at).or_default().push(*trace)),
-                Err(error) => {
-                    warn_of_index(&error);
-                    return lookup.covered.into_values().map(|record| self.closed(record)).collect();
-                }
+        let places = match lookup.index.find(&self.trace).await {
+            Ok(places) => BTreeSet::from_iter(places),
+            Err(error) => {
+                warn_of_index(&error);
+                return lookup.covered.into_values().map(|record| self.closed(record)).collect();
             }
-        }
+        };
         let mut readings: Vec<Reading<'a>> = Vec::new();
-        for (place, traces) in found {
+        for place in places {
             // The index may name a block that has left the catalog.
             let Some(record) = lookup.covered.get(&place.block).map(Arc::clone) else {
                 continue;
             };
             readings.push(match lookup.index.row_group(place) {
                 Some(range) => Box::pin(async move {
-                    let read = self.read_place(&record, place.row_group as usize, range, &traces);
+                    let read = self.read_place(&record, place.row_group as usize, range);
                     found_in(&record, read.await)
                 }),
                 None => self.closed(record),
@@ -183,23 +173,18 @@ impl<'a> Lookup<'a> {
     }
 
     /// One row group, fetched while the block is being opened.
-    async fn read_place(
-        self,
-        record: &Arc<BlockRecord>,
-        group: usize,
-        range: std::ops::Range<u64>,
-        traces: &[TraceId],
-    ) -> Result<BlockSpans> {
+    async fn read_place(self, record: &Arc<BlockRecord>, group: usize, range: Range<u64>) -> Result<BlockSpans> {
         let (view, bytes) = (&self.snapshot.view, range.end - range.start);
         let opening = self.blocks.open(view, record);
         let (open, fetched) = futures::join!(opening, self.blocks.read_raw(view, record, range));
         let (open, (object, fetched)) = (open?, fetched?);
         let first = RowGroup::from_bytes(&object, Arc::clone(open.index()), group, fetched);
-        let rows = match first.and_then(|row_group| spans(&row_group, traces)) {
+        let rows = match first.and_then(|row_group| self.spans(&row_group)) {
             // A bit may have flipped in transit, so read again.
-            Err(error) if error.kind() == block::Kind::Corrupt => read_group(&open, group, traces).await?,
+            Err(error) if error.kind() == block::Kind::Corrupt => self.read_group(&open, group).await?,
             read => read?,
         };
+        let rows = Vec::from_iter(rows);
         Ok(BlockSpans { rows, bytes, reads: 1 })
     }
 
@@ -214,18 +199,15 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    /// Reads the row groups of an open block concurrently; traces of one row group share its read.
+    /// Reads the trace's row groups of an open block concurrently.
     async fn read_open(self, open: &OpenBlock) -> Result<BlockSpans> {
-        let mut by_group: BTreeMap<usize, Vec<TraceId>> = BTreeMap::new();
-        for trace in self.traces.iter().filter(|trace| open.may_contain_trace(trace)) {
-            for group in open.index().groups_of_trace(trace) {
-                by_group.entry(group).or_default().push(*trace);
-            }
-        }
         let mut piece = BlockSpans::default();
-        let reading = by_group.into_iter().map(|(group, traces)| async move {
+        if !open.may_contain_trace(&self.trace) {
+            return Ok(piece);
+        }
+        let reading = open.index().groups_of_trace(&self.trace).map(|group| async move {
             let bytes = open.index().fences().get(group).map_or(0, |fence| fence.length);
-            let rows = read_group(open, group, &traces).await?;
+            let rows = self.read_group(open, group).await?;
             // Decoding a row group takes milliseconds; cached row groups would otherwise be decoded without ever
             // yielding.
             tokio::task::yield_now().await;
@@ -240,21 +222,16 @@ impl<'a> Lookup<'a> {
         }
         Ok(piece)
     }
-}
 
-async fn read_group(open: &OpenBlock, group: usize, traces: &[TraceId]) -> block::Result<Vec<SpanRows>> {
-    let read = |row_group: &RowGroup| spans(row_group, traces);
-    open.block().read_row_group(group, Columns::All, read).await
-}
-
-fn spans(row_group: &RowGroup, traces: &[TraceId]) -> block::Result<Vec<SpanRows>> {
-    let mut all = Vec::new();
-    for trace in traces {
-        if let Some(rows) = row_group.trace_rows(trace)? {
-            all.push(row_group.spans(rows)?);
-        }
+    async fn read_group(self, open: &OpenBlock, group: usize) -> block::Result<Option<SpanRows>> {
+        let read = |row_group: &RowGroup| self.spans(row_group);
+        open.block().read_row_group(group, Columns::All, read).await
     }
-    Ok(all)
+
+    fn spans(self, row_group: &RowGroup) -> block::Result<Option<SpanRows>> {
+        let rows = row_group.trace_rows(&self.trace)?;
+        rows.map(|rows| row_group.spans(rows)).transpose()
+    }
 }
 
 fn found_in(record: &BlockRecord, read: Result<BlockSpans>) -> Found {
