@@ -84,19 +84,13 @@ impl<'a> ScanPlanner<'a> {
         joining: SplitTraceHandling,
         stats: &mut ScanStats,
     ) -> Self {
-        let (mut inside, mut outside) = (Vec::new(), 0);
-        for record in snapshot.blocks() {
-            match record.overlaps(window.start_unix_nanos, window.end_unix_nanos) {
-                true => inside.push(Arc::clone(record)),
-                false => outside += 1,
-            }
-        }
+        let mut inside: Vec<_> = snapshot.blocks_in(window).cloned().collect();
         inside.sort_by_cached_key(|record| (Reverse(latest(record, window)), Reverse(record.id)));
         stats.missing.extend(snapshot.missing.iter().cloned());
         stats.jobs += u32::try_from(snapshot.missing.len()).unwrap_or(u32::MAX);
         stats.blocks = u32::try_from(inside.len()).unwrap_or(u32::MAX);
         stats.block_bytes = inside.iter().map(|record| record.bytes).sum();
-        stats.blocks_outside = outside;
+        stats.blocks_outside = (snapshot.blocks().count() - inside.len()) as u32;
         Self {
             snapshot,
             blocks: &context.blocks,
@@ -122,7 +116,7 @@ impl<'a> ScanPlanner<'a> {
             return None;
         }
         let mut missing = Vec::new();
-        let inside = open(self.snapshot, self.blocks, records, &mut missing).await;
+        let inside = self.open(records, &mut missing).await;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
@@ -246,10 +240,11 @@ impl<'a> ScanPlanner<'a> {
         Vec<(Arc<BlockRecord>, Arc<OpenBlock>, OutsideParts)>,
     ) {
         let (times, live) = self.times(inside);
-        let is_live_inside = live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos);
+        let (start, end) = (self.window.start_unix_nanos, self.window.end_unix_nanos);
+        let is_live_inside = live.overlaps(start, end);
         let (from, to) = (
-            self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
-            self.window.end_unix_nanos.saturating_add(JOINED_WITHIN_NANOS),
+            start.saturating_sub(JOINED_WITHIN_NANOS),
+            end.saturating_add(JOINED_WITHIN_NANOS),
         );
         let known: HashSet<BlockId> = inside.iter().map(|(record, _)| record.id).collect();
         let is_related = |record: &&Arc<BlockRecord>| {
@@ -281,17 +276,12 @@ impl<'a> ScanPlanner<'a> {
         }
         let mut outside = Vec::new();
         for block in &related {
-            if block
-                .record
-                .overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos)
-            {
+            if block.record.overlaps(start, end) {
                 continue;
             }
             let mut parts = OutsideParts::default();
-            if is_live_inside {
-                parts
-                    .live
-                    .extend(tail_by_block.get(&block.record.id).into_iter().flatten());
+            if is_live_inside && let Some(traces) = tail_by_block.get(&block.record.id) {
+                parts.live.extend(traces);
             }
             for ((record, open), other) in inside.iter().zip(&scanned) {
                 if !record.may_share_traces(&block.record) {
@@ -351,13 +341,9 @@ impl<'a> ScanPlanner<'a> {
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&others).cloned().collect();
         let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
-        let mut duplicate_candidates: HashMap<BlockId, DuplicateCandidates> = HashMap::new();
+        let mut candidates: HashMap<BlockId, DuplicateCandidates> = HashMap::new();
         for (block, traces) in &tail_by_block {
-            duplicate_candidates
-                .entry(*block)
-                .or_default()
-                .listed
-                .extend(traces.iter().copied());
+            candidates.entry(*block).or_default().listed.extend(traces);
         }
         for (at, one) in scanned.iter().enumerate() {
             for other in scanned[at + 1..].iter().chain(&others) {
@@ -374,26 +360,31 @@ impl<'a> ScanPlanner<'a> {
                 for (id, twin) in [(one.record.id, other), (other.record.id, one)] {
                     match &shared {
                         Some(shared) if shared.is_empty() => {}
-                        Some(shared) => duplicate_candidates
-                            .entry(id)
-                            .or_default()
-                            .listed
-                            .extend(shared.iter().copied()),
-                        None => duplicate_candidates.entry(id).or_default().unlisted.push(twin.clone()),
+                        Some(shared) => candidates.entry(id).or_default().listed.extend(shared.iter()),
+                        None => candidates.entry(id).or_default().unlisted.push(twin.clone()),
                     }
                 }
             }
             // A long trace may cover several row groups of one block, but a block holds no span twice.
         }
-        duplicate_candidates.retain(|_, duplicate_candidates| !duplicate_candidates.is_empty());
+        candidates.retain(|_, candidates| !candidates.is_empty());
         let mut tail = self.split_tails.clone();
         tail.extend(tail_by_block.values().flatten().copied());
         SplitSet {
             tail,
             tail_by_block,
-            duplicate_candidates,
+            duplicate_candidates: candidates,
             ..SplitSet::default()
         }
+    }
+
+    /// Opens these blocks. Those that are unreadable are added to `missing`.
+    async fn open(&self, records: Vec<Arc<BlockRecord>>, missing: &mut Vec<String>) -> Vec<Opened> {
+        let opening = futures::stream::iter(records).map(|record| async move {
+            let opened = self.blocks.open(&self.snapshot.view, &record).await;
+            (record, opened)
+        });
+        readable(opening.buffered(OPENED_AT_ONCE).collect().await, missing).collect()
     }
 
     /// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
@@ -402,15 +393,8 @@ impl<'a> ScanPlanner<'a> {
             let filter = self.blocks.trace_filter(&self.snapshot.view, &record).await;
             (record, filter)
         });
-        let mut reading = std::pin::pin!(reading.buffered(OPENED_AT_ONCE));
-        let mut filtered = Vec::new();
-        while let Some((record, filter)) = reading.next().await {
-            match filter {
-                Ok(filter) => filtered.push(FilteredBlock { record, filter }),
-                Err(error) => missing.push(unreadable(&record, &error)),
-            }
-        }
-        filtered
+        let read = readable(reading.buffered(OPENED_AT_ONCE).collect().await, missing);
+        read.map(|(record, filter)| FilteredBlock { record, filter }).collect()
     }
 }
 
@@ -434,23 +418,13 @@ fn is_unlisted_pair(one: &FilteredBlock, other: &FilteredBlock) -> bool {
         && one.record.may_share_traces(&other.record)
 }
 
-async fn open(
-    snapshot: &Snapshot,
-    blocks: &Blocks,
-    records: Vec<Arc<BlockRecord>>,
+/// The blocks whose read succeeded. The others are added to `missing`.
+fn readable<T>(
+    reads: Vec<(Arc<BlockRecord>, shard::Result<T>)>,
     missing: &mut Vec<String>,
-) -> Vec<Opened> {
-    let opening = futures::stream::iter(records).map(|record| async move {
-        let opened = blocks.open(&snapshot.view, &record).await;
-        (record, opened)
-    });
-    let mut opening = std::pin::pin!(opening.buffered(OPENED_AT_ONCE));
-    let mut open = Vec::new();
-    while let Some((record, opened)) = opening.next().await {
-        match opened {
-            Ok(block) => open.push((record, block)),
-            Err(error) => missing.push(unreadable(&record, &error)),
-        }
-    }
-    open
+) -> impl Iterator<Item = (Arc<BlockRecord>, T)> {
+    reads.into_iter().filter_map(|(record, read)| {
+        let read = read.map_err(|error| missing.push(unreadable(&record, &error)));
+        Some((record, read.ok()?))
+    })
 }

@@ -79,40 +79,29 @@ impl SplitSet {
     pub(crate) fn listed_for(&self, blocks: &[BlockId]) -> Option<Vec<TraceId>> {
         let scanned = || blocks.iter().filter_map(|block| self.scanned.get(block));
         let is_there = |trace: &&TraceId| scanned().any(|block| block.may_hold(trace));
-        let of_tails = blocks.iter().flat_map(|block| self.tail_traces_in(*block));
-        let traces = self.listed.iter().filter(is_there).chain(of_tails);
+        let of_tails = blocks.iter().filter_map(|block| self.tail_by_block.get(block));
+        let traces = self.listed.iter().filter(is_there).chain(of_tails.flatten());
         let traces: Vec<TraceId> = traces.copied().take(SENT_TRACES_MAX + 1).collect();
         (traces.len() <= SENT_TRACES_MAX).then_some(traces)
     }
 
     /// Whether spans of the trace may be duplicated elsewhere.
     pub(crate) fn may_have_duplicates(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
-        match block {
-            None => self.tail.contains(trace),
-            Some(block) => self
-                .duplicate_candidates
-                .get(&block)
-                .is_some_and(|duplicate_candidates| duplicate_candidates.contains(trace)),
-        }
+        let Some(block) = block else {
+            return self.tail.contains(trace);
+        };
+        let candidates = self.duplicate_candidates.get(&block);
+        candidates.is_some_and(|candidates| candidates.contains(trace))
     }
 
     /// Whether any trace of this row group may have spans that are duplicated elsewhere.
     pub(crate) fn has_duplicate_candidates(&self, block: Option<BlockId>, group: Option<(&OpenBlock, usize)>) -> bool {
         let is_here =
             |trace: &TraceId| group.is_none_or(|(open, group)| open.index().groups_of_trace(trace).contains(&group));
-        match block {
-            None => self.tail.iter().any(is_here),
-            Some(block) => self
-                .duplicate_candidates
-                .get(&block)
-                .is_some_and(|duplicate_candidates| {
-                    !duplicate_candidates.unlisted.is_empty() || duplicate_candidates.listed.iter().any(is_here)
-                }),
-        }
-    }
-
-    /// Traces of live and spooled spans that may also be in this block.
-    pub fn tail_traces_in(&self, block: BlockId) -> &[TraceId] {
-        self.tail_by_block.get(&block).map_or(&[], Vec::as_slice)
+        let Some(block) = block else {
+            return self.tail.iter().any(is_here);
+        };
+        let candidates = self.duplicate_candidates.get(&block);
+        candidates.is_some_and(|candidates| !candidates.unlisted.is_empty() || candidates.listed.iter().any(is_here))
     }
 }
