@@ -54,14 +54,9 @@ fn filesystem_reason(cause: &(dyn std::error::Error + 'static)) -> Option<String
     if !is_of_files {
         return None;
     }
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        if let Some(reason) = cause.downcast_ref::<std::io::Error>() {
-            return Some(reason.to_string());
-        }
-        source = cause.source();
-    }
-    Some("the file is truncated or unreadable".to_owned())
+    let mut causes = std::iter::successors(std::error::Error::source(error), |&cause| cause.source());
+    let reason = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
+    Some(reason.map_or_else(|| "the file is truncated or unreadable".to_owned(), ToString::to_string))
 }
 
 #[cfg(test)]

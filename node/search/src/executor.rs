@@ -63,14 +63,12 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     type Part: Default + Send;
 
     /// Whether the job can no longer change the result.
-    fn can_skip(&self, job: &Job) -> bool {
-        let _ = job;
+    fn can_skip(&self, _job: &Job) -> bool {
         false
     }
 
     /// False only if the chunk's metadata rules out any match.
-    fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {
-        let _ = (job, chunk);
+    fn may_match(&self, _job: &Job, _chunk: &dyn Chunk) -> bool {
         true
     }
 
@@ -88,8 +86,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Called after a thread's last chunk, and before each progress report.
-    fn read_deferred(&self, deferred: &mut DeferredReads) -> query::Result<()> {
-        let _ = deferred;
+    fn read_deferred(&self, _deferred: &mut DeferredReads) -> query::Result<()> {
         Ok(())
     }
 
@@ -102,31 +99,27 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Whether another node may run this job.
-    fn may_run_remotely(&self, job: &Job) -> bool {
-        let _ = job;
+    fn may_run_remotely(&self, _job: &Job) -> bool {
         true
     }
 
     /// The query that another node needs to scan row groups of these blocks. `None`: they must be scanned locally.
-    fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
-        let _ = blocks;
+    fn remote_query(&self, _blocks: &[BlockId]) -> Option<RemoteQuery> {
         None
     }
 
     /// Merges another node's results; false if they do not fit this query.
-    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
-        let _ = (found, budget);
+    fn merge_remote(&self, _found: RemoteMatches, _budget: &Budget) -> query::Result<bool> {
         Ok(false)
     }
 
     /// Sends the partial result to the query's observer.
     fn report_progress(
         &self,
-        part: &mut Self::Part,
-        budget: &Budget,
-        progress: &dyn Fn() -> ScanProgress,
+        _part: &mut Self::Part,
+        _budget: &Budget,
+        _progress: &dyn Fn() -> ScanProgress,
     ) -> query::Result<()> {
-        let _ = (part, budget, progress);
         Ok(())
     }
 }
@@ -290,7 +283,7 @@ impl<W: ScanOperator> Shared<W> {
         let slot = self
             .context
             .scheduler
-            .of_with_wait_hook(&self.snapshot.tenant, start_replacement);
+            .of_with_wait_hook(&self.snapshot.tenant, Some(start_replacement));
         let budget = {
             let slot = Arc::clone(&slot);
             self.context.budget.pausing(Arc::new(move || slot.yield_if_due()))
@@ -303,8 +296,7 @@ impl<W: ScanOperator> Shared<W> {
             } else {
                 self.run_job(job, &mut part, &budget, &slot)
             };
-            let ended = self.end_job(at, outcome);
-            if !ended {
+            if !self.end_job(at, outcome) {
                 break;
             }
             if self.work.wants_progress() {
@@ -391,20 +383,11 @@ impl<W: ScanOperator> Shared<W> {
 
     fn progress(&self) -> ScanProgress {
         let state = self.state.lock();
-        let first = state
-            .in_flight
-            .first()
-            .copied()
-            .into_iter()
-            .chain(state.open.first())
-            .min();
-        let remaining = first
-            .and_then(|first| self.jobs.get(first..))
-            .unwrap_or_default()
-            .iter();
+        let first = state.in_flight.first().copied().into_iter().chain(state.open.first());
+        let remaining = first.min().map_or(&[][..], |first| &self.jobs[first..]);
         ScanProgress {
             stats: state.stats.clone(),
-            horizon: remaining.map(Job::latest_start).max(),
+            horizon: remaining.iter().map(Job::latest_start).max(),
         }
     }
 

@@ -121,10 +121,8 @@ impl State {
     fn should_yield(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
         // Stepping back from the only CPU slot would be answered by a CPU slot beyond the CPUs.
         let is_crowded = self.computing > at_once && mine.computing > 1;
-        let others = self.present.iter().filter(|(id, _)| *id != tenant);
-        others
-            .into_iter()
-            .any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_crowded || !other.waiting.is_empty()))
+        let mut others = self.present.iter().filter(|(id, _)| *id != tenant);
+        others.any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_crowded || !other.waiting.is_empty()))
     }
 
     /// Releases a CPU slot and wakes the next waiter.
@@ -188,27 +186,17 @@ impl FairScheduler {
 
     /// A CPU slot handle for one thread of `tenant`, not yet acquired.
     pub fn of(self: &Arc<Self>, tenant: &TenantId) -> Arc<CpuSlot> {
-        Arc::new(CpuSlot {
-            scheduler: Arc::clone(self),
-            tenant: tenant.clone(),
-            since: AtomicU64::new(0),
-            is_held: AtomicBool::new(false),
-            before_wait: None,
-        })
+        self.of_with_wait_hook(tenant, None)
     }
 
     /// A CPU slot handle that calls `before_wait` whenever the thread is about to wait for anything but the slot.
-    pub fn of_with_wait_hook(
-        self: &Arc<Self>,
-        tenant: &TenantId,
-        before_wait: Box<dyn Fn() + Send + Sync>,
-    ) -> Arc<CpuSlot> {
+    pub fn of_with_wait_hook(self: &Arc<Self>, tenant: &TenantId, before_wait: Option<WaitHook>) -> Arc<CpuSlot> {
         Arc::new(CpuSlot {
             scheduler: Arc::clone(self),
             tenant: tenant.clone(),
             since: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
-            before_wait: Some(before_wait),
+            before_wait,
         })
     }
 
@@ -227,6 +215,8 @@ impl FairScheduler {
     }
 }
 
+type WaitHook = Box<dyn Fn() + Send + Sync>;
+
 /// One thread's CPU slot. Shared with the chunk the thread scans, which gives it up while it fetches.
 pub struct CpuSlot {
     scheduler: Arc<FairScheduler>,
@@ -234,7 +224,7 @@ pub struct CpuSlot {
     /// When it was last taken or confirmed.
     since: AtomicU64,
     is_held: AtomicBool,
-    before_wait: Option<Box<dyn Fn() + Send + Sync>>,
+    before_wait: Option<WaitHook>,
 }
 
 impl std::fmt::Debug for CpuSlot {

@@ -129,12 +129,8 @@ impl OutsideParts {
             if self.live.contains(trace) {
                 return Ok(true);
             }
-            for (at, block) in self
-                .inside
-                .iter()
-                .enumerate()
-                .filter(|(_, block)| block.may_contain_trace(trace))
-            {
+            let blocks = self.inside.iter().enumerate();
+            for (at, block) in blocks.filter(|(_, block)| block.may_contain_trace(trace)) {
                 for group in block.index().groups_of_trace(trace) {
                     let open = || RowGroupChunk::new(Arc::clone(block), group, fetching.clone());
                     let inside = groups.entry((at, group)).or_insert_with(open);

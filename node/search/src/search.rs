@@ -96,15 +96,12 @@ pub async fn search(
     context: &QueryContext,
     observer: Option<SearchObserver>,
 ) -> Result<SearchAnswer> {
-    let answer = search_once(snapshot, plan, context, observer.clone(), false).await?;
-    match answer {
-        Some(answer) => Ok(answer),
-        // Rare: unreadable matches displaced readable ones. Repeat the search without deferring reads.
-        None => {
-            let careful = search_once(snapshot, plan, context, observer, true).await?;
-            Ok(careful.unwrap_or_default())
-        }
+    if let Some(answer) = search_once(snapshot, plan, context, observer.clone(), false).await? {
+        return Ok(answer);
     }
+    // Rare: unreadable matches displaced readable ones. Repeat the search without deferring reads.
+    let answer = search_once(snapshot, plan, context, observer, true).await?;
+    Ok(answer.unwrap_or_default())
 }
 
 /// Returns `None` if unreadable matches may have displaced readable ones.
@@ -330,19 +327,14 @@ impl Search {
             found.top.push(trace);
         }
         let stage = StageRange::of(self.stages.current().number);
-        for SplitCandidate {
-            trace_id,
-            start_unix_nanos,
-            marks,
-        } in finds.split
-        {
-            let known = found.split.entry(trace_id).or_insert(Candidate {
-                start_unix_nanos,
+        for part in finds.split {
+            let known = found.split.entry(part.trace_id).or_insert(Candidate {
+                start_unix_nanos: part.start_unix_nanos,
                 marks: Marks::default(),
                 stages: stage,
             });
-            known.start_unix_nanos = known.start_unix_nanos.min(start_unix_nanos);
-            known.marks.add(marks);
+            known.start_unix_nanos = known.start_unix_nanos.min(part.start_unix_nanos);
+            known.marks.add(part.marks);
             known.stages.add(stage);
         }
         // Moves the charge from the chunk to the search. Under the lock, so that no thread releases bytes that another

@@ -190,12 +190,9 @@ impl Summing<'_> {
             }
             blocks += day.records.len();
             for record in &day.records {
-                absent.extend(
-                    day.sum
-                        .without_summary
-                        .contains(&record.id)
-                        .then_some(record.max_unix_nanos),
-                );
+                if day.sum.without_summary.contains(&record.id) {
+                    absent.push(record.max_unix_nanos);
+                }
                 overflowing += usize::from(self.pipeline.needs_services && day.sum.overflowing.contains(&record.id));
             }
         }
