@@ -131,7 +131,7 @@ impl<'a> TableChunk<'a> {
         }
     }
 
-    /// By resource.
+    /// The value of a resource attribute, by resource id.
     fn resource_values(&self, key: &str) -> Result<Vec<Option<Value>>, Malformed> {
         let wanted = ResourceField::Attribute {
             number: RESOURCE_ATTRIBUTES,

@@ -11,8 +11,8 @@
 //!
 //! Invariants: no CPU slot is free while a thread waits; among waiters, the tenant that has computed least goes next,
 //! and within a tenant the earliest waiter; at most twice as many threads compute as there are CPUs, and those beyond
-//! are the only ones of their tenants or were when they began. A tenant that was away starts level with the least of
-//! those present: it has saved up nothing and owes nothing.
+//! are the only ones of their tenants or were when they began. A tenant that was idle starts with the least CPU
+//! time of the active tenants, so its past neither helps nor harms it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use tokio::task::JoinHandle;
 /// a noticeable delay.
 pub const QUANTUM: Duration = Duration::from_millis(2);
 
-/// See the module's documentation.
+/// Grants the node's CPU slots to the threads of queries.
 pub struct FairScheduler {
     /// The runtime for threads beyond `foreground`; `None`: the caller's runtime.
     threads: Option<Handle>,
@@ -104,7 +104,7 @@ impl State {
         self.present.entry(tenant.clone()).or_default()
     }
 
-    /// Whether a tenant with so many threads at work may have one more.
+    /// Whether a tenant that holds `computing` CPU slots may get one more.
     fn has_room_for(&self, computing: usize, at_once: usize) -> bool {
         self.computing < at_once || (computing == 0 && self.computing < 2 * at_once)
     }
@@ -119,7 +119,7 @@ impl State {
 
     /// Whether another tenant has had less CPU time than `mine` and is held up while `tenant` continues.
     fn should_yield(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
-        // Stepping back from the only CPU slot would be answered by a CPU slot beyond the CPUs.
+        // A tenant that yielded its only CPU slot would at once be granted one beyond the CPUs.
         let is_crowded = self.computing > at_once && mine.computing > 1;
         let mut others = self.present.iter().filter(|(id, _)| *id != tenant);
         others.any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_crowded || !other.waiting.is_empty()))

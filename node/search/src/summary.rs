@@ -32,11 +32,11 @@ use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
 
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
-/// Up to so many spans a short range is scanned: that takes a quarter of a second, and gives exemplars.
+/// A short range with at most this many spans is scanned: that takes a quarter of a second, and gives exemplars.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
 /// From this length on, widening an instant query to whole cells changes it by less than one per cent.
 const WIDENED_NANOS_MIN: u64 = 20 * HOUR_NANOS;
-/// Days that are summed side by side, and summaries of each that are fetched at once: 64 reads in flight.
+/// Days that are summed concurrently, and summaries of each that are fetched at once: 64 reads in flight.
 const DAYS_AT_ONCE: usize = 4;
 const BLOCKS_AT_ONCE: usize = 16;
 
@@ -57,7 +57,7 @@ pub async fn answer(
         .iter()
         .any(|snapshot| snapshot.thinned_until(asked.window()).is_some());
     let may_scan = !plan.is_long_range() && !is_thinned;
-    if may_scan && !is_worth_it(snapshots, &asked) {
+    if may_scan && !prefers_summaries(snapshots, &asked) {
         return Ok(None);
     }
     let plan = Arc::new(plan.at_whole_cells()?);
@@ -112,7 +112,7 @@ pub async fn answer(
 }
 
 /// Whether a query that could be scanned is large enough for summaries, and its intervals fit them.
-fn is_worth_it(snapshots: &[Arc<Snapshot>], asked: &Intervals) -> bool {
+fn prefers_summaries(snapshots: &[Arc<Snapshot>], asked: &Intervals) -> bool {
     let fits = asked.are_of_whole_cells() || (asked.is_instant() && asked.step_nanos() >= WIDENED_NANOS_MIN);
     let blocks = snapshots.iter().flat_map(|snapshot| snapshot.blocks_in(asked.window()));
     fits && blocks.map(|record| record.spans).sum::<u64>() > SCANNED_SPANS_MAX
@@ -137,7 +137,7 @@ struct PipelineSum {
     scan_is_better: bool,
 }
 
-/// The sum of a day, and how fetching its new blocks went.
+/// The sum of a day, with the cost and the failures of reading its new blocks' summaries.
 #[derive(Default)]
 struct Day {
     sum: Arc<DaySum>,

@@ -17,17 +17,17 @@ pub(super) struct RowRun {
 /// Builds one output column per physical type; more if a source chunk has several columns of one type.
 #[derive(Debug, Default)]
 pub(super) struct ColumnGather {
-    columns: Vec<Growing>,
+    columns: Vec<ColumnBuilder>,
 }
 
 #[derive(Debug)]
-struct Growing {
+struct ColumnBuilder {
     rows: Vec<u32>,
-    values: GrowingValues,
+    values: ValuesBuilder,
 }
 
 #[derive(Debug)]
-enum GrowingValues {
+enum ValuesBuilder {
     Texts {
         ids: Vec<u32>,
         offsets: Vec<u32>,
@@ -47,11 +47,12 @@ impl ColumnGather {
     pub(super) fn add(&mut self, column: &ColumnView<'_>, runs: &[RowRun]) {
         let (rows, at) = picked(column, runs);
         let Some(first) = rows.first() else { return };
-        let has_room = |known: &Growing| known.values.is_like(&column.values) && known.rows.last() < Some(first);
+        let has_room =
+            |known: &ColumnBuilder| known.values.has_type_of(&column.values) && known.rows.last() < Some(first);
         let place = self.columns.iter().position(has_room).unwrap_or_else(|| {
-            self.columns.push(Growing {
+            self.columns.push(ColumnBuilder {
                 rows: Vec::new(),
-                values: GrowingValues::like(&column.values),
+                values: ValuesBuilder::with_type_of(&column.values),
             });
             self.columns.len() - 1
         });
@@ -109,8 +110,8 @@ fn picked(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>) {
     (rows, at)
 }
 
-impl GrowingValues {
-    fn like(values: &Values<'_>) -> Self {
+impl ValuesBuilder {
+    fn with_type_of(values: &Values<'_>) -> Self {
         match values {
             Values::Dict {
                 dict: DictView::Bytes { .. },
@@ -141,7 +142,7 @@ impl GrowingValues {
         }
     }
 
-    fn is_like(&self, values: &Values<'_>) -> bool {
+    fn has_type_of(&self, values: &Values<'_>) -> bool {
         use OwnedValues::{Bool, Bytes, Double, Fixed8, Fixed16, Int, Raw};
         match (self, values) {
             (Self::Texts { .. }, Values::Dict { dict, .. }) => matches!(dict, DictView::Bytes { .. }),
@@ -160,7 +161,7 @@ impl GrowingValues {
         }
     }
 
-    /// Appends the values at the positions `at`. The caller has checked [`GrowingValues::is_like`].
+    /// Appends the values at the positions `at`. The caller has checked [`ValuesBuilder::has_type_of`].
     fn extend(&mut self, theirs: &Values<'_>, at: &[u32]) {
         match (self, theirs) {
             (

@@ -77,7 +77,7 @@ enum Use {
 #[derive(Debug)]
 pub(crate) struct JoinedChunk<'a> {
     sources: Vec<Source<'a>>,
-    /// By source.
+    /// For each source: its rows, and where they lie in this chunk.
     runs: Vec<Vec<RowRun>>,
     ids: Vec<TraceId>,
     ordinals: Vec<u32>,

@@ -175,15 +175,15 @@ impl<W: ScanOperator> Shared<W> {
             }
             // If these were the last pending jobs, the other lanes switch to the shorter timeout.
             self.job_events.notify_waiters();
-            let (over, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
-            for at in over {
+            let (skipped, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
+            for at in skipped {
                 self.end_job(at, Ok(ScanStats::default()));
             }
-            let may_go = |at: &usize| self.jobs.get(*at).is_some_and(|job| self.work.may_run_remotely(job));
-            let (going, staying): (Vec<_>, Vec<_>) = wanted.into_iter().partition(may_go);
-            self.requeue(&staying);
-            if !going.is_empty() {
-                return Some(going);
+            let is_remote = |at: &usize| self.jobs.get(*at).is_some_and(|job| self.work.may_run_remotely(job));
+            let (remote, local): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_remote);
+            self.requeue(&local);
+            if !remote.is_empty() {
+                return Some(remote);
             }
         }
     }

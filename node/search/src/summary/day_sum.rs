@@ -24,7 +24,7 @@ use crate::chunk::{TableChunk, corrupt};
 /// Which intervals of five minutes are added up into one cell of a sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Binning {
-    /// So many each, counted from the epoch: the sum serves every window with this step.
+    /// This many intervals per cell, counted from the epoch: the sum serves every window with this step.
     Steps(u32),
     /// For blocks that lie wholly inside the window of an instant query.
     All,
@@ -67,7 +67,7 @@ impl Binning {
 
 #[derive(Debug, Default)]
 pub(super) struct DaySum {
-    /// Every block that was looked at, the next two sets included.
+    /// Every block that was added, including those in the next two sets.
     pub(super) blocks: BTreeSet<BlockId>,
     pub(super) without_summary: BTreeSet<BlockId>,
     /// Blocks whose summaries do not name all services.
@@ -206,7 +206,7 @@ pub(super) fn series(days: &[Arc<DaySum>], intervals: &Intervals, budget: &Budge
             Some((cell, day.cells.buffer()))
         }));
     }
-    // Asked for before it is taken: a bucket of a series is several times as large as a small cell.
+    // Charged before it is allocated: a bucket of a series is several times as large as a small cell.
     let bytes = cells
         .iter()
         .map(|(cell, _)| {
@@ -240,12 +240,12 @@ impl Weighter<DayKey, Arc<DaySum>> for ByBytes {
     }
 }
 
-/// Sums of days that queries have made. Not sharded, so that one sum may take a large part of the room.
+/// Sums of days that queries have made. Not sharded, so that one sum may take much of the capacity.
 #[derive(Debug)]
 pub struct DaySums(Mutex<Cache<DayKey, Arc<DaySum>, ByBytes>>);
 
 impl DaySums {
-    /// Keeps at most `capacity` bytes; the least used sums go.
+    /// Keeps at most `capacity` bytes; the least used sums are evicted.
     pub fn new(capacity: u64) -> Self {
         Self(Mutex::new(Cache::with_weighter(1024, capacity, ByBytes)))
     }

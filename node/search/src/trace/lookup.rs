@@ -66,7 +66,7 @@ impl<'a> Lookup<'a> {
         if places.blocks {
             let closed = self.read_open_blocks(places, &mut readings);
             let closed = self.assign_to_indexes(closed, &mut indexes).await;
-            readings.extend(closed.into_iter().map(|record| self.closed(record)));
+            readings.extend(closed.into_iter().map(|record| self.read_closed(record)));
         }
         let directly = stream::iter(readings).buffered(READS_AT_ONCE);
         let through_indexes = stream::iter(indexes)
@@ -152,7 +152,11 @@ impl<'a> Lookup<'a> {
             Ok(places) => BTreeSet::from_iter(places),
             Err(error) => {
                 warn_of_index(&error);
-                return lookup.covered.into_values().map(|record| self.closed(record)).collect();
+                return lookup
+                    .covered
+                    .into_values()
+                    .map(|record| self.read_closed(record))
+                    .collect();
             }
         };
         let mut readings: Vec<Reading<'a>> = Vec::new();
@@ -166,7 +170,7 @@ impl<'a> Lookup<'a> {
                     let read = self.read_place(&record, place.row_group as usize, range);
                     found_in(&record, read.await)
                 }),
-                None => self.closed(record),
+                None => self.read_closed(record),
             });
         }
         readings
@@ -189,7 +193,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Reads a block without the help of an index.
-    fn closed(self, record: Arc<BlockRecord>) -> Reading<'a> {
+    fn read_closed(self, record: Arc<BlockRecord>) -> Reading<'a> {
         Box::pin(async move {
             let read = async {
                 let open = self.blocks.open(&self.snapshot.view, &record).await?;

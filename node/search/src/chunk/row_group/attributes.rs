@@ -30,13 +30,18 @@ struct AttributeCache {
 }
 
 impl RowGroupChunk {
-    fn known(&self) -> &AttributeCache {
+    fn attribute_cache(&self) -> &AttributeCache {
         self.block.attachment()
     }
 
     /// Values of a resource or scope attribute per owner, decoded once.
     pub(super) fn owner_values(&self, scope: Scope, key: &Arc<str>) -> query::Result<Option<Arc<Dict>>> {
-        if let Some(known) = self.known().owner_values.lock().get(&(scope, Arc::clone(key))) {
+        if let Some(known) = self
+            .attribute_cache()
+            .owner_values
+            .lock()
+            .get(&(scope, Arc::clone(key)))
+        {
             return Ok(known.clone());
         }
         let values = self
@@ -44,7 +49,7 @@ impl RowGroupChunk {
             .index()
             .owner_values(scope, key.as_bytes())
             .map_err(read_error)?;
-        let mut known = self.known().owner_values.lock();
+        let mut known = self.attribute_cache().owner_values.lock();
         // Queries choose the keys, so the cache needs a bound.
         let owners = values.as_ref().map_or(1, |values| values.view().len().max(1));
         if known.len() >= OWNER_KEYS_MAX.min(OWNER_VALUES_MAX / owners) {
@@ -56,13 +61,18 @@ impl RowGroupChunk {
 
     /// The sorted attribute keys of a scope in a row group, if they are cached.
     pub(super) fn cached_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
-        let known = self.known().keys.lock().get(&(group, scope)).map(Weak::clone)?;
+        let known = self
+            .attribute_cache()
+            .keys
+            .lock()
+            .get(&(group, scope))
+            .map(Weak::clone)?;
         self.fetching.caches.names.find(&known)
     }
 
     pub(super) fn cache_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
         let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
-        self.known().keys.lock().insert((group, scope), known);
+        self.attribute_cache().keys.lock().insert((group, scope), known);
         list
     }
 

@@ -76,7 +76,7 @@ impl RowGroupChunk {
         Ok(self.cache_keys(group, scope, keys.map_err(damaged)?))
     }
 
-    /// Keys in the tail, if some of them found no room in the block's catalogue.
+    /// Keys in the tail, if the block's catalogue does not list all of them.
     pub(super) fn open_tail_keys(&self) -> query::Result<Vec<Arc<str>>> {
         if !self.fence().is_some_and(|fence| fence.tail_is_open) {
             return Ok(Vec::new());

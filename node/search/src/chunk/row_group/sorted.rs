@@ -73,7 +73,7 @@ impl RowGroupChunk {
     }
 }
 
-/// A dictionary's numbers.
+/// The integers of a dictionary; `None` for a value of another type.
 fn numbers(dict: &Dict) -> impl Iterator<Item = Option<i64>> {
     let values = match dict {
         Dict::Values(values) => values.as_slice(),
