@@ -36,7 +36,7 @@ use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
-use crate::housekeeping::{HousekeepingMetrics, count, show};
+use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::store::Store;
 
 pub const ROOTS: &str = "catalog/roots";
@@ -344,7 +344,7 @@ impl CatalogCheckpointer {
         }
         if let Ok(Outcome::Written { .. } | Outcome::Unchanged) = &outcome {
             let now = self.catalog.now().unix_nanos / 1_000_000_000;
-            show(&self.metrics.catalog_copied_unix, now);
+            set_gauge(&self.metrics.catalog_copied_unix, now);
         }
         outcome
     }

@@ -167,8 +167,8 @@ impl WatchedReader {
     }
 
     fn leave<T>(&self, permit: Permit<'_>, outcome: &Result<T, Error>) {
-        let is_silence = matches!(outcome, Err(error) if error.kind() == Kind::Unavailable);
-        if !is_silence {
+        let is_unanswered = matches!(outcome, Err(error) if error.kind() == Kind::Unavailable);
+        if !is_unanswered {
             self.answered();
             return;
         }
@@ -180,14 +180,14 @@ impl WatchedReader {
             return;
         }
         state.failures = state.failures.saturating_add(1);
-        let is_enough = state.failures >= FAILURES_MAX;
+        let should_open = state.failures >= FAILURES_MAX;
         match &mut state.outage {
             // Concurrent probes that fail count as one failure.
             Some(outage) if permit.is_probe && outage.until <= now => {
                 outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
                 outage.until = now + outage.backoff;
             }
-            None if is_enough => {
+            None if should_open => {
                 tracing::warn!("the object store does not answer; opening the circuit breaker, so reads fail at once");
                 state.outage = Some(Outage {
                     until: now + BACKOFF_MIN,

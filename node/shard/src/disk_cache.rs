@@ -264,8 +264,8 @@ fn forget(dir: &Path, kept: &CachedFiles, key: u128) {
 /// Verifies and strips a file's checksum.
 fn checked(mut bytes: Vec<u8>) -> Option<Bytes> {
     let length = bytes.len().checked_sub(CHECKSUM_BYTES as usize)?;
-    let said = bytes.split_off(length);
-    (said == checksum(&bytes)).then(|| bytes.into())
+    let stored = bytes.split_off(length);
+    (stored == checksum(&bytes)).then(|| bytes.into())
 }
 
 /// Writes under a temporary name and renames, so that no partial file has a final name.

@@ -98,7 +98,7 @@ impl Flusher {
         let key = Store::flushed_key(range, id);
         let bytes = block.summary().bytes;
         // A retry after a finished upload, even one whose reply was lost, does not upload again.
-        let found = match block.sent() {
+        let found = match block.mark_sent() {
             true => self.store.find(&key, bytes).await?,
             false => None,
         };

@@ -39,7 +39,7 @@ use settings::RetentionSettings;
 
 use crate::catalog_client::CatalogClient;
 use crate::error::Result;
-use crate::housekeeping::{HousekeepingMetrics, count, show};
+use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::retention::{Safeguard, Safeguards};
 use crate::store::{Store, object_of};
 
@@ -116,10 +116,10 @@ impl Collector {
             self.catalog.change(nothing).await?;
         }
         let view = self.catalog.view();
-        let mut run = listed.judge(&view);
-        show(&self.metrics.foreign_objects, run.foreign);
-        show(&self.metrics.unknown_objects, run.unknown);
-        show(&self.metrics.lost_objects, run.lost);
+        let mut run = listed.recheck(&view);
+        set_gauge(&self.metrics.foreign_objects, run.foreign);
+        set_gauge(&self.metrics.unknown_objects, run.unknown);
+        set_gauge(&self.metrics.lost_objects, run.lost);
         self.safeguards.surveyed(run.unknown);
         let may_delete = || {
             // A clock may jump during a long run.
@@ -146,7 +146,7 @@ impl Collector {
         }
         run.held = may_delete().err();
         let gone: Vec<_> = listed
-            .not_there
+            .announced_and_absent
             .into_iter()
             .filter(|object| view.is_announced(*object))
             .collect();
@@ -154,8 +154,8 @@ impl Collector {
             self.catalog.change(Command::Withdraw { objects: gone }).await?;
         }
         if run.held.is_none() {
-            match self.give_up_uploads(now).await {
-                Ok(given_up) => run.uploads_given_up = given_up,
+            match self.abort_old_uploads(now).await {
+                Ok(aborted) => run.uploads_given_up = aborted,
                 Err(error) => {
                     let advice = "the bucket needs a lifecycle rule that ends unfinished uploads";
                     tracing::info!(error = &error as &dyn std::error::Error, "{advice}");
@@ -165,24 +165,24 @@ impl Collector {
         Ok(run)
     }
 
-    async fn give_up_uploads(&self, now: RingTime) -> Result<u64> {
-        let mut given_up = 0;
+    async fn abort_old_uploads(&self, now: RingTime) -> Result<u64> {
+        let mut aborted = 0;
         for (key, upload) in self.store.unfinished().await? {
             let age = now.unix_nanos.saturating_sub(upload.begun_unix_nanos);
             if object_of(&key).is_some() && age > self.age_min() {
                 self.store.give_up(&upload).await?;
                 tracing::info!(%key, "aborted an incomplete multipart upload");
-                given_up += 1;
+                aborted += 1;
             }
         }
-        Ok(given_up)
+        Ok(aborted)
     }
 
     /// Lists every object and compares it with the earlier catalog view `before`.
     async fn list(&self, now: RingTime, before: &CatalogView) -> Result<Listed> {
         let mut listed = Listed {
             lost: before.objects().map(|object| object.id).collect(),
-            not_there: before.announced().filter(|object| self.is_old(*object, now)).collect(),
+            announced_and_absent: before.announced().filter(|object| self.is_old(*object, now)).collect(),
             ..Listed::default()
         };
         let mut objects = self.store.list_data();
@@ -193,7 +193,7 @@ impl Collector {
                 continue;
             };
             listed.lost.remove(&object);
-            listed.not_there.remove(&object);
+            listed.announced_and_absent.remove(&object);
             if before.knows_object(object) {
                 continue;
             }
@@ -240,18 +240,18 @@ struct Listed {
     /// Named and not found.
     lost: HashSet<ObjectId>,
     /// Announced long ago and not found.
-    not_there: BTreeSet<ObjectId>,
+    announced_and_absent: BTreeSet<ObjectId>,
 }
 
 impl Listed {
     /// Whether the listing matches the catalog, so that no newer view is needed.
     fn matches_catalog(&self) -> bool {
-        self.old.is_empty() && self.unknown.is_empty() && self.lost.is_empty() && self.not_there.is_empty()
+        self.old.is_empty() && self.unknown.is_empty() && self.lost.is_empty() && self.announced_and_absent.is_empty()
     }
 
     /// Rechecks the findings against a catalog newer than the listing: an object announced or dropped meanwhile is
     /// neither unknown nor lost.
-    fn judge(&self, view: &CatalogView) -> CollectorRun {
+    fn recheck(&self, view: &CatalogView) -> CollectorRun {
         let is_unknown = |object: ObjectId| !view.knows_object(object) && !view.is_announced(object);
         let mut unknown = self.unknown.iter().filter(|(_, object)| is_unknown(*object));
         let an_unknown = unknown.next();

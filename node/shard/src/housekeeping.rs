@@ -61,8 +61,8 @@ pub(crate) fn count(counter: &AtomicU64, more: u64) {
     counter.fetch_add(more, Ordering::Relaxed);
 }
 
-pub(crate) fn show(state: &AtomicU64, value: u64) {
-    state.store(value, Ordering::Relaxed);
+pub(crate) fn set_gauge(gauge: &AtomicU64, value: u64) {
+    gauge.store(value, Ordering::Relaxed);
 }
 
 #[cfg(test)]

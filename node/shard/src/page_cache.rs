@@ -76,7 +76,7 @@ fn read_now(_: &Path, _: u64, _: &mut [u8]) -> std::io::Result<bool> {
 pub struct CachedFileReader {
     inner: Arc<dyn RangeReader>,
     folder: PathBuf,
-    at_hand: PageCache,
+    page_cache: PageCache,
 }
 
 impl CachedFileReader {
@@ -85,7 +85,7 @@ impl CachedFileReader {
         CachedFileReader {
             inner,
             folder,
-            at_hand: PageCache::default(),
+            page_cache: PageCache::default(),
         }
     }
 }
@@ -94,13 +94,13 @@ impl RangeReader for CachedFileReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
         Box::pin(async move {
             let file = self.folder.join(&**object);
-            let read = |range| self.at_hand.read(&file, range).map(Bytes::from);
+            let read = |range| self.page_cache.read(&file, range).map(Bytes::from);
             // The store refuses names that lead out of the folder.
             let is_inside = Path::new(&**object)
                 .components()
                 .all(|part| matches!(part, Component::Normal(_)));
-            let at_hand = is_inside && self.at_hand.may_read(ranges);
-            match at_hand.then(|| ranges.iter().map(read).collect()).flatten() {
+            let may_read = is_inside && self.page_cache.may_read(ranges);
+            match may_read.then(|| ranges.iter().map(read).collect()).flatten() {
                 Some(read) => Ok(read),
                 None => self.inner.read(object, ranges).await,
             }

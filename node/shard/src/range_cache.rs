@@ -31,7 +31,7 @@ pub struct CacheStats {
 }
 
 impl CacheStats {
-    /// Ranges that were in memory.
+    /// Ranges that were found in the cache.
     pub fn hits(&self) -> u64 {
         self.hits.load(Ordering::Relaxed)
     }

@@ -36,7 +36,7 @@ use self::large_deletions::{LargeDrop, large_drops};
 pub use self::safeguards::{Safeguard, Safeguards};
 use crate::catalog_client::CatalogClient;
 use crate::error::Result;
-use crate::housekeeping::{HousekeepingMetrics, count, show};
+use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::store::Store;
 
 /// Objects deleted at once: enough to keep up with any flush rate, too few to be noticed by the store.
@@ -88,7 +88,7 @@ impl Retention {
         match &run {
             Ok(run) => {
                 let is_held = run.held.is_some() || !run.waiting.is_empty();
-                show(&self.metrics.is_held, is_held.into());
+                set_gauge(&self.metrics.is_held, is_held.into());
                 count(&self.metrics.runs_held, is_held.into());
             }
             Err(_) => count(&self.metrics.runs_failed, 1),
@@ -128,7 +128,7 @@ impl Retention {
                 count(&self.metrics.blocks_expired, change.removed as u64);
             }
         }
-        show(&self.metrics.expired_blocks_left, run.blocks_left as u64);
+        set_gauge(&self.metrics.expired_blocks_left, run.blocks_left as u64);
         match self.safeguards.check_store(now) {
             Ok(()) => run.objects_deleted = self.delete_objects(now, drops_max).await?,
             Err(safeguard) => run.held = Some(safeguard),

@@ -93,7 +93,7 @@ impl SpooledBlock {
         self.range
     }
 
-    /// Under which id it will be uploaded.
+    /// The object id under which the block will be uploaded.
     pub fn object(&self) -> ObjectId {
         *self.object.lock()
     }
@@ -104,7 +104,7 @@ impl SpooledBlock {
     }
 
     /// Marks the block as sent, and returns whether it was sent before.
-    pub(crate) fn sent(&self) -> bool {
+    pub(crate) fn mark_sent(&self) -> bool {
         self.was_sent.swap(true, Ordering::Relaxed)
     }
 
@@ -207,7 +207,7 @@ impl SpoolReader {
         Self { dir: dir.to_owned() }
     }
 
-    fn one(&self, file: &File, object: &Arc<str>, range: &Range<u64>) -> block::Result<Bytes> {
+    fn read_range(&self, file: &File, object: &Arc<str>, range: &Range<u64>) -> block::Result<Bytes> {
         let length = file.metadata().map_err(|error| failed(object, range, error))?.len();
         if range.start > range.end || range.end > length {
             return Err(block::Error::Corrupt {
@@ -241,7 +241,12 @@ impl RangeReader for SpoolReader {
         let whole = 0..0;
         let opened = File::open(self.dir.join(&**object));
         let opened = opened.map_err(|error| failed(object, ranges.first().unwrap_or(&whole), error));
-        let read = opened.and_then(|file| ranges.iter().map(|range| self.one(&file, object, range)).collect());
+        let read = opened.and_then(|file| {
+            ranges
+                .iter()
+                .map(|range| self.read_range(&file, object, range))
+                .collect()
+        });
         Box::pin(std::future::ready(read))
     }
 }

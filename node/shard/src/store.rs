@@ -204,7 +204,7 @@ impl Store {
         }
     }
 
-    /// A whole object.
+    /// Reads a whole object.
     pub async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key);
         let read = async { self.inner.get(&path).await?.bytes().await };

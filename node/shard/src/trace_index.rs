@@ -83,7 +83,8 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
     if uncovered.len() < UNCOVERED_MAX {
         return (!choice.old.is_empty()).then_some(choice);
     }
-    // The small ones first: each saves one query. Blocks that do not fit into memory wait for the next index.
+    // Small blocks first, because each block saves a lookup the same reads.
+    // Blocks that do not fit into memory wait for the next index.
     uncovered.sort_by_key(|record| (entries(record), record.id));
     let mut room = Room::default();
     for record in uncovered {

@@ -26,12 +26,12 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn contains(&self, id: BlockId, now: Duration) -> bool {
-        self.blocks.get(&id).is_some_and(|rest| now < rest.until)
+        self.blocks.get(&id).is_some_and(|delay| now < delay.until)
     }
 
     /// Records a failed merge; the block's backoff is at most `longest`.
     pub(super) fn add(&mut self, id: BlockId, longest: Duration, now: Duration) {
-        let before = self.blocks.get(&id).map(|rest| rest.length * 2);
+        let before = self.blocks.get(&id).map(|delay| delay.length * 2);
         self.put(id, before.unwrap_or(BACKOFF_MIN).min(longest), now);
     }
 

@@ -19,7 +19,7 @@ use crate::blocks::{Blocks, OpenBlock};
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
 use crate::flush::record_of_section;
-use crate::housekeeping::{HousekeepingMetrics, count, show};
+use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::scratch::ScratchFile;
 use crate::spool;
 use crate::store::Store;
@@ -64,7 +64,7 @@ struct State {
     busy: HashSet<BlockId>,
     /// Outstanding claims.
     claims: u32,
-    resting: Backoff,
+    backoff: Backoff,
     /// For round-robin over tenants.
     last_tenant: Option<TenantId>,
 }
@@ -164,13 +164,13 @@ impl Compactor {
         if state.claims >= self.options.settings.jobs_max {
             return None;
         }
-        state.resting.retain(|id| view.block(id).is_some());
+        state.backoff.retain(|id| view.block(id).is_some());
         let tenants: Vec<_> = view.tenants().collect();
         let after = state.last_tenant.as_ref();
         let turn = after.map_or(0, |last| tenants.partition_point(|(tenant, _)| *tenant <= last));
         for (tenant, blocks) in tenants[turn..].iter().chain(&tenants[..turn]) {
             let is_free = |record: &&Arc<BlockRecord>| {
-                !state.busy.contains(&record.id) && !state.resting.contains(record.id, now)
+                !state.busy.contains(&record.id) && !state.backoff.contains(record.id, now)
             };
             let rules = self.rules_of(tenant, blocks);
             let Some(job) = choose(blocks.iter().filter(is_free), &rules, ring_now) else {
@@ -247,7 +247,7 @@ impl Compactor {
             .tenants()
             .map(|(tenant, blocks)| outstanding(blocks.iter(), &self.rules_of(tenant, blocks), now));
         let waiting = waiting.sum();
-        show(&self.options.metrics.outstanding_blocks, waiting);
+        set_gauge(&self.options.metrics.outstanding_blocks, waiting);
         waiting
     }
 
@@ -429,7 +429,7 @@ impl Compactor {
         };
         let mut state = self.state.lock();
         if let Some(damaged) = job.inputs.iter().find(|record| is_culprit(record)) {
-            state.resting.add_damaged(damaged.id, now);
+            state.backoff.add_damaged(damaged.id, now);
             return;
         }
         let longest = match error.kind() {
@@ -437,7 +437,7 @@ impl Compactor {
             _ => backoff::BACKOFF_MAX,
         };
         for input in &job.inputs {
-            state.resting.add(input.id, longest, now);
+            state.backoff.add(input.id, longest, now);
         }
     }
 

@@ -268,8 +268,8 @@ fn jobs_of_closed<'a>(mut blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Size
     while let Some(first) = rest.next() {
         let mut gathered = Inputs::of(first, rules);
         while let Some(next) = rest.peek() {
-            let is_worth_it = next.size < SMALL_SPANS || next.size / STRAGGLER_DIVISOR <= gathered.size;
-            if !is_worth_it || !gathered.take(*next) {
+            let is_worth_rewriting = next.size < SMALL_SPANS || next.size / STRAGGLER_DIVISOR <= gathered.size;
+            if !is_worth_rewriting || !gathered.take(*next) {
                 break;
             }
             rest.next();

@@ -62,7 +62,7 @@ pub struct Safeguards {
 
 impl std::fmt::Debug for Safeguards {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Brakes")
+        f.debug_struct("Safeguards")
             .field("jump_max", &self.jump_max)
             .field("jumped", &self.jumped)
             .finish_non_exhaustive()
