@@ -59,7 +59,7 @@ impl<S> PendingEdge<S> {
 type StoredEdge = PendingEdge<Slot>;
 
 impl StoredEdge {
-    fn found<'a>(&self, endpoints: &'a EndpointSlots) -> Option<PendingEdge<&'a EdgeEndpoint>> {
+    fn resolve<'a>(&self, endpoints: &'a EndpointSlots) -> Option<PendingEdge<&'a EdgeEndpoint>> {
         Some(self.with(endpoints.get(self.endpoint)?))
     }
 }
@@ -162,7 +162,7 @@ struct Totals {
     messaging: Option<(SeriesStart, Durations)>,
 }
 
-/// See the module's documentation.
+/// The label sets and counters of one tenant's service graph.
 #[derive(Debug)]
 pub(crate) struct EdgeSets {
     rules: EndpointRules,
@@ -170,14 +170,14 @@ pub(crate) struct EdgeSets {
     wait: Duration,
     labels: EdgeLabels,
     form: HistogramForm,
-    /// Since when histograms have that form, if they had another one before.
+    /// When the histograms last changed their form; `None` if they never did.
     form_since: Option<SeriesStart>,
     has_messaging: bool,
     sets: LabelSets<Totals>,
     /// Sets by the ids of both endpoints, 0 for one without spans; good for one version of the sets.
     known: HashMap<(u64, u64), SetId>,
     known_version: u64,
-    /// When they were last forgotten because of their age, on the monotonic clock.
+    /// When `known` was last cleared because of its age, on the monotonic clock.
     known_since: Duration,
     edges: u64,
     names: Names,
@@ -327,7 +327,7 @@ impl EdgeSets {
         })
     }
 
-    /// Takes over the counts of those before, whose options were others. Histograms of another form begin at 0.
+    /// Inherits the counts from before a change of options. Histograms whose form changed restart at 0.
     pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.edges, self.form_since) = (before.sets, before.edges, before.form_since);
         if before.form != self.form {
@@ -420,7 +420,7 @@ impl EdgeSets {
         }
         let added = recent.extend(recent_spans(slice, &rows, weights, Millis::new(arrived)));
         for root in added.iter().filter(|span| span.parent == [0; 8] && span.serves) {
-            self.count_edge(root.trace, None, root.edge.found(endpoints), options, now);
+            self.count_edge(root.trace, None, root.edge.resolve(endpoints), options, now);
         }
     }
 
@@ -429,7 +429,8 @@ impl EdgeSets {
     pub(crate) fn settle(&mut self, spans: &mut ShardSpans, when: Duration, options: &Options, now: Now) {
         let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done = |trace, outcome: Outcome<'_, StoredEdge>| self.found(trace, outcome, endpoints, options, now);
+        let done =
+            |trace, outcome: Outcome<'_, StoredEdge>| self.count_outcome(trace, outcome, endpoints, options, now);
         recent.settle(when, wait, is_edge_of(endpoints), done);
         endpoints.shrink(|number| recent.has_gone(number));
     }
@@ -438,12 +439,13 @@ impl EdgeSets {
     pub(crate) fn finish(&mut self, spans: &mut ShardSpans, options: &Options, now: Now) {
         let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done = |trace, outcome: Outcome<'_, StoredEdge>| self.found(trace, outcome, endpoints, options, now);
+        let done =
+            |trace, outcome: Outcome<'_, StoredEdge>| self.count_outcome(trace, outcome, endpoints, options, now);
         recent.finish(wait, is_edge_of(endpoints), done);
         endpoints.shrink(|number| recent.has_gone(number));
     }
 
-    fn found(
+    fn count_outcome(
         &mut self,
         trace: TraceId,
         outcome: Outcome<'_, StoredEdge>,
@@ -453,14 +455,14 @@ impl EdgeSets {
     ) {
         match outcome {
             Outcome::Paired(client, server) => {
-                let (client, server) = (client.found(endpoints), server.found(endpoints));
+                let (client, server) = (client.resolve(endpoints), server.resolve(endpoints));
                 if let Some(client) = client {
                     client.endpoint.is_answered.store(true, Ordering::Relaxed);
                 }
                 self.count_edge(trace, client, server, options, now);
             }
             Outcome::Alone { edge, is_early } => {
-                let Some(client) = edge.found(endpoints) else { return };
+                let Some(client) = edge.resolve(endpoints) else { return };
                 // A span that is evicted early counts only if it called a database that has never sent a span.
                 let endpoint = client.endpoint;
                 let is_silent = endpoint.database.is_some() && !endpoint.is_answered.load(Ordering::Relaxed);
@@ -554,34 +556,34 @@ impl EdgeSets {
         let (names, form) = (&self.names, &self.form);
         for set in self.sets.iter_mut() {
             let labels = &set.labels;
-            let mut push = |name: &Arc<str>, beginning: &SeriesStart, value| {
-                out.push(Series::new(name, labels, beginning.started_ms, value));
+            let mut push = |name: &Arc<str>, start: &SeriesStart, value| {
+                out.push(Series::new(name, labels, start.started_ms, value));
             };
-            let is_zero = |beginning: &mut SeriesStart| beginning.is_zero(now, options.interval) && !is_last;
+            let is_zero = |start: &mut SeriesStart| start.is_zero(now, options.interval) && !is_last;
             let counter = |parts: u64, is_zero: bool| Value::Counter(if is_zero { 0.0 } else { spans(parts) });
             let totals = &mut set.value;
-            let is_new = is_zero(&mut set.beginning);
+            let is_new = is_zero(&mut set.start);
             if let Some(name) = &names.requests {
-                push(name, &set.beginning, counter(totals.requests, is_new));
-                if let Some((beginning, failed)) = &mut totals.failed {
-                    let is_new = is_zero(beginning);
-                    push(&names.failed, beginning, counter(*failed, is_new));
+                push(name, &set.start, counter(totals.requests, is_new));
+                if let Some((start, failed)) = &mut totals.failed {
+                    let is_new = is_zero(start);
+                    push(&names.failed, start, counter(*failed, is_new));
                 }
             }
-            let beginning = set.beginning.latest(&mut self.form_since);
-            let is_new = is_zero(beginning);
+            let start = set.start.latest(&mut self.form_since);
+            let is_new = is_zero(start);
             for (name, durations) in [(&names.server, &totals.server), (&names.client, &totals.client)] {
                 let Some(name) = name else { continue };
                 let values = durations.show(form, is_new);
-                values.for_each(|value| push(name, beginning, value));
+                values.for_each(|value| push(name, start, value));
             }
-            if let Some((beginning, durations)) = &mut totals.messaging {
-                let is_new = is_zero(beginning);
+            if let Some((start, durations)) = &mut totals.messaging {
+                let is_new = is_zero(start);
                 let values = durations.show(form, is_new);
-                values.for_each(|value| push(&names.messaging, beginning, value));
+                values.for_each(|value| push(&names.messaging, start, value));
             }
             if let Some(name) = &names.info {
-                push(name, &set.beginning, Value::Gauge(1.0));
+                push(name, &set.start, Value::Gauge(1.0));
             }
         }
     }

@@ -55,7 +55,7 @@ pub(crate) struct EdgeEndpoint {
 
 impl EdgeEndpoint {
     /// Every field that identifies the endpoint, except `id`.
-    fn meaning(&self) -> impl Hash + Eq {
+    fn key(&self) -> impl Hash + Eq {
         let flags = [self.is_messaging, self.is_error, self.is_filtered];
         (
             &self.service,
@@ -87,8 +87,8 @@ impl EndpointInterner {
             self.services.clear();
         }
         endpoint.service = Arc::clone(self.services.get_or_insert(endpoint.service));
-        let hash = |endpoint: &EdgeEndpoint| self.hasher.hash_one(endpoint.meaning());
-        let is_same = |known: &Arc<EdgeEndpoint>| known.meaning() == endpoint.meaning();
+        let hash = |endpoint: &EdgeEndpoint| self.hasher.hash_one(endpoint.key());
+        let is_same = |known: &Arc<EdgeEndpoint>| known.key() == endpoint.key();
         match self.known.entry(hash(&endpoint), is_same, |endpoint| hash(endpoint)) {
             Entry::Occupied(known) => Arc::clone(known.get()),
             Entry::Vacant(place) => Arc::clone(place.insert(Arc::new(endpoint)).get()),

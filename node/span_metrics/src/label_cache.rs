@@ -9,7 +9,7 @@
 //!                        │                         └─ "bank" ─► made
 //!                        └─ "items" ─► made
 //! ```
-//! Numbers are those of one table, and so are [`LabelCache`].
+//! Values are identified by their ids in one table, so each table has its own [`LabelCache`].
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::resource::Resource;
 use crate::slice::Slice;
 use crate::source_values::{Source, SourceValue, SourceValues, ValueId};
 
-/// With more nodes than this all begins anew: a source may have another value in every row.
+/// With more nodes than this the cache is cleared: a source may have another value in every row.
 const NODES_MAX: usize = 100_000;
 /// Stands for a node that is not there yet.
 const UNKNOWN: u32 = u32::MAX;
@@ -45,14 +45,14 @@ enum Step {
     With(u32, ValueId),
 }
 
-/// LabelCache of one table, each with something of type `T` that was made of it.
+/// The combinations of one table, each with the value of type `T` that was derived from it.
 #[derive(Debug)]
 pub(crate) struct LabelCache<T> {
     sources: Arc<[Source]>,
     nodes: Vec<Node<T>>,
-    /// By operation.
+    /// The root node of each operation.
     first: Vec<u32>,
-    /// By a node that asks, and the answer.
+    /// The child of a branch, by the branch and the value of its source.
     next: HashMap<(u32, ValueId), u32>,
     texts: Interner,
 }
@@ -154,12 +154,12 @@ impl<T> LabelCache<T> {
         });
         let mut step = Step::Operation(operation);
         for answer in answers.into_inner() {
-            let asks = Node::Branch {
+            let branch = Node::Branch {
                 source: answer.source,
                 otherwise: UNKNOWN,
             };
             let node = match self.after(step) {
-                UNKNOWN => self.push(step, asks),
+                UNKNOWN => self.push(step, branch),
                 known => known,
             };
             step = match answer.id {

@@ -78,7 +78,7 @@ pub(crate) struct SetSize {
 #[derive(Debug)]
 pub(crate) struct Set<V> {
     pub(crate) labels: Labels,
-    pub(crate) beginning: SeriesStart,
+    pub(crate) start: SeriesStart,
     pub(crate) value: V,
     /// When something was last counted.
     last: Duration,
@@ -179,7 +179,7 @@ impl<V> LabelSets<V> {
         self.index.insert(labels.clone(), position);
         self.sets.push(Set {
             labels,
-            beginning: SeriesStart::new(now),
+            start: SeriesStart::new(now),
             value,
             last: now.monotonic,
             is_overflow,
@@ -415,11 +415,9 @@ mod tests {
     #[test]
     fn a_series_begins_with_one_interval_of_zeros() {
         let interval = Duration::from_secs(15);
-        let mut beginning = SeriesStart::new(at(100));
-        let shown: Vec<bool> = [107, 110, 122, 137]
-            .map(|now| beginning.is_zero(at(now), interval))
-            .into();
+        let mut start = SeriesStart::new(at(100));
+        let shown: Vec<bool> = [107, 110, 122, 137].map(|now| start.is_zero(at(now), interval)).into();
         assert_eq!(shown, [true, true, false, false]);
-        assert_eq!(beginning.started_ms, 99_999);
+        assert_eq!(start.started_ms, 99_999);
     }
 }

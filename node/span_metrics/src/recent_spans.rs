@@ -21,7 +21,7 @@ use crate::memory::{Memory, Reservation};
 
 /// Beyond this many spans the older half is evicted.
 const SPANS_MAX: usize = 300_000;
-/// Room for this many is always kept.
+/// The buffer never shrinks below this many spans.
 const ROOM_MIN: usize = 1000;
 /// No parent.
 const NONE: [u8; 8] = [0; 8];
@@ -31,17 +31,17 @@ const NONE: [u8; 8] = [0; 8];
 pub(crate) struct RecentSpan<H> {
     pub(crate) trace: TraceId,
     pub(crate) own: [u8; 8],
-    /// Zeros: it has none, or has met it.
+    /// Zeros if the span has no parent, or was paired with it already.
     pub(crate) parent: [u8; 8],
     pub(crate) arrived: Millis,
-    /// Whether it serves or receives.
+    /// Whether the span is a server or a consumer.
     pub(crate) serves: bool,
     /// Whether it is reported if no child arrives.
     pub(crate) may_be_alone: bool,
     pub(crate) edge: H,
 }
 
-/// On the monotonic clock. They wrap around after seven weeks, long after a span has gone.
+/// Milliseconds on the monotonic clock. They wrap around after seven weeks, long after a span was evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Millis(u32);
 
@@ -50,7 +50,7 @@ impl Millis {
         Self(time.as_millis() as u32)
     }
 
-    /// Below zero if it was earlier.
+    /// Milliseconds since `other`; negative if `other` is later.
     fn since(self, other: Self) -> i32 {
         self.0.wrapping_sub(other.0).cast_signed()
     }
@@ -69,13 +69,13 @@ pub(crate) enum Outcome<'h, H> {
     },
 }
 
-/// See the module's documentation.
+/// The buffer of one shard's recent spans.
 #[derive(Debug)]
 pub(crate) struct RecentSpans<H> {
     /// In the order in which they came; the first one has the number `first`.
     spans: Vec<RecentSpan<H>>,
     first: u32,
-    /// Spans that went before their time because there were too many.
+    /// Spans evicted before their pairing was settled, because there were too many.
     dropped: u64,
     memory: Reservation,
 }
@@ -104,12 +104,12 @@ impl<H> RecentSpans<H> {
         self.first.wrapping_add(self.spans.len() as u32)
     }
 
-    /// Whether the span of that number has gone.
+    /// Whether the span with this number was evicted.
     pub(crate) fn has_gone(&self, number: u32) -> bool {
         number.wrapping_sub(self.first).cast_signed() < 0
     }
 
-    /// Whether [`Self::settle`] has to make room. To be asked after some were added.
+    /// Whether [`Self::settle`] has to make room. Also charges the added spans to the memory budget.
     pub(crate) fn is_full(&mut self) -> bool {
         self.memory.resize(self.spans.len() * Self::BYTES);
         self.spans.len() > SPANS_MAX || !self.memory.fits()
@@ -131,7 +131,7 @@ impl<H> RecentSpans<H> {
         if self.is_full() {
             self.evict(self.spans.len().div_ceil(2), true, &mut done);
         }
-        self.give_room_back();
+        self.shrink();
     }
 
     /// Pairs the spans one last time and removes them all.
@@ -143,7 +143,7 @@ impl<H> RecentSpans<H> {
     ) {
         self.pair(in_millis(wait), is_pair, &mut done);
         self.evict(self.spans.len(), true, &mut done);
-        self.give_room_back();
+        self.shrink();
     }
 
     /// Removes the oldest spans. `is_early`: their wait is not over.
@@ -217,7 +217,7 @@ impl<H> RecentSpans<H> {
     }
 
     /// Memory is charged per span, so the capacity must not exceed the length many times over.
-    fn give_room_back(&mut self) {
+    fn shrink(&mut self) {
         let room = self.spans.len().max(ROOM_MIN) * 2;
         if self.spans.capacity() > room * 2 {
             self.spans.shrink_to(room);

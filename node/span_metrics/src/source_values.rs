@@ -9,7 +9,7 @@ use model::{AttributeColumn, AttributeData, ValueType};
 use crate::resource;
 use crate::slice::Slice;
 
-/// Something that a span may say.
+/// A field of a span that labels, filters or edges read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     /// Has a value if the span has no parent.
@@ -26,14 +26,14 @@ pub(crate) struct ValueId {
     number: u64,
 }
 
-/// One byte, so that a node and an answer are hashed in one step.
+/// One byte, so that a node and a value are hashed in one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 enum Form {
     Root,
     /// By the dictionary of the column.
     Dictionary,
-    /// By our own.
+    /// By the label cache's interner.
     Text,
     Raw,
     Int,
@@ -149,7 +149,7 @@ impl<'t> SourceValues<'t> {
     }
 }
 
-/// Goes on to `row`; says whether it is there.
+/// Advances `at` to `row`, and returns whether `rows` has it.
 #[inline]
 fn reaches(rows: &[u32], at: &mut usize, row: u32) -> bool {
     while let Some(reached) = rows.get(*at) {

@@ -39,7 +39,7 @@ pub(crate) struct Target {
 pub(crate) struct SpanSets {
     labels: SpanLabels,
     form: HistogramForm,
-    /// Since when histograms have that form, if they had another one before.
+    /// When the histograms last changed their form; `None` if they never did.
     form_since: Option<SeriesStart>,
     sets: LabelSets<Totals>,
     infos: LabelSets<()>,
@@ -193,20 +193,20 @@ impl SpanSets {
         let (names, form) = (&self.names, &self.form);
         for set in self.sets.iter_mut() {
             let (labels, totals) = (&set.labels, &set.value);
-            let is_zero = |beginning: &mut SeriesStart| beginning.is_zero(now, options.interval) && !is_last;
-            let series = |name, beginning: &SeriesStart, value| Series::new(name, labels, beginning.started_ms, value);
-            let is_new = is_zero(&mut set.beginning);
+            let is_zero = |start: &mut SeriesStart| start.is_zero(now, options.interval) && !is_last;
+            let series = |name, start: &SeriesStart, value| Series::new(name, labels, start.started_ms, value);
+            let is_new = is_zero(&mut set.start);
             let counter = |value: f64| Value::Counter(if is_new { 0.0 } else { value });
             if let Some(name) = &names.calls {
-                out.push(series(name, &set.beginning, counter(spans(totals.calls))));
+                out.push(series(name, &set.start, counter(spans(totals.calls))));
             }
             if let Some(name) = &names.latency {
-                let beginning = set.beginning.latest(&mut self.form_since);
-                let values = totals.latency.show(form, is_zero(beginning));
-                out.extend(values.map(|value| series(name, beginning, value)));
+                let start = set.start.latest(&mut self.form_since);
+                let values = totals.latency.show(form, is_zero(start));
+                out.extend(values.map(|value| series(name, start, value)));
             }
             if let Some(name) = &names.size {
-                out.push(series(name, &set.beginning, counter(totals.size as f64)));
+                out.push(series(name, &set.start, counter(totals.size as f64)));
             }
         }
         self.infos.collect_info(&names.info, now, out);
