@@ -242,7 +242,7 @@ fn only_open_generations_are_covered() {
 }
 
 #[test]
-fn names_do_not_wait() {
+fn objects_with_old_names_are_refused() {
     let age = |age_nanos: u64, is_trusted| {
         let mut catalog = opened();
         let now = RingTime {
@@ -439,7 +439,7 @@ fn so_many_objects_are_announced_at_once() {
 }
 
 #[test]
-fn records_must_make_sense() {
+fn inconsistent_records_are_refused() {
     let refuse = |change: fn(&mut ObjectRecord, &mut Vec<BlockRecord>)| {
         let mut catalog = opened();
         let (mut object, mut records) = (object(object_id(1)), vec![block(1, 1, object_id(1))]);
@@ -699,7 +699,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn random_commands_keep_every_promise(steps in proptest::collection::vec(step(), 1..60)) {
+    fn random_commands_keep_the_invariants(steps in proptest::collection::vec(step(), 1..60)) {
         let mut catalog = Catalog::new();
         let mut replica = Catalog::new();
         let mut model = Model { now: START_NANOS, ..Model::default() };
@@ -803,7 +803,7 @@ fn a_catalog_without_its_objects_is_refused() {
 }
 
 #[test]
-fn a_trace_index_comes_is_replaced_and_goes_with_the_last_block() {
+fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
     let mut catalog = opened();
     let now = at(START_NANOS);
     let put = |old: &[u64], new: Option<TraceIndexRecord>| Command::PutTraceIndex {

@@ -68,7 +68,7 @@ mod tests {
 
     /// Reads a missing and a truncated file from a local folder.
     #[tokio::test]
-    async fn errors_name_the_key_and_not_where_it_lies() {
+    async fn errors_name_the_key_and_no_local_path() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("blocks")).unwrap();
         std::fs::write(folder.path().join("blocks/short"), b"abc").unwrap();

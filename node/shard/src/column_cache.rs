@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_look_goes_past_what_is_kept_and_replaces_it() {
+    fn a_reread_bypasses_the_cache_and_replaces_its_entry() {
         let source = Arc::new(Source::default());
         let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
         read_one(&cache, "a", 1..5);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_within_its_capacity() {
+    fn the_cache_stays_within_its_capacity() {
         let source = Arc::new(Source::default());
         let capacity = 1 << 20;
         let cache = ColumnCache::new(Arc::clone(&source) as _, capacity);

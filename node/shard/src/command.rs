@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_come_back() {
+    fn commands_round_trip() {
         let commands = [
             ShardCommand::Append {
                 stamped_unix_nanos: 7,

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_whole_store_is_found_whole() {
+    async fn an_intact_store_has_no_problems() {
         let fixture = Fixture::new();
         assert_eq!(found(&fixture, Depth::Bytes).await, Findings::default());
         flush(&fixture, 1).await;

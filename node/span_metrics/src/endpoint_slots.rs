@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_when_the_newest_of_its_spans_has_gone() {
+    fn a_slot_is_free_once_its_newest_span_is_evicted() {
         let mut endpoints = EndpointSlots::default();
         let (mut first, mut second, mut third) = (endpoint(1), endpoint(2), endpoint(3));
         let all_wait = |_| false;

@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_a_limit_too_and_comes_back() {
+    fn memory_limits_label_sets_and_is_released() {
         let memory = Memory::new(2000);
         let mut sets = LabelSets::new("service", &budgets(Arc::clone(&memory)));
         for name in 0..100 {

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_end_at_the_limit_and_come_back() {
+    fn reservations_end_at_the_limit_and_are_released() {
         let memory = Memory::new(80);
         let first = memory.take(70).unwrap();
         assert!(memory.take(1).is_none());

@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn room_of_busier_times_is_given_back() {
+    fn the_buffer_shrinks_after_a_peak() {
         let mut spans = RecentSpans::new(&Memory::new(usize::MAX));
         for n in 0..50_000 {
             spans.extend([recent((if n < 49_900 { 0 } else { 10 }, 1, 0), n)]);

@@ -336,7 +336,7 @@ fn a12_a_series_without_spans_ends_and_begins_anew() {
 }
 
 #[test]
-fn other_options_leave_what_was_counted() {
+fn changed_options_keep_the_counts() {
     let mut world = World::new(span_options());
     world.send(&trace_x(), at(1));
     let mut options = span_options();
@@ -382,7 +382,7 @@ fn observations(world: &mut World, now: Now) -> BTreeMap<String, f64> {
 
 /// Like a new series, so that `increase()` includes their first increments.
 #[test]
-fn other_buckets_begin_with_an_interval_of_zeros() {
+fn changed_buckets_restart_with_an_interval_of_zeros() {
     let mut options = options(&[Processor::SpanMetrics, Processor::ServiceGraphs]);
     options
         .generator

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_within_its_capacity() {
+    fn the_cache_stays_within_its_capacity() {
         let capacity = 1 << 20;
         let cache = DecodedCache::new(capacity);
         for offset in 0..2_000 {

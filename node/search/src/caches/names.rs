@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_with_many_names_forgets_its_own_first() {
+    fn the_tenant_with_most_names_is_evicted_first() {
         let one = bytes_of(&names("m0", 1_000));
         let lists = NameLists::new(10 * one as u64);
         let (_, of_few) = lists.keep(&tenant("few"), names("f0", 10));

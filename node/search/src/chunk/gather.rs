@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn dictionaries_become_one_in_which_each_text_is_once() {
+    fn merged_dictionaries_hold_each_text_once() {
         let mut gather = ColumnGather::default();
         let first = ColumnView {
             rows: Rows::All,

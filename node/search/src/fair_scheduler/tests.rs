@@ -55,7 +55,7 @@ fn the_tenant_that_has_had_least_goes_next_whoever_came_first() {
 }
 
 #[test]
-fn a_long_turn_is_given_up_to_whoever_has_had_less_and_comes_back() {
+fn a_thread_yields_to_a_tenant_with_less_cpu_time_and_resumes() {
     let (scheduler, clock) = world(1);
     let (said, order) = mpsc::channel();
     let (busy, _beyond) = (taken(&scheduler, "a"), taken(&scheduler, "x"));
@@ -79,7 +79,7 @@ fn a_long_turn_is_given_up_to_whoever_has_had_less_and_comes_back() {
 }
 
 #[test]
-fn waiting_for_the_store_frees_the_turn() {
+fn waiting_for_the_store_frees_the_cpu_slot() {
     let (scheduler, _) = world(1);
     let mine = scheduler.of(&tenant("a"));
     mine.take();
@@ -98,7 +98,7 @@ fn waiting_for_the_store_frees_the_turn() {
 }
 
 #[test]
-fn a_tenant_that_was_away_has_saved_up_nothing() {
+fn an_idle_tenant_earns_no_credit() {
     let (scheduler, clock) = world(1);
     let (said, order) = mpsc::channel();
     // Tenant a computes alone for long, then leaves.
@@ -118,7 +118,7 @@ fn a_tenant_that_was_away_has_saved_up_nothing() {
 }
 
 #[test]
-fn a_turn_is_taken_and_given_back_once() {
+fn a_cpu_slot_is_taken_and_released_once() {
     let (scheduler, _) = world(2);
     let slot = scheduler.of(&tenant("a"));
     slot.take();
@@ -132,7 +132,7 @@ fn a_turn_is_taken_and_given_back_once() {
 }
 
 #[test]
-fn a_tenant_without_a_turn_waits_for_nobody_else_and_twice_the_cpus_are_the_most() {
+fn a_tenant_without_a_slot_gets_one_at_once_up_to_twice_the_cpus() {
     let (scheduler, _) = world(2);
     let (said, order) = mpsc::channel();
     let storm = [taken(&scheduler, "storm"), taken(&scheduler, "storm")];
@@ -157,7 +157,7 @@ fn a_tenant_without_a_turn_waits_for_nobody_else_and_twice_the_cpus_are_the_most
 }
 
 #[test]
-fn who_has_several_turns_steps_back_when_there_are_more_than_cpus() {
+fn a_tenant_with_several_slots_yields_when_slots_exceed_cpus() {
     let (scheduler, clock) = world(2);
     let (said, order) = mpsc::channel();
     let storm = [taken(&scheduler, "storm"), taken(&scheduler, "storm")];

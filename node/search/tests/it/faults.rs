@@ -431,7 +431,7 @@ fn the_replicated_state_survives_a_snapshot() {
 
 /// Newer matches displace older ones before their display fields are read.
 #[tokio::test(flavor = "multi_thread")]
-async fn finds_that_cannot_be_read_take_nobodys_place() {
+async fn unreadable_matches_displace_no_readable_ones() {
     let store = Arc::new(InMemory::new());
     let mut world = Fixture::over(Arc::clone(&store) as _);
     let flush = async |world: &mut Fixture, traces: Range<u8>| {

@@ -85,7 +85,7 @@ async fn a_search_of_a_minute_scans_its_blocks_and_the_parts_that_belong_to_them
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn false_suspicions_of_former_releases_cost_a_look_and_no_scan() {
+async fn false_positives_in_old_split_lists_cost_an_id_check_and_no_scan() {
     let world = unmerged().await;
     let before = ask(&world).await;
     let view = world.catalog.view();

@@ -95,7 +95,7 @@ fn a_member_restored_from_a_snapshot_knows_the_same_repeats() {
 }
 
 #[test]
-fn reading_back_stops_when_nobody_wants_it_and_when_it_fails() {
+fn a_replay_stops_when_it_is_cancelled_or_fails() {
     let shard = Fixture::new().shard;
     shard.follow();
     apply(&shard, &log(), 0);

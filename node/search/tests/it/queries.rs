@@ -164,7 +164,7 @@ async fn a_trace_asked_for_by_id_is_looked_up_and_not_searched_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limit_ends_the_question_and_says_which() {
+async fn a_limit_ends_the_query_and_is_named() {
     let world = busy().await;
     let snapshot = world.snapshot().await;
     for (limits, text, name) in [

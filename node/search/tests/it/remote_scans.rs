@@ -88,7 +88,7 @@ async fn busy() -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_are_the_same_wherever_blocks_are_looked_at() {
+async fn answers_are_the_same_whichever_node_scans_a_block() {
     let mut world = busy().await;
     let searches = [
         "{ }",

@@ -91,7 +91,7 @@ fn indexes_grow_by_doubling() {
 }
 
 #[test]
-fn an_index_has_bounds_and_what_is_gone_goes() {
+fn an_index_is_bounded_and_drops_removed_blocks() {
     let large = |n: u64| record(n, ENTRIES_MAX as u64 / 4 - 1);
     let blocks: Vec<_> = (0..20).map(large).collect();
     assert_eq!(choose(&blocks, &[], ENTRIES_MAX as u64).unwrap().blocks, blocks[..4]);
@@ -341,7 +341,7 @@ async fn blocks_that_have_left_the_catalog_are_passed_over() {
 }
 
 #[tokio::test]
-async fn a_damaged_block_is_left_out_and_still_asked() {
+async fn a_damaged_block_is_not_indexed_but_still_looked_up() {
     let mut fixture = Fixture::new();
     let a = tenant("a");
     flush_many(&fixture, 20, 100).await;

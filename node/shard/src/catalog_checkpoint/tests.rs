@@ -129,7 +129,7 @@ async fn nothing_is_deleted_that_the_newest_root_needs() {
 }
 
 #[tokio::test]
-async fn old_roots_and_manifests_go() {
+async fn old_roots_and_manifests_are_deleted() {
     let fixture = Fixture::new();
     let a = tenant("a");
     let folder = fixture.folder();

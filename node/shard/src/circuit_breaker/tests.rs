@@ -81,7 +81,7 @@ impl Bench {
 const SILENCE: Result<(), Kind> = Err(Kind::Unavailable);
 
 #[test]
-fn a_store_that_does_not_answer_is_left_alone_and_tried_now_and_then() {
+fn unanswered_reads_open_the_breaker_until_a_probe_succeeds() {
     let bench = Bench::new();
     for _ in 1..FAILURES_MAX {
         assert_eq!(bench.read(Answer::Silence), (SILENCE, true));
@@ -124,7 +124,7 @@ fn away() -> Bench {
 }
 
 #[test]
-fn a_few_try_and_the_others_do_not_wait() {
+fn reads_beyond_the_probes_fail_at_once() {
     let bench = away();
     *bench.inner.answer.lock() = Answer::Never;
     let (object, range): (Arc<str>, _) = ("object".into(), [0..1, 1..2]);
@@ -161,7 +161,7 @@ fn concurrent_probes_double_the_backoff_once() {
 }
 
 #[test]
-fn second_looks_and_damage_are_counted() {
+fn rereads_and_damage_are_counted() {
     let bench = Bench::new();
     let (object, range): (Arc<str>, _) = ("object".into(), [0..1, 1..2]);
     bench
@@ -179,7 +179,7 @@ fn second_looks_and_damage_are_counted() {
 }
 
 #[test]
-fn silence_from_before_an_answer_says_nothing() {
+fn a_failed_read_that_began_before_a_success_is_ignored() {
     let bench = Bench::new();
     let silence = || {
         let source = object_store::Error::Generic {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rest_is_twice_as_long_up_to_a_bound() {
+    fn the_backoff_doubles_up_to_a_bound() {
         let id = BlockId(1);
         let mut resting = Backoff::default();
         let mut now = Duration::ZERO;

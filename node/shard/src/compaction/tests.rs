@@ -398,7 +398,7 @@ async fn nothing_is_claimed_twice_and_tenants_take_turns() {
 }
 
 #[tokio::test]
-async fn so_many_merges_are_done_at_once() {
+async fn concurrent_merges_are_bounded() {
     let fixture = Fixture::new();
     for name in ["a", "b", "c", "d"] {
         let of = tenant(name);

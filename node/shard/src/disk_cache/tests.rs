@@ -129,7 +129,7 @@ async fn a_file_that_is_damaged_short_or_gone_is_a_miss() {
 }
 
 #[tokio::test]
-async fn a_second_look_goes_past_what_is_kept_and_replaces_it() {
+async fn a_reread_bypasses_the_cache_and_replaces_its_entry() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
     read_one(&cache, "a", 1..5).await;
@@ -146,7 +146,7 @@ async fn a_second_look_goes_past_what_is_kept_and_replaces_it() {
 
 /// Deleted data must not stay in the disk cache of any node, even one that was down at the time.
 #[tokio::test]
-async fn files_of_objects_that_are_gone_go_too() {
+async fn files_of_deleted_objects_are_removed() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
     for object in ["a", "b", "c"] {
@@ -195,7 +195,7 @@ async fn ranges_at_the_limit_and_one_beyond_it() {
 }
 
 #[tokio::test]
-async fn a_disk_without_room_is_left_alone() {
+async fn nothing_is_cached_on_a_full_disk() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
     for (free, kept) in [(0, 0), (FREE_MIN + 9, 0), (FREE_MIN + 10, 1), (FREE_MIN + 11, 2)] {

@@ -179,7 +179,7 @@ async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
 }
 
 #[tokio::test]
-async fn whoever_goes_on_after_a_crash_at_any_moment_collects_its_orphans() {
+async fn orphans_are_collected_after_a_crash_at_any_step() {
     for (n, moment) in a_life().await.iter().enumerate() {
         let catalog = moment.catalog();
         let (left, run) = two_days_later(catalog.clone(), moment).await;
@@ -283,7 +283,7 @@ async fn an_upload_that_comes_while_the_store_is_listed_is_not_unknown() {
 }
 
 #[tokio::test]
-async fn so_many_unknown_objects_are_looked_at_twice_and_all_are_counted() {
+async fn unknown_objects_beyond_the_recheck_limit_are_counted() {
     for count in [UNKNOWN_MAX - 1, UNKNOWN_MAX, UNKNOWN_MAX + 1] {
         let fixture = Fixture::new();
         for _ in 0..count {

@@ -122,7 +122,7 @@ impl Uploads for Begun {
 }
 
 #[tokio::test]
-async fn an_upload_that_nobody_finished_is_given_up_when_it_is_old_enough() {
+async fn an_old_incomplete_upload_is_aborted() {
     let fixture = Fixture::new();
     let begun = Arc::new(Begun::default());
     let upload = |key: &str| IncompleteUpload {
@@ -285,7 +285,7 @@ async fn a_store_that_refuses_is_an_error_and_nothing_goes() {
 }
 
 #[tokio::test]
-async fn brakes_hold_before_and_during_a_run() {
+async fn safeguards_hold_before_and_during_a_run() {
     let fixture = Arc::new(Fixture::new());
     orphan(&fixture, "a").await;
     fixture.advance(2 * DAY);

@@ -148,7 +148,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_bucket_says_what_was_flushed(
+    fn a_rebuild_finds_everything_that_was_flushed(
         steps in prop::collection::vec(step(), 1..24),
         folds_at_end in any::<bool>(),
     ) {
@@ -157,7 +157,7 @@ proptest! {
     }
 
     #[test]
-    fn no_choice_of_ranges_holds_more(
+    fn the_chosen_ranges_have_the_largest_weight(
         ranges in prop::collection::vec((0u64..12, 1u64..6, 0u64..9), 0..9)
     ) {
         let ranges: Vec<_> = ranges.into_iter().map(|(from, length, weight)| (from..from + length, weight)).collect();
@@ -178,7 +178,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn an_object_that_cannot_be_read_is_told_and_kept() {
+async fn an_unreadable_object_is_reported_and_kept() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;

@@ -378,7 +378,7 @@ async fn one_old_block(fixture: &Fixture) {
 }
 
 #[tokio::test]
-async fn much_at_once_is_kept_for_a_while() {
+async fn a_mass_deletion_is_delayed() {
     let fixture = Fixture::new();
     one_old_block(&fixture).await;
     let mut retention = fixture.retention();
@@ -426,7 +426,7 @@ async fn an_object_that_is_gone_already_is_forgotten() {
 }
 
 #[tokio::test]
-async fn while_a_brake_is_on_neither_blocks_nor_objects_go() {
+async fn a_safeguard_keeps_blocks_and_objects() {
     let fixture = Fixture::new();
     one_old_block(&fixture).await;
     one_old_block(&fixture).await;

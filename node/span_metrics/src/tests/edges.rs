@@ -248,7 +248,7 @@ fn an_edge_weighs_what_its_heavier_half_does() {
 
 /// However long it lasts: edges that are known are not looked up again each time.
 #[test]
-fn edges_and_hosts_beyond_the_limit_are_told_too() {
+fn edges_and_hosts_in_overflow_are_reported() {
     let mut options = options(&[Processor::ServiceGraphs, Processor::HostInfo]);
     options.generator.label_sets_max = 1;
     options.generator.stale_after = Period::secs(60);

@@ -84,7 +84,7 @@ fn a_window_is_closed_some_time_after_its_end_and_then_merged_fully() {
 }
 
 #[test]
-fn a_merge_takes_so_many_blocks() {
+fn the_inputs_of_a_merge_are_bounded() {
     assert_eq!(CompactionSettings::default().input_blocks_max, 100);
     for (blocks, taken) in [(99, 99), (100, 100), (101, 100)] {
         let blocks: Vec<_> = (0..blocks).map(|n| record(n, 10, 0)).collect();
@@ -93,7 +93,7 @@ fn a_merge_takes_so_many_blocks() {
 }
 
 #[test]
-fn a_merge_takes_so_much_memory() {
+fn the_memory_of_a_merge_is_bounded() {
     let blocks: Vec<_> = (0..10).map(|n| record(n, 1_000, 0)).collect();
     let five = 5 * input_memory(&blocks[0]);
     for (inputs, taken) in [(five - 1, 4), (five, 5), (five + 1, 5)] {
