@@ -95,9 +95,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
-    pub const ALL: [Self; 4] = [Self::Moto, Self::Azurite, Self::FakeGcs, Self::Minio];
-
     /// The program it is.
     pub fn tool(self) -> Tool {
         match self {

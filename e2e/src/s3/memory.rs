@@ -140,11 +140,6 @@ impl Memory {
         uploads.map(|upload| (upload.key.clone(), upload.started)).collect()
     }
 
-    /// Removes an object behind the client's back.
-    pub fn remove(&self, bucket: &str, key: &str) {
-        self.lock().replace(bucket, key, None);
-    }
-
     /// The object, or the error that a client would get.
     fn object(&self, bucket: &str, key: &str) -> S3Result<StoredObject> {
         match self.lock().object(bucket, key) {
