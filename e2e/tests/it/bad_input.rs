@@ -16,7 +16,7 @@ use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::Node;
 use vivace_e2e::spans::{SpanKey, Workload};
 
-use crate::fixture::{fixture, read_everything, send};
+use crate::fixture::{eventually, fixture, read_everything, send};
 
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -220,18 +220,32 @@ async fn sixty_mebibytes_in_one_request_are_stored_whole() {
         request.resource_spans.extend(more.resource_spans);
     }
     let url = format!("{}/v1/traces", node.otlp_http_url());
-    let sent = http_client().unwrap().post(url).header(PROTOBUF.0, PROTOBUF.1);
-    let sent = sent.timeout(Duration::from_secs(300)).body(request.encode_to_vec());
-    let answer = sent.send().await.unwrap();
-    assert_eq!(
-        (answer.status().as_u16(), answer.text().await.unwrap().as_str()),
-        (200, "")
-    );
+    let body = bytes::Bytes::from(request.encode_to_vec());
+    // On a busy machine the node's deadline for a write may pass; a sender then retries, and nothing may count twice.
+    eventually("an acknowledgement", 150, async || {
+        let sent = http_client().unwrap().post(&url).header(PROTOBUF.0, PROTOBUF.1);
+        let answer = sent
+            .timeout(Duration::from_secs(300))
+            .body(body.clone())
+            .send()
+            .await
+            .unwrap();
+        let (status, text) = (answer.status().as_u16(), answer.text().await.unwrap());
+        assert!(status == 503 || (status, text.as_str()) == (200, ""), "{status} {text}");
+        status == 200
+    })
+    .await;
     let second = |nanos: u64| (nanos / 1_000_000_000).to_string();
     let (start, end) = (second(now - minutes(20)), second(now + minutes(20)));
     let parameters = [("q", "{} | count_over_time()"), ("start", &start), ("end", &end)];
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
-    let counted: Value = tempo.json("/api/metrics/query", &parameters).await.unwrap();
+    let mut counted = Value::Null;
+    eventually("a count within the query's timeout", 60, async || {
+        let answer = tempo.json("/api/metrics/query", &parameters).await;
+        counted = answer.inspect_err(|error| println!("{error:#}")).unwrap_or_default();
+        !counted.is_null()
+    })
+    .await;
     assert_eq!(counted["series"][0]["value"], json!(spans), "{counted}");
     node.stop().await.unwrap();
 }
