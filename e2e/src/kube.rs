@@ -9,6 +9,7 @@ pub mod control;
 pub mod kubelet;
 mod kubelet_client;
 pub mod machine;
+mod reflector;
 pub mod service_proxy;
 pub mod volumes;
 
@@ -27,6 +28,9 @@ use crate::skip::Unavailable;
 pub const OPERATOR_BIN: &str = "VIVACE_OPERATOR_BIN";
 /// How long one watch lasts.
 const WATCH_FOR: Duration = Duration::from_secs(3_600);
+const POLL_EVERY_MIN: Duration = Duration::from_millis(100);
+/// Reached after some seconds of waiting.
+const POLL_EVERY_MAX: Duration = Duration::from_millis(500);
 /// The field manager of the tests, which act as a user with kubectl.
 const PERSON: &str = "person";
 
@@ -186,7 +190,13 @@ impl Kube {
     /// The states of one object, from the present one on, as they come.
     pub async fn watch(&self, path: &str) -> anyhow::Result<Changes> {
         let (list, name) = path.rsplit_once('/').context("a path without a name")?;
-        let url = format!("{}{list}?watch=1&fieldSelector=metadata.name%3D{name}", self.url);
+        self.watch_list(&format!("{list}?fieldSelector=metadata.name%3D{name}"))
+            .await
+    }
+
+    /// `list` is a path with a query.
+    async fn watch_list(&self, list: &str) -> anyhow::Result<Changes> {
+        let url = format!("{}{list}&watch=1", self.url);
         let request = self.http.get(url).bearer_auth(&self.token).timeout(WATCH_FOR);
         let answer = request.send().await?.error_for_status()?;
         Ok(Changes {
@@ -195,7 +205,7 @@ impl Kube {
         })
     }
 
-    /// Waits until something holds, looking often.
+    /// Polls until a condition holds.
     pub async fn until(
         &self,
         within: Duration,
@@ -203,6 +213,7 @@ impl Kube {
         mut holds: impl AsyncFnMut() -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + within;
+        let mut pause = POLL_EVERY_MIN;
         loop {
             let held = holds().await;
             if matches!(held, Ok(true)) {
@@ -212,7 +223,8 @@ impl Kube {
                 held.with_context(|| format!("waiting for {what}"))?;
                 bail!("no {what} within {within:?}");
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            tokio::time::sleep(pause).await;
+            pause = POLL_EVERY_MAX.min(pause + pause / 4);
         }
     }
 }
@@ -227,10 +239,14 @@ pub struct Changes {
 impl Changes {
     /// The next state; `None` when the server has ended the watch.
     pub async fn next(&mut self) -> anyhow::Result<Option<Value>> {
+        Ok(self.next_event().await?.map(|mut event| event["object"].take()))
+    }
+
+    async fn next_event(&mut self) -> anyhow::Result<Option<Value>> {
         loop {
             if let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.rest.drain(..=end).collect();
-                return Ok(Some(serde_json::from_slice::<Value>(&line)?["object"].take()));
+                return Ok(Some(serde_json::from_slice(&line)?));
             }
             match self.answer.chunk().await? {
                 Some(chunk) => self.rest.extend_from_slice(&chunk),

@@ -16,12 +16,15 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use super::Kube;
+use super::reflector::Reflector;
 use crate::base64;
 use crate::process::Process;
 
 /// Name of the one node.
 const NODE: &str = "here";
-const LOOK_EVERY: Duration = Duration::from_millis(150);
+const SYNC_EVERY: Duration = Duration::from_millis(150);
+/// A ready pod has its files renewed and is probed less often.
+const SYNC_READY_EVERY: Duration = Duration::from_secs(1);
 /// Between the end of a container and its next beginning.
 const BACK_OFF: Duration = Duration::from_secs(2);
 /// A node that waits for its peers has bound its port but does not answer yet.
@@ -51,6 +54,7 @@ struct Running {
     ip: String,
     process: Option<Process>,
     is_ready: Option<bool>,
+    probed_at: tokio::time::Instant,
     since: String,
     ended: Option<Ended>,
     /// The container's last termination state.
@@ -87,6 +91,7 @@ impl Kubelet {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let stop = Arc::new(AtomicBool::new(false));
         let mut kubelet = Loop {
+            wanted: Reflector::start(kube.clone(), "/api/v1/pods", ""),
             kube,
             dir,
             bin,
@@ -97,10 +102,10 @@ impl Kubelet {
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             while !stopped.load(Ordering::Relaxed) {
-                if let Err(error) = kubelet.look().await {
+                if let Err(error) = kubelet.sync().await {
                     eprintln!("kubelet: {error:#}");
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(SYNC_EVERY).await;
             }
         });
         Ok(Self { stop, task })
@@ -109,6 +114,8 @@ impl Kubelet {
 
 struct Loop {
     kube: Kube,
+    /// The pods of all namespaces.
+    wanted: Reflector,
     dir: PathBuf,
     bin: PathBuf,
     pods: BTreeMap<String, Running>,
@@ -119,20 +126,17 @@ struct Loop {
 }
 
 impl Loop {
-    async fn look(&mut self) -> anyhow::Result<()> {
-        let found = self.kube.items("/api/v1/pods").await?;
-        let node = self
-            .kube
-            .get(&format!("/api/v1/nodes/{NODE}"))
-            .await?
-            .unwrap_or_default();
-        let is_cordoned = node["spec"]["unschedulable"] == true;
+    async fn sync(&mut self) -> anyhow::Result<()> {
+        let found = self.wanted.objects();
+        // Pods that were deleted by force end before their successors take their addresses.
+        self.pods
+            .retain(|_, running| found.iter().any(|pod| pod["metadata"]["uid"] == running.uid));
         for pod in &found {
             let (name, namespace) = (text(&pod["metadata"]["name"]), text(&pod["metadata"]["namespace"]));
             let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
             if !pod["metadata"]["deletionTimestamp"].is_null() {
                 self.end(&path, pod).await?;
-            } else if pod["spec"]["nodeName"].is_null() && is_cordoned {
+            } else if pod["spec"]["nodeName"].is_null() && self.is_cordoned().await? {
                 // The pod stays pending, as with a real scheduler.
             } else if pod["spec"]["nodeName"].is_null() {
                 let binding = json!({
@@ -141,21 +145,21 @@ impl Loop {
                 });
                 // The pod may be terminating by now.
                 let _ = self.kube.create(&format!("{path}/binding"), binding).await;
-            } else if self.files(&namespace, pod).await? {
+            } else if self.is_due(&path) && self.files(&namespace, pod).await? {
                 self.keep(&path, pod).await?;
             }
         }
-        // Pods that were deleted without us.
-        let gone: Vec<String> = self
-            .pods
-            .iter()
-            .filter(|(_, running)| !found.iter().any(|pod| text(&pod["metadata"]["uid"]) == running.uid))
-            .map(|(path, _)| path.clone())
-            .collect();
-        for path in gone {
-            self.pods.remove(&path);
-        }
         Ok(())
+    }
+
+    async fn is_cordoned(&self) -> anyhow::Result<bool> {
+        let node = self.kube.get(&format!("/api/v1/nodes/{NODE}")).await?;
+        Ok(node.is_some_and(|node| node["spec"]["unschedulable"] == true))
+    }
+
+    fn is_due(&self, path: &str) -> bool {
+        let running = self.pods.get(path);
+        running.is_none_or(|running| running.is_ready != Some(true) || running.probed_at.elapsed() >= SYNC_READY_EVERY)
     }
 
     fn place(&self, namespace: &str, pod: &Value) -> PathBuf {
@@ -308,6 +312,7 @@ impl Loop {
                 ip: self.address(&namespace, &name),
                 process: Some(process),
                 is_ready: None,
+                probed_at: tokio::time::Instant::now(),
                 since: now(),
                 ended: None,
                 former: json!({}),
@@ -349,6 +354,7 @@ impl Loop {
             && tokio::time::timeout(PROBE_WITHIN, asked)
                 .await
                 .is_ok_and(|answer| answer.is_ok_and(|answer| answer.status().is_success()));
+        running.probed_at = tokio::time::Instant::now();
         if running.is_ready == Some(is_ready) {
             return Ok(());
         }
