@@ -112,6 +112,8 @@ struct Bucket {
     /// Bytes that may be taken at `at`.
     tokens: f64,
     at: Duration,
+    /// Seconds from `at` until the bucket is full, at its own tenant's rate.
+    refill_seconds: f64,
 }
 
 /// Full buckets are dropped when there are this many; more tenants than this cannot be active at once.
@@ -133,15 +135,18 @@ impl RateLimiter {
         let (bytes, rate, burst) = (bytes as f64, rate as f64, burst as f64);
         let mut buckets = self.buckets.lock();
         if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(tenant) {
-            buckets.retain(|_, bucket| bucket.filled(rate, burst, now) < burst);
+            buckets.retain(|_, bucket| now.saturating_sub(bucket.at).as_secs_f64() < bucket.refill_seconds);
         }
-        let bucket = buckets
-            .entry(tenant.clone())
-            .or_insert(Bucket { tokens: burst, at: now });
-        bucket.tokens = bucket.filled(rate, burst, now);
-        bucket.at = now;
-        if bytes <= bucket.tokens {
-            bucket.tokens -= bytes;
+        let bucket = buckets.entry(tenant.clone()).or_insert(Bucket {
+            tokens: burst,
+            at: now,
+            refill_seconds: 0.0,
+        });
+        let tokens = (bucket.tokens + now.saturating_sub(bucket.at).as_secs_f64() * rate).min(burst);
+        let fits = bytes <= tokens;
+        bucket.tokens = if fits { tokens - bytes } else { tokens };
+        (bucket.at, bucket.refill_seconds) = (now, (burst - bucket.tokens) / rate);
+        if fits {
             return Ok(());
         }
         let wait = Duration::try_from_secs_f64((bytes - bucket.tokens) / rate).unwrap_or(Duration::from_secs(60));
@@ -158,12 +163,6 @@ impl RateLimiter {
             retry_after: Some(wait),
             ..refusal
         })
-    }
-}
-
-impl Bucket {
-    fn filled(&self, rate: f64, burst: f64, now: Duration) -> f64 {
-        (self.tokens + now.saturating_sub(self.at).as_secs_f64() * rate).min(burst)
     }
 }
 
@@ -234,5 +233,18 @@ mod tests {
         assert!(take("a").is_ok());
         assert!(take("a").is_err());
         assert!(take("b").is_ok());
+    }
+
+    #[test]
+    fn a_fast_tenant_does_not_evict_the_empty_bucket_of_a_slow_one() {
+        let (limiter, later) = (RateLimiter::default(), Duration::from_secs(1));
+        let take = |name: &str, rate, now| limiter.take(&TenantId::new(name).unwrap(), 200, rate, 200, now);
+        assert!(take("slow", 1, Duration::ZERO).is_ok());
+        for number in 1..BUCKETS_MAX {
+            assert!(take(&format!("fast-{number}"), 1_000, Duration::ZERO).is_ok());
+        }
+        assert!(take("newcomer", 1_000, later).is_ok());
+        assert_eq!(limiter.buckets.lock().len(), 2);
+        assert_eq!(take("slow", 1, later).unwrap_err().kind, Kind::Throttled);
     }
 }
