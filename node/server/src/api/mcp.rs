@@ -167,21 +167,27 @@ fn initialize(params: &Value) -> Value {
 
 fn resources() -> Vec<Value> {
     let resource = |(uri, description, _): &(&str, &str, &str)| {
-        let is_yaml = *uri == "docs://config/reference";
         json!({
             "uri": uri,
             "name": uri.trim_start_matches("docs://"),
             "description": description,
-            "mimeType": if is_yaml { "application/yaml" } else { "text/markdown" },
+            "mimeType": mime_type(uri),
         })
     };
     PAGES.iter().map(resource).collect()
 }
 
+fn mime_type(uri: &str) -> &'static str {
+    match uri {
+        "docs://config/reference" => "application/yaml",
+        _ => "text/markdown",
+    }
+}
+
 fn read_resource(params: &Value) -> Result<Value, Failure> {
     let uri = params["uri"].as_str().unwrap_or_default();
     let text = page(uri).ok_or_else(|| Failure(RESOURCE_NOT_FOUND, format!("no resource {}", shown(uri))))?;
-    Ok(json!({"contents": [{"uri": uri, "mimeType": "text/markdown", "text": text}]}))
+    Ok(json!({"contents": [{"uri": uri, "mimeType": mime_type(uri), "text": text}]}))
 }
 
 /// The page at an address.

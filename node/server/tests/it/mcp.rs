@@ -170,6 +170,7 @@ async fn the_protocol_is_spoken() {
     let resources = call(&server, "resources/list", json!({})).await;
     for resource in resources["result"]["resources"].as_array().unwrap() {
         let read = call(&server, "resources/read", json!({"uri": resource["uri"]})).await;
+        assert_eq!(read["result"]["contents"][0]["mimeType"], resource["mimeType"]);
         assert!(
             read["result"]["contents"][0]["text"].as_str().unwrap().len() > 100,
             "{resource}"
