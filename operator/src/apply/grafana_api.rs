@@ -135,7 +135,7 @@ impl Session {
         match status {
             StatusCode::UNAUTHORIZED => format!("{} does not take the token: {message}; make a new one", self.url),
             StatusCode::FORBIDDEN => format!(
-                "{} forbids it: {message}; the data source is provisioned by somebody else, or the token may not write data sources",
+                "{} forbids it: {message}; the data source is provisioned in another way, or the token may not write data sources",
                 self.url
             ),
             _ => format!("{} answers {status}: {message}", self.url),
@@ -180,8 +180,11 @@ impl Session {
             let uid = entry["uid"].as_str().unwrap_or_default();
             let is_ours = entry["jsonData"][OWNER].as_str() == Some(&self.owner);
             if is_ours && !datasources.iter().any(|source| source.uid == uid) {
-                self.ask(Method::DELETE, &format!("/api/datasources/uid/{uid}"), None)
-                    .await?;
+                let path = format!("/api/datasources/uid/{uid}");
+                let (status, answer) = self.ask(Method::DELETE, &path, None).await?;
+                if !status.is_success() && status != StatusCode::NOT_FOUND {
+                    return Err(self.refused(status, &answer));
+                }
             }
         }
         Ok(())
