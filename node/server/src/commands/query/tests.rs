@@ -58,7 +58,6 @@ fn words_become_requests() {
             "{ }|--start|5|--end|7",
             "/api/search?q={ }&limit=20&spss=3&start=5&end=7",
         ),
-        ("{ } \u{7c} rate()", "/api/search?q={ }&limit=20&spss=3&since=1h"),
         ("tags", "/api/v2/search/tags?limit=20&since=1h"),
         ("tags|resource", "/api/v2/search/tags?scope=resource&limit=20&since=1h"),
         (
@@ -71,11 +70,9 @@ fn words_become_requests() {
         ("values", "usage: explain QUERY, tags [SCOPE] or values TAG"),
         ("explain", "usage: explain QUERY, tags [SCOPE] or values TAG"),
     ] {
-        // A pipe parts the words of this table, so metrics queries are below.
-        if !words.contains("rate()") {
-            assert_eq!(asked(words), expected, "{words}");
-        }
+        assert_eq!(asked(words), expected, "{words}");
     }
+    // A pipe separates the words of that table, so it cannot hold metrics queries.
     let metrics = |instant| Operation::of(&["{ }".to_owned(), "| rate()".to_owned()], instant).unwrap();
     assert_eq!(metrics(false), Operation::Range("{ } | rate()".to_owned()));
     assert_eq!(metrics(true), Operation::Instant("{ } | rate()".to_owned()));
