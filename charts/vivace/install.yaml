@@ -679,7 +679,7 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: 'What happens to a request without a valid token.
+                        description: 'The treatment of requests without a valid token.
                           Exporters drop what is refused, so write Observe first,
                           and Required when every client has its token. Required.
                           Change: live.'
@@ -1048,7 +1048,7 @@ spec:
                     type: string
                   plaintext:
                     default: Allow
-                    description: 'What happens to clients that speak plain text. Write
+                    description: 'Whether nodes accept plaintext connections. Write
                       Refuse when every client uses https. Default: Allow. Change:
                       rolling restart.'
                     enum:
@@ -1221,7 +1221,7 @@ spec:
                         description: 'Egress rules in addition to those for other
                           nodes, DNS and the object store; of a store behind a Service
                           of this Kubernetes the ports of its pods are allowed. Default:
-                          nobody. Change: live.'
+                          none. Change: live.'
                         items:
                           description: NetworkPolicyEgressRule describes a particular
                             set of traffic that is allowed out of pods matched by
@@ -2371,9 +2371,9 @@ spec:
                     type: string
                   whenScaled:
                     default: Delete
-                    description: 'What happens to the volume of a node that was scaled
-                      away, an hour after it handed over its data; what happens when
-                      the resource is deleted is deletionPolicy''s. Default: Delete.
+                    description: 'Whether the volume of a node that was scaled away
+                      is deleted, an hour after it handed over its data. When the
+                      resource is deleted, deletionPolicy decides. Default: Delete.
                       Change: live.'
                     enum:
                     - Delete
@@ -2478,7 +2478,7 @@ spec:
                       udp:
                         default: false
                         description: 'Also opens the agent''s UDP ports (6831, 6832),
-                          which authenticate nobody. Default: false. Change: rolling
+                          which have no authentication. Default: false. Change: rolling
                           restart.'
                         type: boolean
                     type: object
@@ -2554,8 +2554,8 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: 'Opens port 2000 for TCP and for UDP, which authenticates
-                          nobody. Default: false. Change: rolling restart.'
+                        description: 'Opens port 2000 for TCP and for UDP, which has
+                          no authentication. Default: false. Change: rolling restart.'
                         type: boolean
                       tenant:
                         description: 'Tenant of the segments. Required with auth.mode
@@ -2996,9 +2996,9 @@ spec:
                     type: string
                   tenantTargets:
                     description: 'Hosts that a TracingTenant may name in its own remoteWrite,
-                      with * for any characters: *.metrics.example. Whoever writes
-                      the DNS records of these hosts decides which addresses the nodes
-                      call. Default: none. Change: live.'
+                      with * for any characters: *.metrics.example. The DNS records
+                      of these hosts decide which addresses the nodes call. Default:
+                      none. Change: live.'
                     items:
                       maxLength: 253
                       minLength: 1
@@ -3719,7 +3719,7 @@ spec:
                           format: int64
                           type: integer
                         name:
-                          description: What it measures.
+                          description: The measured quantity.
                           maxLength: 1024
                           type: string
                         target:
@@ -3745,7 +3745,7 @@ spec:
                   description: A certificate and its expiry.
                   properties:
                     name:
-                      description: 'What it is for: ca and peer between nodes, client-ca
+                      description: 'Its purpose: ca and peer between nodes, client-ca
                         and client for clients.'
                       maxLength: 1024
                       type: string
@@ -3827,7 +3827,7 @@ spec:
                   description: A data source in Grafana.
                   properties:
                     message:
-                      description: What is wrong and what to do.
+                      description: The problem and its remedy.
                       maxLength: 1024
                       type: string
                     state:
@@ -5214,7 +5214,7 @@ rules:
   - apiGroups: [route.openshift.io]
     resources: [routes]
     verbs: [get, list, create, patch, delete]
-  # Without it OpenShift lets nobody choose the host of a route.
+  # Without it OpenShift refuses a route that names its host.
   - apiGroups: [route.openshift.io]
     resources: [routes/custom-host]
     verbs: [create, update]
@@ -5416,7 +5416,7 @@ spec:
             readOnlyRootFilesystem: true
 ---
 # Source: vivace/templates/scale.yaml
-# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. Whoever tries is told what to
+# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. The refusal says what to
 # scale instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

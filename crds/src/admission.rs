@@ -16,7 +16,6 @@ use serde_json::{Map, Value};
 pub struct Refusal {
     /// Path of the field, `spec.replicas`.
     pub field: String,
-    /// What is wrong.
     pub message: String,
 }
 

@@ -41,7 +41,7 @@ use status::TracingClusterStatus;
 use storage::Storage;
 use upgrade::Upgrade;
 
-/// What happens to a cluster's data when the resource is deleted.
+/// The data that is deleted together with the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum DeletionPolicy {
     /// Volumes and bucket are kept; a new resource with the same name and prefix adopts them.

@@ -2,7 +2,7 @@
 //!
 //! Owns [`definitions`] and [`crd_yaml`]. The derived schema is corrected here, in one walk over the schema: a null
 //! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest stays one in
-//! the store), a field with a default says so in its description (so that nobody copies it by hand), and everything has
+//! the store), a field with a default says so in its description (so that it is never copied by hand), and everything has
 //! a bound (so that the API server can price the rules).
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;

@@ -3,7 +3,7 @@
 //! The same idea as in the node's settings: a default is written once and rustdoc, `Default`, serde and the schema all take
 //! it from there. Always holds: an absent field means its default; a section that is absent means its fields' defaults.
 //! The schema keeps only defaults of plain values (see [`crate::definition`]), so that applying a minimal manifest does
-//! not store a hundred lines that nobody wrote.
+//! not store a hundred lines that the user did not write.
 
 /// Declares a section; every field needs a doc comment: what it is, how its default comes about where that is computed,
 /// and what a change does.

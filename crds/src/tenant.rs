@@ -20,7 +20,7 @@ use crate::quantity::{Period, Size};
 use crate::rule::{FORBIDDEN, immutable, rule, rules};
 use crate::section::section;
 
-/// What happens to a tenant's spans when the resource is deleted.
+/// Whether a tenant's spans are deleted together with the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TenantDeletionPolicy {
     /// The spans expire by the cluster's default retention.

@@ -225,7 +225,7 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: "What happens to a request without a valid token. Exporters drop what is refused, so write Observe first, and Required when every client has its token. Required. Change: live."
+                        description: "The treatment of requests without a valid token. Exporters drop what is refused, so write Observe first, and Required when every client has its token. Required. Change: live."
                         enum:
                         - Open
                         - Observe
@@ -530,7 +530,7 @@ spec:
                     type: string
                   plaintext:
                     default: Allow
-                    description: "What happens to clients that speak plain text. Write Refuse when every client uses https. Default: Allow. Change: rolling restart."
+                    description: "Whether nodes accept plaintext connections. Write Refuse when every client uses https. Default: Allow. Change: rolling restart."
                     enum:
                     - Allow
                     - Refuse
@@ -670,7 +670,7 @@ spec:
                         description: "Whether the object is created. Default: true. Change: live."
                         type: boolean
                       extraEgress:
-                        description: "Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of this Kubernetes the ports of its pods are allowed. Default: nobody. Change: live."
+                        description: "Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of this Kubernetes the ports of its pods are allowed. Default: none. Change: live."
                         items:
                           description: >-
                             NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -1686,7 +1686,7 @@ spec:
                     type: string
                   whenScaled:
                     default: Delete
-                    description: "What happens to the volume of a node that was scaled away, an hour after it handed over its data; what happens when the resource is deleted is deletionPolicy's. Default: Delete. Change: live."
+                    description: "Whether the volume of a node that was scaled away is deleted, an hour after it handed over its data. When the resource is deleted, deletionPolicy decides. Default: Delete. Change: live."
                     enum:
                     - Delete
                     - Retain
@@ -1775,7 +1775,7 @@ spec:
                         type: string
                       udp:
                         default: false
-                        description: "Also opens the agent's UDP ports (6831, 6832), which authenticate nobody. Default: false. Change: rolling restart."
+                        description: "Also opens the agent's UDP ports (6831, 6832), which have no authentication. Default: false. Change: rolling restart."
                         type: boolean
                     type: object
                   otlp:
@@ -1835,7 +1835,7 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: "Opens port 2000 for TCP and for UDP, which authenticates nobody. Default: false. Change: rolling restart."
+                        description: "Opens port 2000 for TCP and for UDP, which has no authentication. Default: false. Change: rolling restart."
                         type: boolean
                       tenant:
                         description: "Tenant of the segments. Required with auth.mode Header. Change: rolling restart."
@@ -2198,7 +2198,7 @@ spec:
                     - Never
                     type: string
                   tenantTargets:
-                    description: "Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. Whoever writes the DNS records of these hosts decides which addresses the nodes call. Default: none. Change: live."
+                    description: "Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. The DNS records of these hosts decide which addresses the nodes call. Default: none. Change: live."
                     items:
                       maxLength: 253
                       minLength: 1
@@ -2744,7 +2744,7 @@ spec:
                           format: int64
                           type: integer
                         name:
-                          description: What it measures.
+                          description: The measured quantity.
                           maxLength: 1024
                           type: string
                         target:
@@ -2769,7 +2769,7 @@ spec:
                   description: A certificate and its expiry.
                   properties:
                     name:
-                      description: "What it is for: ca and peer between nodes, client-ca and client for clients."
+                      description: "Its purpose: ca and peer between nodes, client-ca and client for clients."
                       maxLength: 1024
                       type: string
                     notAfter:
@@ -2850,7 +2850,7 @@ spec:
                   description: A data source in Grafana.
                   properties:
                     message:
-                      description: What is wrong and what to do.
+                      description: The problem and its remedy.
                       maxLength: 1024
                       type: string
                     state:

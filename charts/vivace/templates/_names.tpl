@@ -121,7 +121,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [route.openshift.io]
   resources: [routes]
   verbs: [get, list, create, patch, delete]
-# Without it OpenShift lets nobody choose the host of a route.
+# Without it OpenShift refuses a route that names its host.
 - apiGroups: [route.openshift.io]
   resources: [routes/custom-host]
   verbs: [create, update]

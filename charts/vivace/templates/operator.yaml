@@ -145,7 +145,7 @@ spec:
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: No operator leads. Tracing stores go on working, and nobody looks after them.
+            summary: No operator leads. Tracing stores keep working, but are not reconciled.
             description: The operator's pods and their logs say why; see also its Lease.
             runbook_url: {{ $runbook }}#vivaceoperatordown
         - alert: VivaceOperatorErrors

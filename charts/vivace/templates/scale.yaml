@@ -1,6 +1,6 @@
 {{- include "vivace.defaults" . -}}
 {{- if .Values.scalePolicy }}
-# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. Whoever tries is told what to
+# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. The refusal says what to
 # scale instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::storage::ConfigMapKey;
 use crate::rule::{INVALID, rule, rules};
 
-/// What happens to a request without a valid token.
+/// The treatment of requests without a valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum AccessMode {
     /// It is served, and nothing is checked.
@@ -170,7 +170,7 @@ pub struct AccessGrant {
     ),
 ])))]
 pub struct Access {
-    /// What happens to a request without a valid token. Exporters drop what is refused, so write Observe first, and Required when
+    /// The treatment of requests without a valid token. Exporters drop what is refused, so write Observe first, and Required when
     /// every client has its token. Required. Change: live.
     pub mode: AccessMode,
     /// Trusted issuers of JWTs, for grants and for the readers of TracingTenants. Default: none. Change: live.

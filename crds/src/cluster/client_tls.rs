@@ -26,7 +26,7 @@ pub enum ClientTlsMode {
     OpenShift,
 }
 
-/// What happens to clients that speak plain text.
+/// The treatment of plaintext connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ClientPlaintext {
     /// They are served on the same ports: some SDKs cannot be given a CA.
@@ -37,7 +37,7 @@ pub enum ClientPlaintext {
 }
 
 section! {
-    /// TLS between clients and nodes. Without it whoever sees the traffic reads spans and tokens.
+    /// TLS between clients and nodes. Without it spans and tokens are readable on the network.
     #[schemars(extend("x-kubernetes-validations" = rules([
         rule(
             REQUIRED,
@@ -76,7 +76,7 @@ section! {
         issuer_ref: Option<IssuerReference> = None,
         /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.
         secret_ref: Option<LocalReference> = None,
-        /// What happens to clients that speak plain text. Write Refuse when every client uses https. Change: rolling restart.
+        /// Whether nodes accept plaintext connections. Write Refuse when every client uses https. Change: rolling restart.
         plaintext: ClientPlaintext = ClientPlaintext::Allow,
         /// ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients
         /// are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is

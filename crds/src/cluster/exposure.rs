@@ -226,7 +226,7 @@ section! {
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         query_from: Vec<NetworkPolicyPeer> = Vec::new(),
         /// Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of
-        /// this Kubernetes the ports of its pods are allowed. Default: nobody. Change: live.
+        /// this Kubernetes the ports of its pods are allowed. Default: none. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         extra_egress: Vec<NetworkPolicyEgressRule> = Vec::new(),
     }

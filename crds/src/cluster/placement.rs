@@ -112,7 +112,7 @@ section! {
     }
 }
 
-/// What happens to a volume.
+/// Whether an unused volume is kept or deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum VolumePolicy {
     Delete,
@@ -141,8 +141,8 @@ section! {
             extend("x-kubernetes-list-type" = "atomic")
         )]
         access_modes: Vec<String> = vec!["ReadWriteOnce".to_owned()],
-        /// What happens to the volume of a node that was scaled away, an hour after it handed over its data; what happens when
-        /// the resource is deleted is deletionPolicy's. Change: live.
+        /// Whether the volume of a node that was scaled away is deleted, an hour after it handed over its data. When the
+        /// resource is deleted, deletionPolicy decides. Change: live.
         when_scaled: VolumePolicy = VolumePolicy::Delete,
         /// How long a node may be without its volume before the operator replaces it; 0s never. It does so only while
         /// everything the node held has another copy. Change: live.

@@ -8,7 +8,7 @@ section! {
     pub struct JaegerReceiver {
         /// Opens gRPC (14250), Thrift over HTTP (14268) and remote sampling (5778). Change: rolling restart.
         enabled: bool = false,
-        /// Also opens the agent's UDP ports (6831, 6832), which authenticate nobody. Change: rolling restart.
+        /// Also opens the agent's UDP ports (6831, 6832), which have no authentication. Change: rolling restart.
         udp: bool = false,
         /// Tenant of the spans that arrive over UDP. Required for udp with auth.mode Header. Change: rolling restart.
         #[schemars(length(min = 1, max = 150))]
@@ -27,7 +27,7 @@ section! {
 section! {
     /// The ports of the X-Ray daemon.
     pub struct XrayReceiver {
-        /// Opens port 2000 for TCP and for UDP, which authenticates nobody. Change: rolling restart.
+        /// Opens port 2000 for TCP and for UDP, which has no authentication. Change: rolling restart.
         enabled: bool = false,
         /// Tenant of the segments. Required with auth.mode Header. Change: rolling restart.
         #[schemars(length(min = 1, max = 150))]

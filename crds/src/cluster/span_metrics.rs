@@ -62,8 +62,8 @@ section! {
         /// Whether Prometheus operator's PodMonitor lets Prometheus fetch them; Auto: where the kind is served, metrics are made and
         /// remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Change: live.
         scrape: When = When::Auto,
-        /// Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. Whoever
-        /// writes the DNS records of these hosts decides which addresses the nodes call. Default: none. Change: live.
+        /// Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. The
+        /// DNS records of these hosts decide which addresses the nodes call. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 253), regex(pattern = "^[-.*a-zA-Z0-9]+$")), extend("x-kubernetes-list-type" = "set"))]
         tenant_targets: Vec<String> = Vec::new(),
     }

@@ -295,7 +295,7 @@ part! {
 part! {
     /// One signal.
     pub struct SignalStatus {
-        /// What it measures.
+        /// The measured quantity.
         name: String,
         /// Its value per node.
         current: i64,
@@ -387,7 +387,7 @@ part! {
 part! {
     /// A certificate and its expiry.
     pub struct CertificateStatus {
-        /// What it is for: ca and peer between nodes, client-ca and client for clients.
+        /// Its purpose: ca and peer between nodes, client-ca and client for clients.
         name: String,
         /// Its expiry.
         not_after: Option<Time>,
@@ -405,7 +405,7 @@ part! {
         uid: String,
         /// Synced, Pending or Failed.
         state: String,
-        /// What is wrong and what to do.
+        /// The problem and its remedy.
         message: Option<String>,
     }
 }

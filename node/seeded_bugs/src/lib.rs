@@ -5,11 +5,11 @@
 //! until the process selects it, so that a build with the feature behaves like any other until told otherwise. At most one
 //! is ever selected.
 //!
-//! Knows nobody, so that everybody may ask. Out of scope: what finds them (`node/sim`).
+//! The crate has no dependencies, so every crate may use it. Out of scope: the simulation that finds the bugs (`node/sim`).
 
 macro_rules! seeded_bugs {
     ($($(#[doc = $what:literal])+ $name:ident = $text:literal,)+) => {
-        /// A mistake that somebody could have made.
+        /// A plausible mistake.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum SeededBug {
             $($(#[doc = $what])+ $name,)+

@@ -222,33 +222,33 @@ pub fn streaming_request(bytes: &[u8]) {
 }
 
 /// Refuses every query.
-struct Nobody;
+struct NoBackend;
 
-fn nobody<'a, T: Send + 'static>() -> BoxFuture<'a, Result<T, ApiError>> {
+fn unavailable<'a, T: Send + 'static>() -> BoxFuture<'a, Result<T, ApiError>> {
     Box::pin(std::future::ready(Err(ApiError::new(
         Kind::Unavailable,
-        "nobody answers",
+        "there is no backend",
     ))))
 }
 
-impl Querier for Nobody {
+impl Querier for NoBackend {
     fn compare(&self, _: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn trace_by_id(&self, _: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn search(&self, _: SearchQuery, _: OnProgress<SearchAnswer>) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn metrics(&self, _: MetricsQuery, _: OnProgress<MetricsAnswer>) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn tags(&self, _: TagsQuery, _: OnProgress<TagsAnswer>) -> BoxFuture<'_, Result<TagsAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn tag_values(&self, _: ValuesQuery, _: OnProgress<ValuesAnswer>) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
-        nobody()
+        unavailable()
     }
     fn stored_tenants(&self, _: &str, _: usize) -> Vec<TenantId> {
         Vec::new()
@@ -259,7 +259,7 @@ static API: LazyLock<Api> = LazyLock::new(|| {
     let mut settings = NodeSettings::default();
     settings.query.mcp_enabled = true;
     let context = NodeContext::new(settings, Arc::new(ManualClock::at(NOW)));
-    Api::new(&context, Arc::new(Nobody), Arc::default(), CpuPool::new(1))
+    Api::new(&context, Arc::new(NoBackend), Arc::default(), CpuPool::new(1))
 });
 
 /// A message to `/api/mcp`. It is answered with a message that is JSON, or not at all if it is a notification.

@@ -92,7 +92,7 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let is_free = |port: &ServicePort| both.iter().all(|other| other.port != port.port);
     let queries: Vec<ServicePort> = query_ports(cluster).into_iter().filter(is_free).collect();
     both.extend(queries);
-    // This Service may be a load balancer: some refuse mixed protocols, and UDP authenticates nobody.
+    // This Service may be a load balancer: some refuse mixed protocols, and UDP has no authentication.
     let tcp = ports::all_ports(cluster).into_iter().filter(|port| !port.is_udp());
     let both = with_protocols(cluster, both, tcp.collect());
     let mut clients = service(cluster, &cluster.name, both);

@@ -942,7 +942,7 @@ async fn answers_at_the_limit_and_one_beside_it() {
     }
     let refused = "answer exceeds query.response_bytes_max: 64KiB; ask for less";
 
-    // What is too large is refused before it is written out, and what is large and fits is written elsewhere.
+    // An answer above the limit is refused before it is encoded; a large one within it is encoded on another thread.
     for (samples, status) in [(500, 200), (8_000, 422), (1_000_000, 422)] {
         *server.script.metrics.lock() = MetricsAnswer {
             series: vec![Series {

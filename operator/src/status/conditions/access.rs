@@ -22,8 +22,8 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     if mode == AccessMode::Open {
         let way = outside(cluster);
         let who = way.map_or_else(
-            || "whoever reaches the nodes".to_owned(),
-            |way| format!("{way} leads to the nodes from outside, and whoever reaches them"),
+            || "any client that reaches the nodes".to_owned(),
+            |way| format!("{way} leads to the nodes from outside, and any client that reaches them"),
         );
         let message = format!(
             "{who} reads and writes everything: write spec.auth.access.mode: Observe, give the clients their tokens, then write \
@@ -38,7 +38,7 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     let secrets = state.problems.iter();
     let secrets = secrets.map(|(secret_id, problem)| format!("; Secret {secret_id} {problem}"));
     let grants = state.jwt.grants.iter();
-    let grants = grants.map(|(name, problem)| format!("; grant {name} lets nobody in: {problem}"));
+    let grants = grants.map(|(name, problem)| format!("; grant {name} accepts no token: {problem}"));
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let issuers = issuers.filter_map(|issuer| {
         let map = issuer.ca_config_map_ref.as_ref()?;
