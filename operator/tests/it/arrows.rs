@@ -34,7 +34,7 @@ const ARROWS: &[(&str, &str)] = &[
     // Callers of the steps.
     ("deletion", "api apply cluster names objects ownership refusal status validate"),
     ("orphans", "api apply context observe status"),
-    ("controller", "api apply cluster context deletion name_conflicts names observe orphans ownership plan refusal status token validate"),
+    ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership plan refusal status token validate"),
     ("watching", "context controller names objects observe orphans refusal"),
     ("plugin", "ledger names objects"),
 ];
