@@ -1,11 +1,11 @@
 //! A node's startup and graceful shutdown: build, announce, run, drain.
 //!
 //! Owns [`App`]. The order matters: settings are checked before anything is opened, the object store is probed and the
-//! sockets are bound before anything is announced, addresses are printed before `ready`, and on the way out the
-//! listeners close before the backend. Only span metrics scrapes are served to the end.
+//! sockets are bound before anything is announced, addresses are printed before `ready`, and at shutdown the listeners
+//! close before the backend. Only span metrics scrapes are served until the end.
 //!
-//! The components behind the listeners come in as [`Backend`], which is built by the caller of [`App::bind`]: the node
-//! itself, or the fakes of the tests.
+//! The caller of [`App::bind`] provides the components behind the listeners as a [`Backend`]: the node itself, or the
+//! tests' fakes.
 //!
 //! | task | owns | starts | ends |
 //! |---|---|---|---|
@@ -45,8 +45,8 @@ use crate::telemetry::metrics::Metrics;
 use last_scrape::LastScrape;
 use optional_ports::OptionalPorts;
 
-/// How often gauges are brought up to date and dropped log lines are summed up.
-const HOUSEKEEPING: Duration = Duration::from_secs(10);
+/// How often gauges are updated and suppressed log lines are summarized.
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A node with its sockets bound.
 #[derive(Debug)]
@@ -68,9 +68,9 @@ struct Listeners {
 }
 
 impl App {
-    /// Takes the ports. Connections wait in the kernel's queue until [`App::run`].
+    /// Binds the ports. Connections wait in the kernel's backlog until [`App::run`].
     ///
-    /// Errors: which address could not be taken, and why.
+    /// Errors: an address cannot be bound; the message names it and the cause.
     pub async fn bind(mut context: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
         let listen = &context.settings.listen;
         if let Some(exposure) = Exposure::of(&context.settings, context.settings.access.as_ref()) {
@@ -95,7 +95,7 @@ impl App {
             http: bind("listen.http", listen.http).await?.with_tls(tls.clone()),
         };
         let limits = ConnectionLimits::new(listen, context.metrics.refused_connections.clone());
-        // Port 0 has become a real one, which clients are told and `/status/config` shows.
+        // Replace port 0 with the bound port, which is announced and shown at `/status/config`.
         let listen = &mut Arc::make_mut(&mut context.settings).listen;
         listen.otlp_grpc = listeners.otlp_grpc.address();
         listen.otlp_http = listeners.otlp_http.address();
@@ -123,15 +123,15 @@ impl App {
         fixed.into_iter().chain(optional).collect()
     }
 
-    /// Serves until `stop` is cancelled, then lets requests in flight end, for at most the grace period, and closes the
-    /// backend. Announces itself on `out`: one line per address, then `ready`.
+    /// Serves until `stop` is cancelled, then drains requests in flight for at most the grace period, and closes the
+    /// backend. Writes one line per address to `out`, then `ready`.
     pub fn run(
         self,
         backend: Backend,
         stop: CancellationToken,
         out: &mut (dyn Write + Send),
     ) -> BoxFuture<'_, anyhow::Result<()>> {
-        // As `Node::open_on`: the server is compiled here and not in each program that runs one.
+        // Boxed like `Node::open_on`, so that the server is compiled here and not in each calling crate.
         Box::pin(self.serve(backend, stop, out))
     }
 
@@ -230,7 +230,7 @@ async fn housekeeping(
     repeats: Option<Arc<RepeatGuard>>,
     stop: CancellationToken,
 ) {
-    let mut tick = tokio::time::interval(HOUSEKEEPING);
+    let mut tick = tokio::time::interval(HOUSEKEEPING_INTERVAL);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -253,7 +253,7 @@ async fn housekeeping(
     }
 }
 
-/// Cancelled by SIGTERM or SIGINT.
+/// A token that is cancelled by SIGTERM or SIGINT.
 ///
 /// Errors: the handlers cannot be installed.
 pub fn stop_on_signal() -> std::io::Result<CancellationToken> {

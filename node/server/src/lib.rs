@@ -1,17 +1,17 @@
 //! The `vivace` program: a node's process and the commands around it.
 //!
-//! Requests come in through [`net`] and [`access`] to [`receiver`] (OTLP, ports 4317 and 4318) or [`api`] (queries, port
-//! 3200). Both reach the [`node`] only through the traits of [`backend`]. [`app`] binds the ports and runs until it is
-//! told to stop. `tests/it/imports.rs` lists which of the modules below may import which.
+//! Requests arrive through [`net`] and [`access`] at [`receiver`] (OTLP, ports 4317 and 4318) or [`api`] (queries, port
+//! 3200). Both reach the [`node`] only through the traits of [`backend`]. [`app`] binds the ports and runs until
+//! shutdown. `tests/it/imports.rs` lists which of the modules below may import which.
 //!
 //! Invariants: every failure becomes an [`api_error::ApiError`], which alone knows status codes; every buffer that a
 //! client can fill is bounded; nothing panics on input, because a panic here takes the node down.
 //!
-//! Out of scope: the span model (`model`), how one is stored (`shard`), how a query is evaluated (`query`).
+//! Out of scope: the span model (`model`), span storage (`shard`), query evaluation (`query`).
 
 #![allow(
     clippy::disallowed_methods,
-    reason = "the server reads clocks and random numbers and hands them down"
+    reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
 pub mod access;

@@ -1,8 +1,8 @@
-//! `vivace`: settings, build, run, drain. No logic here.
+//! The entry point of `vivace`: parses the command line, then runs a command or a node.
 
 #![allow(
     clippy::disallowed_methods,
-    reason = "the server reads clocks and random numbers and hands them down"
+    reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
 use std::io::{Stdout, Write as _};
@@ -18,9 +18,9 @@ use server::context::NodeContext;
 use server::node::Node;
 use server::process::clock::SystemClock;
 
-// Tables of live spans grow by doubling and go all at once. jemalloc keeps freed pages for the next table instead of giving
-// them back at once, which saves the kernel from clearing them again, and needs half the memory of mimalloc for it. For how long
-// is said in .cargo/config.toml.
+// Tables of live spans grow by doubling and are freed all at once. jemalloc keeps the freed pages for the next table,
+// which saves the kernel from zeroing them again, and needs half as much memory for this as mimalloc. The decay time is
+// set in .cargo/config.toml.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -54,7 +54,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             let settings = match args.settings() {
                 Ok(settings) => settings,
                 Err(error) => {
-                    // One line per problem, without the "Error:" that would stand before the first.
+                    // One line per problem, without an "Error:" prefix on the first.
                     eprintln!("{error}");
                     std::process::exit(2);
                 }
@@ -93,14 +93,14 @@ async fn standalone(
             Arc::clone(&objects),
             server::object_store_client::prefix(&context.settings),
         );
-        // A name of its own: in containers every process has the id 1, and nodes start together.
+        // A random name, not the process id: in containers every process has the id 1, and nodes start together.
         let name = format!("{:016x}", rand::random::<u64>());
         let probe = async move { server::object_store_client::probe(&*objects, &prefix, &name).await };
         if Node::is_known(&context.settings) {
             // Start anyway: the log's data exists nowhere else, and spans can be acknowledged without the store.
             tokio::spawn(async move {
                 if let Err(error) = probe.await {
-                    tracing::error!("{error:#}; going on: blocks wait in the log until it can be used");
+                    tracing::error!("{error:#}; starting anyway: blocks wait in the log until it can be used");
                 }
             });
         } else {

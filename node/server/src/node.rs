@@ -1,4 +1,4 @@
-//! A node behind its listeners: log, ring, shards, blocks, and the tasks that move spans between them.
+//! A node without its client listeners: WAL, ring, shards, blocks, and the tasks that move spans between them.
 //!
 //! Owns [`Node`]. [`Node::open`] builds the components in dependency order and returns once all acknowledged data is
 //! recovered; [`Node::backend`] is the interface for the listeners.
@@ -14,20 +14,20 @@
 //! | task | owns | starts | ends |
 //! |---|---|---|---|
 //! | replicas of [`storage::shards`]: proposal batcher, lead, flush | their shard | map names them | map drops them, or close |
-//! | proposal | one entry under way | proposal batcher | outcome |
+//! | proposal | one entry in flight | proposal batcher | commit or failure |
 //! | reconciliation and repair of [`storage::shards`] | the replicas | open | stop token |
 //! | ring duties and leader balancing of [`membership::members`] | nothing | open, with peers | stop token |
-//! | watch over silent leaders, and over the disk ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
+//! | leader failover, disk stall detection ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
 //! | admin port, one per connection | sockets | open | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
 //! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
-//! | watch over the process's memory ([`crate::process::memory`]) | nothing | open | stop token |
-//! | ring clock, catalog watch, watch over the ring's log | nothing | open | stop token |
-//! | rounds of metrics from spans ([`crate::span_metrics::remote_write`]), and one task per receiver | series, requests | open; settings name it | stop token; settings name it no more |
+//! | memory monitor of the process ([`crate::process::memory`]) | nothing | open | stop token |
+//! | ring clock, catalog notifications, corruption check of the ring's log | nothing | open | stop token |
+//! | remote write of span metrics ([`crate::span_metrics::remote_write`]), and one task per receiver | series, requests | open; receiver is configured | stop token; receiver is removed from the settings |
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
-//! Invariants: success is answered only when every sub-batch of the request is committed, which means synced on a
+//! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a
 //! majority of voters; a standalone node runs the same code with groups of one voter.
 
 pub mod admin_api;
@@ -72,11 +72,11 @@ use write::WritePath;
 /// The newest feature level this program understands. Level 1 adds the catalog command `Adopt` and thinned blocks.
 pub const FEATURE_LEVEL: u32 = 1;
 /// Timeout for transferring leaderships at shutdown.
-const RESIGN_WITHIN: Duration = Duration::from_secs(2);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
-const APPLY_REST_WITHIN: Duration = Duration::from_secs(1);
+const FINAL_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Startup fails if replaying a log takes longer.
-const RECOVERY_MAX: Duration = Duration::from_secs(600);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A running node.
 pub struct Node {
@@ -98,7 +98,7 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    /// Starts the task that `make` returns; it ends soon after the token that it is given is cancelled.
+    /// Spawns the task that `make` returns. The task must end soon after its token is cancelled.
     pub(crate) fn spawn<F>(&self, make: impl FnOnce(CancellationToken) -> F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
@@ -122,9 +122,9 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the data directory. An empty one joins the cluster that the settings name, or founds one.
+    /// Opens the data directory. With an empty one, the node joins the configured cluster or founds a new one.
     ///
-    /// Errors: in one sentence, which part could not be opened and why.
+    /// Errors: a component cannot be opened; the message names it and the cause.
     pub fn open(context: NodeContext, objects: Arc<dyn ObjectStore>) -> BoxFuture<'static, anyhow::Result<Self>> {
         Self::open_on(Platform::machine(), context, objects)
     }
@@ -142,7 +142,7 @@ impl Node {
     async fn assemble(platform: Platform, context: NodeContext, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Self> {
         let data_dir = context.settings.node.data_dir.as_path();
         storage::disk::prepare(data_dir, &platform)?;
-        let id = membership::identity::load_or_make(data_dir)?;
+        let id = membership::identity::load_or_create(data_dir)?;
         let wal = storage::disk::lock_and_open_wal(&context, id, &platform).await?;
         let background = Background::default();
         let membership = Membership::open(&context, &platform, &wal, id, &objects, &background).await?;
@@ -172,8 +172,10 @@ impl Node {
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
         let admin_address = admin_api::open(&context, &membership, &storage, &read, &remote_write, &background).await?;
         let view = membership.ring.view();
-        let stored = view.tenants().map(|(tenant, _)| tenant.clone());
-        context.tenancy.know(stored.chain(storage.shards.live_tenants()));
+        let stored_tenants = view.tenants().map(|(tenant, _)| tenant.clone());
+        context
+            .tenancy
+            .know(stored_tenants.chain(storage.shards.live_tenants()));
         Ok(Self {
             context,
             membership,
@@ -186,10 +188,10 @@ impl Node {
         })
     }
 
-    /// Founds the cluster of `cluster` again in the empty data directory of these settings, from the contents of its
-    /// object store ([`shard::rebuild`]). The next [`Node::open`] goes on with it.
+    /// Rebuilds the cluster with the id `cluster` in an empty data directory, from the contents of its object store
+    /// ([`shard::rebuild`]). The next [`Node::open`] starts that cluster.
     ///
-    /// Errors: the cause, in one sentence. A retry resumes at the failed step.
+    /// Errors: a step failed. A retry resumes at that step.
     pub async fn rebuild_from_store(context: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
         let platform = Platform::machine();
         let settings = &context.settings;
@@ -198,7 +200,7 @@ impl Node {
         for dir in [data_dir, &snapshot_dir] {
             shard::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
         }
-        let id = membership::identity::load_or_make(data_dir)?;
+        let id = membership::identity::load_or_create(data_dir)?;
         let wal = storage::disk::open_wal(context, id, &platform, &data_dir.join("wal"))?;
         let options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
         let groups = Groups::new(options, wal.clone(), platform.vfs, Arc::new(NoPeers))?;
@@ -217,7 +219,7 @@ impl Node {
         anyhow::ensure!(dir.is_dir(), "there is no log in {}", data_dir.display());
         storage::disk::open_wal(
             context,
-            membership::identity::load_or_make(data_dir)?,
+            membership::identity::load_or_create(data_dir)?,
             &Platform::machine(),
             &dir,
         )
@@ -225,7 +227,7 @@ impl Node {
 
     /// The id of the cluster that owns the object store prefix.
     ///
-    /// Errors: the prefix has no owner, the owner has another name than `node.cluster`, or the store is unreachable.
+    /// Errors: the prefix has no owner, the owner's name differs from `node.cluster`, or the store is unreachable.
     pub async fn owner_of(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<u128> {
         storage::prefix_owner::of(
             objects,
@@ -235,7 +237,8 @@ impl Node {
         .await
     }
 
-    /// Names of blocks sort by time and never repeat. The catalog refuses those that are old by the ring's time.
+    /// A generator of block ids, which sort by time and never repeat. The catalog refuses ids that are too old by the
+    /// ring's time.
     pub fn block_ids(clock: Arc<dyn Clock>) -> Arc<dyn Fn() -> BlockId + Send + Sync> {
         Arc::new(move || BlockId::from_parts(clock.unix_nanos() / 1_000_000, rand::random()))
     }
@@ -251,7 +254,7 @@ impl Node {
         self.admin_address
     }
 
-    /// Where peers reach this node; `None` when it is alone.
+    /// The address that peers connect to; `None` on a standalone node.
     pub fn peer_address(&self) -> Option<Arc<str>> {
         let peers = self.membership.peers.as_ref()?;
         Some(Arc::clone(&peers.transport.identity().address))
@@ -283,10 +286,10 @@ impl Node {
             Box::pin(async move {
                 background.close().await;
                 if peers.is_some() {
-                    groups.resign(RESIGN_WITHIN).await;
+                    groups.resign(RESIGN_TIMEOUT).await;
                 }
                 if counters.is_used() {
-                    shards.apply_rest(APPLY_REST_WITHIN).await;
+                    shards.wait_until_applied(FINAL_APPLY_TIMEOUT).await;
                 }
                 shards.close().await;
                 counters.end();

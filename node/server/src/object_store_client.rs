@@ -1,11 +1,11 @@
 //! Builds the object store client (S3, GCS, Azure or filesystem) and probes it at startup.
 //!
-//! Owns [`open`] and [`probe`]. Credentials come from files that are read again, or from the chain of each cloud, which
-//! refreshes them.
+//! Owns [`open`] and [`probe`]. Credentials come from files that are reloaded, or from each cloud's credential chain,
+//! which refreshes them.
 //!
-//! A local folder is opened with fsync on: without it object_store renames files into place that a power cut can still
-//! empty, and a block must be durable before the catalog names it. With it, contents are synced before the rename and the
-//! folder after it.
+//! A local directory is opened with fsync enabled, because a block must be durable before it enters the catalog.
+//! Without fsync, a power cut can still empty a file that object_store has renamed into place. With it, the contents
+//! are synced before the rename and the directory after it.
 
 mod advice;
 mod clouds;
@@ -34,10 +34,10 @@ pub use self::uploads::unfinished;
 /// The number of retries of one block read, and their total time.
 const READ_RETRIES_MAX: u32 = 3;
 const READ_RETRY_BUDGET: Period = Period::secs(5);
-/// Time the whole probe may take.
+/// Timeout of the whole probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Builds the client; for a local folder makes the folder. Makes no request.
+/// Builds the client without sending a request. For a filesystem store, creates the directory.
 ///
 /// Errors: a key file that cannot be read, or settings the client refuses.
 pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
@@ -74,8 +74,8 @@ fn folder(settings: &NodeSettings) -> PathBuf {
     named.unwrap_or_else(|| settings.node.data_dir.join("objects"))
 }
 
-/// Reads blocks of the same store, with shorter timeouts: a query waits for each of them, and blocks are not lost by
-/// answering that they cannot be read now.
+/// A reader of blocks with fewer and shorter retries than the main client: a query waits for each read, and a failed
+/// read loses no data.
 pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Arc<dyn RangeReader>> {
     if settings.storage.r#type == StorageType::Filesystem {
         let reader = Arc::new(StoreReader::new(objects));
@@ -88,11 +88,12 @@ pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyh
     Ok(Arc::new(StoreReader::new(open(&short_retries)?)))
 }
 
-/// Credentials for another service of AWS: from two files, the key's id and the secret, or from the usual chain.
+/// Credentials for another AWS service: from two files (access key id and secret), or from the default credential
+/// chain.
 pub(crate) fn aws_credentials(region: &str, files: Option<[&Path; 2]>) -> anyhow::Result<AwsCredentialProvider> {
     let [id, secret] = files.map_or([None, None], |files| files.map(|file| Some(file.to_owned())));
     let bucket = S3Settings {
-        // No request is made of it.
+        // A placeholder: the client is built only for its credentials.
         bucket: "none".to_owned(),
         region: Some(region.to_owned()),
         access_key_id_file: id,
@@ -112,22 +113,22 @@ fn missing(section: &str) -> anyhow::Error {
     anyhow!("storage.{section} is missing")
 }
 
-/// The file without the line break that editors and `kubectl create secret` leave at its end, and without the byte order mark
-/// that editors of Windows put before it. Never part of an error.
+/// Reads a secret file, without the trailing newline that editors and `kubectl create secret` leave and without the
+/// byte order mark that Windows editors add. Errors never include the contents.
 pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the secret {}", path.display()))?;
     let text = text.trim_start_matches('\u{feff}');
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Writes, reads and deletes a small object below `prefix`, as the node will do with blocks; in between writes it once
-/// more on condition that it is not there, which has to fail: of two clusters that come at once one becomes the owner
-/// of a prefix. Then lists the prefix and asks for the object that is gone, as a node does that looks for an owner: S3
-/// refuses both without list permission.
+/// Checks that the store supports the operations that a node needs. Writes, reads and deletes a small object below
+/// `prefix`. In between it attempts a conditional create, which must fail: if two clusters claim a prefix concurrently,
+/// only one may become its owner. It then lists the prefix and requests the deleted object, as a node does when it
+/// looks for an owner; S3 refuses both without the list permission.
 ///
 /// A full store is only logged: it can be read, and the node resumes flushing when there is space.
 ///
-/// Errors: which of the steps failed and the remedy, in one sentence for the operator.
+/// Errors: a step failed; the message names it and the remedy.
 pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> anyhow::Result<()> {
     let key = ObjectPath::from_iter(prefix.parts().chain([format!("probe-{name}").into()]));
     let content = format!("vivace probe {name}");
@@ -136,7 +137,7 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         match store.put(&key, payload).await {
             Ok(_) => {}
             Err(error) if is_full(&error) => {
-                tracing::error!(%key, "the object store has no room; blocks wait until it has");
+                tracing::error!(%key, "the object store is full; blocks wait until it has free space");
                 return Ok(());
             }
             Err(error) => return Err(advice::explain(Step::Write, &key, &error)),
@@ -148,20 +149,20 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         if read != content.as_bytes() {
             bail!("object store: {key} reads back differently than it was written; the store is shared or broken");
         }
-        let again = PutPayload::from(content.clone().into_bytes());
-        let again = store.put_opts(&key, again, PutMode::Create.into()).await;
+        let conditional = PutPayload::from(content.clone().into_bytes());
+        let conditional = store.put_opts(&key, conditional, PutMode::Create.into()).await;
         // Delete first, so that a failure of the next check leaves nothing behind.
         store
             .delete(&key)
             .await
             .map_err(|error| advice::explain(Step::Delete, &key, &error))?;
-        match again {
+        match conditional {
             Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => {}
             Ok(_) => bail!(
                 "object store: a conditional write overwrote an existing object: {}",
                 advice::NO_CONDITIONS
             ),
-            Err(error) => return Err(advice::explain(Step::WriteOnCondition, &key, &error)),
+            Err(error) => return Err(advice::explain(Step::ConditionalWrite, &key, &error)),
         }
         // The first page is enough.
         if let Some(Err(error)) = store.list(Some(prefix)).next().await {
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_put_replaces_whole_and_leaves_no_staging_file() {
+    async fn a_put_replaces_the_object_and_leaves_no_staging_file() {
         let folder = tempfile::tempdir().unwrap();
         let store = open(&settings_in(folder.path())).unwrap();
         let key = ObjectPath::from("x/y");

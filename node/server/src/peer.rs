@@ -1,20 +1,20 @@
-//! The peer transport (RPC between nodes, and its connection pool): Raft messages, forwarded batches, requests to live
+//! The peer transport: RPC between nodes and its connection pool, for Raft messages, forwarded writes and reads of live
 //! spans.
 //!
-//! Owns [`PeerTransport`], which implements `consensus`' [`PeerNetwork`], and [`accept::PeerListener`], which answers. Two
-//! connections per pair and direction, so that nothing large stands in front of a heartbeat:
+//! Owns [`PeerTransport`], which implements `consensus`' [`PeerNetwork`], and [`accept::PeerListener`], the server
+//! side. Each pair of nodes has two connections per direction, so that no large message delays a heartbeat:
 //!
 //! ```text
-//! TCP ─► TLS 1.3, both sides show a certificate ([`tls`]) ─► hello: cluster, from, to ([`hello`]) ─► HTTP/2
+//! TCP ─► TLS 1.3, mutual authentication ([`tls`]) ─► hello: cluster, from, to ([`hello`]) ─► HTTP/2
 //!   control:  Call    votes, heartbeats, transfers
 //!   data:     Call    snapshots
 //!             Append  entries, a stream each way per group
-//!             Ask     whatever one node wants of another ([`request`])
+//!             Ask     all requests that are not Raft's ([`request`])
 //! ```
 //! Invariants:
-//! - a message reaches the node it was meant for or fails; a disk that came back empty is another node;
-//! - connections are opened when there is something to send, and again when they broke, never in a tight loop: openraft
-//!   and the askers wait between tries;
+//! - a message reaches the intended node or fails; a node that restarts with an empty disk is a different node;
+//! - connections are opened on demand and reopened after they break, never in a tight loop: openraft and the other
+//!   callers back off between attempts;
 //! - a message that is too large, damaged or not understood is refused and has no effect.
 //!
 //! Out of scope: membership and leadership (ring and groups), handling requests (`crate::node`).
@@ -60,11 +60,11 @@ const CALL: &str = "/vivace.peer.v1.Peer/Call";
 const APPEND: &str = "/vivace.peer.v1.Peer/Append";
 const ASK: &str = "/vivace.peer.v1.Peer/Ask";
 
-/// A message of [`APPEND`]: the log reader caps a run of entries at 2 MiB or one entry.
+/// Maximum size of an [`APPEND`] message: the log reader caps a run of entries at 2 MiB or one entry.
 const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
-/// A message of [`CALL`] on the data connection; a snapshot of the ring is a few megabytes.
+/// Maximum size of a [`CALL`] message on the data connection; a snapshot of the ring is a few megabytes.
 const SNAPSHOT_BYTES_MAX: usize = 256 << 20;
-/// A message on the control connection.
+/// Maximum size of a message on the control connection.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a request or response: the largest sub-batch plus its envelope.
 pub const ASK_BYTES_MAX: usize = wire::frame::ENTRY_BODY_BYTES_MAX + (1 << 20);
@@ -72,11 +72,11 @@ pub const ASK_BYTES_MAX: usize = wire::frame::ENTRY_BODY_BYTES_MAX + (1 << 20);
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 32 << 20;
 const FRAME_BYTES_MAX: u32 = 1 << 20;
-/// A peer that answers no ping for this long is gone, even if nothing else is under way.
+/// HTTP/2 keep-alive: a connection whose peer does not acknowledge a ping is closed, even if it is idle.
 const PING_AFTER: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A byte stream both ways.
+/// A bidirectional byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
@@ -93,7 +93,7 @@ pub enum Security {
 #[derive(Debug, Clone)]
 pub struct PeerIdentity {
     pub node: NodeId,
-    /// Where peers reach it.
+    /// The address that peers connect to.
     pub address: Arc<str>,
     /// The newest feature level this program understands.
     pub feature_level: u32,
@@ -110,7 +110,7 @@ struct Inner {
     security: Security,
     network: Arc<dyn StreamNetwork>,
     connect_timeout: Duration,
-    /// 0 until this node has joined or founded one.
+    /// The cluster id; 0 until this node has joined or founded a cluster.
     cluster: RwLock<u128>,
     /// The cluster's feature level.
     feature_level: AtomicU32,
@@ -126,7 +126,7 @@ impl std::fmt::Debug for Inner {
     }
 }
 
-/// The connections to one node; both lazy.
+/// The two connections to one node, each opened on first use.
 #[derive(Clone)]
 struct Link {
     control: Channel,
@@ -192,7 +192,7 @@ impl PeerTransport {
         *self.inner.cluster.read()
     }
 
-    /// Records the cluster that this node has founded or joined. Panics if it is another one than before.
+    /// Records the cluster that this node has founded or joined. Panics if a different cluster is already recorded.
     pub fn set_cluster(&self, cluster: u128) {
         let mut known = self.inner.cluster.write();
         assert!(
@@ -202,7 +202,7 @@ impl PeerTransport {
         *known = cluster;
     }
 
-    /// Sets the cluster's feature level; older programs are turned away.
+    /// Sets the cluster's feature level; connections from programs with a lower level are refused.
     pub fn set_feature_level(&self, feature_level: u32) {
         self.inner.feature_level.store(feature_level, Ordering::Relaxed);
     }
@@ -226,7 +226,7 @@ impl PeerTransport {
             .clone()
     }
 
-    /// Closes the connections to nodes that are gone.
+    /// Closes the connections to the nodes that `keep` rejects.
     pub fn retain(&self, keep: impl Fn(NodeId) -> bool) {
         self.inner.links.lock().retain(|node, _| keep(*node));
         self.inner.address_book.retain(keep);
@@ -254,7 +254,7 @@ impl PeerTransport {
         kind: ConnectionKind,
     ) -> Result<(Box<dyn Duplex>, HelloResponder), ConnectError> {
         let inner = &*self.inner;
-        let named = || Arc::clone(address);
+        let owned_address = || Arc::clone(address);
         let hello = Hello {
             kind,
             cluster: self.cluster(),
@@ -264,51 +264,53 @@ impl PeerTransport {
             address: Arc::clone(&inner.identity.address),
         };
         let connecting = async {
-            let socket = inner.network.connect(named()).await;
+            let socket = inner.network.connect(owned_address()).await;
             let socket = socket.map_err(|source| ConnectError::Io {
-                address: named(),
+                address: owned_address(),
                 source,
             })?;
             let mut stream: Box<dyn Duplex> = match &inner.security {
                 Security::Plaintext => socket,
                 Security::Tls(tls) => tls.connect(socket).await.map_err(|source| ConnectError::Tls {
-                    address: named(),
+                    address: owned_address(),
                     source,
                 })?,
             };
-            let them = hello::call(&mut stream, &hello).await;
-            let them = them.map_err(|source| ConnectError::Hello {
-                address: named(),
+            let responder = hello::call(&mut stream, &hello).await;
+            let responder = responder.map_err(|source| ConnectError::Hello {
+                address: owned_address(),
                 source,
             })?;
-            Ok((stream, them))
+            Ok((stream, responder))
         };
         let connected = tokio::time::timeout(inner.connect_timeout, connecting).await;
-        connected.map_err(|_| ConnectError::TimedOut { address: named() })?
+        connected.map_err(|_| ConnectError::TimedOut {
+            address: owned_address(),
+        })?
     }
 
     /// Identifies the node at `address`; for joining, when no node is known by id yet.
     pub async fn identify(&self, address: &Arc<str>) -> Result<HelloResponder, ConnectError> {
-        let (_, them) = self.dial(address, NodeId(0), ConnectionKind::Data).await?;
-        if them.node != self.inner.identity.node {
-            self.inner.address_book.hear(them.node, address);
+        let (_, responder) = self.dial(address, NodeId(0), ConnectionKind::Data).await?;
+        if responder.node != self.inner.identity.node {
+            self.inner.address_book.observe(responder.node, address);
         }
-        Ok(them)
+        Ok(responder)
     }
 
-    /// Sends a request and waits for its answer, at most `within`.
+    /// Sends a request and waits at most `timeout` for its response.
     ///
-    /// Cancel: the request may have been answered, and had its effect, all the same.
-    pub async fn ask(&self, to: NodeId, request: Bytes, within: Duration) -> Result<Bytes, PeerError> {
+    /// Cancel: the peer may still execute the request.
+    pub async fn ask(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
         let channel = self.link(to).data;
-        let asking = async move {
+        let calling = async move {
             let mut client = client(channel, ASK_BYTES_MAX).await?;
-            let answer = client
+            let response = client
                 .unary(Request::new(request), PathAndQuery::from_static(ASK), Raw)
                 .await?;
-            Ok(answer.into_inner())
+            Ok(response.into_inner())
         };
-        with_timeout(asking, within).await
+        with_timeout(calling, timeout).await
     }
 }
 
@@ -320,8 +322,8 @@ fn endpoint() -> Endpoint {
         .http2_keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
-        // An answer to a call that was given up long ago is one such error, and they are counted for as long as the connection
-        // lives: a node that is slow now and then would lose it after a thousand.
+        // No limit: a late response to a cancelled call counts as such a reset, and h2 counts them over the
+        // connection's whole life. A node that is occasionally slow would lose its connection after a thousand.
         .http2_max_local_error_reset_streams(None)
 }
 
@@ -336,8 +338,8 @@ async fn client(channel: Channel, bytes_max: usize) -> Result<Grpc<Channel>, Sta
     Ok(client)
 }
 
-async fn with_timeout<T>(work: impl Future<Output = Result<T, Status>>, within: Duration) -> Result<T, PeerError> {
-    match tokio::time::timeout(within, work).await {
+async fn with_timeout<T>(work: impl Future<Output = Result<T, Status>>, timeout: Duration) -> Result<T, PeerError> {
+    match tokio::time::timeout(timeout, work).await {
         Ok(done) => done.map_err(peer_error),
         Err(_) => Err(PeerError::Unreachable("no answer in time".into())),
     }
@@ -346,7 +348,7 @@ async fn with_timeout<T>(work: impl Future<Output = Result<T, Status>>, within: 
 /// Maps a gRPC status to the caller's error.
 fn peer_error(status: Status) -> PeerError {
     match status.code() {
-        // No connection; tonic also says so when one broke before the request was sent.
+        // No connection; tonic also returns this code if the connection broke before the request was sent.
         Code::Unavailable | Code::DeadlineExceeded => PeerError::Unreachable(Box::new(status)),
         Code::FailedPrecondition
         | Code::InvalidArgument
@@ -366,7 +368,7 @@ impl PeerNetwork for PeerTransport {
         to: Peer,
         class: TrafficClass,
         request: PeerMessage,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>> {
         let link = self.link(to.node);
         let (channel, bytes_max) = match class {
@@ -381,12 +383,12 @@ impl PeerNetwork for PeerTransport {
         let calling = async move {
             let mut client = client(channel, bytes_max).await?;
             let path = PathAndQuery::from_static(CALL);
-            let answer = client
+            let response = client
                 .unary(Request::new(envelope), path, EnvelopeCodec(PartLimit::Whole))
                 .await?;
-            Ok(answer.into_inner().message)
+            Ok(response.into_inner().message)
         };
-        with_timeout(calling, within).boxed()
+        with_timeout(calling, timeout).boxed()
     }
 
     fn stream(
@@ -402,10 +404,10 @@ impl PeerNetwork for PeerTransport {
         async move {
             let mut client = client(channel, APPEND_BYTES_MAX).await.map_err(peer_error)?;
             let path = PathAndQuery::from_static(APPEND);
-            let answers = client.streaming(Request::new(envelopes), path, EnvelopeCodec(PartLimit::Entries));
-            let answers = answers.await.map_err(peer_error)?.into_inner();
-            let answers = answers.map(|answer| answer.map(|envelope| envelope.message).map_err(peer_error));
-            Ok(answers.boxed())
+            let responses = client.streaming(Request::new(envelopes), path, EnvelopeCodec(PartLimit::Entries));
+            let responses = responses.await.map_err(peer_error)?.into_inner();
+            let responses = responses.map(|response| response.map(|envelope| envelope.message).map_err(peer_error));
+            Ok(responses.boxed())
         }
         .boxed()
     }

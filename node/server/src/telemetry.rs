@@ -7,7 +7,7 @@ pub mod logging;
 pub mod metrics;
 pub mod notice;
 
-/// An error with its causes on one line, bounded; clouds answer with pages of XML.
+/// An error with its causes on one line, truncated because cloud providers return whole pages of XML.
 pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

@@ -1,7 +1,8 @@
 //! Lets scrapers of `/metrics/spans` read the final values before a node exits.
 //!
-//! Owns [`LastScrape`]. It takes over the query port when the node begins to stop, so that no scraper finds it closed, and
-//! answers that page alone. It is there only if the page was read lately: other nodes stop at once.
+//! Owns [`LastScrape`]. It takes over the query port when the node begins to stop, so that no scraper finds the port
+//! closed, and serves only that endpoint. It exists only if the endpoint was scraped recently; otherwise the node stops
+//! at once.
 //!
 //! The wait comes after everything else is closed. Killing the node meanwhile loses these values and nothing else.
 
@@ -23,12 +24,12 @@ use crate::context::NodeContext;
 use crate::net::{ConnectionLimits, Listener, Received, serve};
 use crate::span_metrics::counters::SpanCounters;
 
-/// The operator gives a node 300 s to stop, and requests in flight and the log need some of it.
+/// The operator gives a node 300 s to stop, and draining requests and closing the log need part of that.
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// Polling interval for whether the pages were scraped.
+/// Polling interval while waiting for the final scrapes.
 const POLL: Duration = Duration::from_millis(20);
-/// How long the last answer may take to arrive.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Timeout for delivering the final response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct LastScrape {
@@ -41,7 +42,7 @@ pub(crate) struct LastScrape {
 }
 
 impl LastScrape {
-    /// Takes over the port. `None`, and the port closes, if no page was read in the last two intervals.
+    /// Takes over the port. Returns `None`, which closes the port, if there was no scrape in the last two intervals.
     pub(crate) fn begin(
         context: &NodeContext,
         listener: Listener,
@@ -50,41 +51,42 @@ impl LastScrape {
     ) -> Option<Self> {
         let interval = context.span_metrics.load().interval.duration();
         let since = context.clock.monotonic().saturating_sub(interval * 2);
-        let tenants = context.span_counters.read_since(since);
+        let tenants = context.span_counters.scraped_since(since);
         if tenants.is_empty() {
             return None;
         }
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let service = move |request| answer(Arc::clone(&api), request);
+        let service = move |request| handle(Arc::clone(&api), request);
         tasks.spawn(serve(listener, limits, service, stop.clone(), tasks.clone()));
         tasks.close();
         Some(Self {
             counters: Arc::clone(&context.span_counters),
             tenants,
-            // Scrapers are not exact.
+            // A tenth more than the interval, to allow for scrape jitter.
             wait_max: (interval * 11 / 10).min(WAIT_MAX),
             stop,
             tasks,
         })
     }
 
-    /// Waits until every page was read since [`SpanCounters::end`], for an interval at most, and closes the port.
+    /// Waits about one interval at most until every tenant was scraped since [`SpanCounters::end`], then closes the
+    /// port.
     pub(crate) async fn finish(self) {
-        let are_read = async {
-            while !self.tenants.is_subset(&self.counters.read_since(Duration::ZERO)) {
+        let all_scraped = async {
+            while !self.tenants.is_subset(&self.counters.scraped_since(Duration::ZERO)) {
                 tokio::time::sleep(POLL).await;
             }
         };
-        if tokio::time::timeout(self.wait_max, are_read).await.is_err() {
+        if tokio::time::timeout(self.wait_max, all_scraped).await.is_err() {
             tracing::info!("stopping without another scrape of /metrics/spans");
         }
         self.stop.cancel();
         // Clients that are slower than that are not waited for.
-        let _ = tokio::time::timeout(ANSWER_WITHIN, self.tasks.wait()).await;
+        let _ = tokio::time::timeout(RESPONSE_TIMEOUT, self.tasks.wait()).await;
     }
 }
 
-async fn answer(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+async fn handle(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
     if route(request.uri().path()) == Some(Route::SpanMetrics) {
         return Box::pin(crate::api::serve(api, request)).await;
     }

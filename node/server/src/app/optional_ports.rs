@@ -1,4 +1,4 @@
-//! Binds and serves the ports of other tracing systems' protocols, which are closed unless the settings name them.
+//! Binds and serves the ports of other tracing systems' protocols, which are closed unless configured.
 //!
 //! The TCP ports share TLS and the connection limits with the OTLP and query ports.
 
@@ -106,14 +106,14 @@ impl OptionalPorts {
         });
         for (port, listener) in self.tcp {
             let services = Arc::clone(&services);
-            let service = move |request| Arc::clone(&services).answer(port, request).boxed();
+            let service = move |request| Arc::clone(&services).handle(port, request).boxed();
             tasks.spawn(serve(listener, limits.clone(), service, stop.clone(), tasks.clone()));
         }
     }
 }
 
 impl Services {
-    async fn answer(self: Arc<Self>, port: Port, request: Request<Received>) -> Response<ApiBody> {
+    async fn handle(self: Arc<Self>, port: Port, request: Request<Received>) -> Response<ApiBody> {
         let Self {
             receiver,
             api,
@@ -121,7 +121,7 @@ impl Services {
             zipkin_cors,
             xray,
         } = &*self;
-        let answer = match port {
+        let response = match port {
             Port::Zipkin if matches!(*request.method(), Method::GET | Method::HEAD) => {
                 return query_api::serve(api, System::Zipkin, port.name(), request).await;
             }
@@ -136,7 +136,7 @@ impl Services {
                 unreachable!("{port:?} has no TCP listener")
             }
         };
-        answer.map(|body| body.map_err(|never| match never {}).boxed_unsync())
+        response.map(|body| body.map_err(|never| match never {}).boxed_unsync())
     }
 }
 

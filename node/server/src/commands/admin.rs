@@ -1,7 +1,7 @@
 //! `vivace admin`: the command-line client of a node's admin API.
 //!
-//! Owns [`AdminArgs`]. The request is built from the arguments alone ([`message`]); the only thing that waits is the
-//! request. A command that only the leader of the ring can carry out is refused with the leader's id: ask that node.
+//! Owns [`AdminArgs`]. The request is built without I/O ([`command_body`]). A command that only the ring's leader can
+//! execute is refused with the leader's id, and must be sent to that node.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 /// A command may wait for an election, or for a snapshot to be written.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Where `listen.admin` is in the example of the settings.
+/// The `listen.admin` address of the example settings.
 const DEFAULT_URL: &str = "http://127.0.0.1:3300";
 
 #[derive(Debug, Clone, Args)]
@@ -84,7 +84,7 @@ pub enum Mode {
 }
 
 /// The command to post; `None` for subcommands that only read.
-fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> anyhow::Result<Option<Value>> {
+fn command_body(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> anyhow::Result<Option<Value>> {
     Ok(Some(match action {
         Action::Status | Action::Members | Action::Shards | Action::Join => return Ok(None),
         Action::Drain { node, mode } => {
@@ -112,17 +112,17 @@ fn message(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> any
 }
 
 /// Resolves a member by its id, in decimal or hex, or by its name.
-fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
+fn resolve_member(status: &Value, word: &str) -> anyhow::Result<u64> {
     let members = status["view"]["members"]
         .as_array()
         .map(Vec::as_slice)
         .unwrap_or_default();
-    let is_meant = |member: &&Value| {
+    let is_match = |member: &&Value| {
         member["pod"] == word
             || member["incarnation"] == word
             || member["raftId"].as_u64().is_some_and(|id| word.parse() == Ok(id))
     };
-    let mut found = members.iter().filter(is_meant);
+    let mut found = members.iter().filter(is_match);
     match (found.next(), found.next()) {
         (Some(member), None) => member["raftId"].as_u64().context("the node gives no id"),
         (Some(_), Some(_)) => bail!("several members are called {word}: use the id"),
@@ -130,31 +130,31 @@ fn member_of(status: &Value, word: &str) -> anyhow::Result<u64> {
     }
 }
 
-/// Runs the subcommand and prints the answer.
+/// Runs the subcommand and prints the response.
 pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let client = client(&args)?;
     let base = args.url.trim_end_matches('/');
     if args.action == Action::Join {
-        let answer = client.get(format!("{base}/admin/v1/join")).send().await;
-        let answer = answer.with_context(|| format!("{base} does not answer"))?;
-        let (code, settings) = (answer.status(), answer.text().await?);
+        let response = client.get(format!("{base}/admin/v1/join")).send().await;
+        let response = response.with_context(|| format!("{base} does not answer"))?;
+        let (code, settings) = (response.status(), response.text().await?);
         anyhow::ensure!(code.is_success(), "{settings}");
         return Ok(write!(out, "{settings}")?);
     }
     let status = client.get(format!("{base}/admin/v1/status")).send().await;
     let status = status.with_context(|| format!("{base} does not answer"))?;
     let status: Value = status.error_for_status()?.json().await?;
-    match message(&args.action, |word| member_of(&status, word))? {
+    match command_body(&args.action, |word| resolve_member(&status, word))? {
         None => write!(out, "{}", text(&args.action, &status)?)?,
         Some(message) => {
-            let answer = client
+            let response = client
                 .post(format!("{base}/admin/v1/command"))
                 .json(&message)
                 .send()
                 .await?;
-            let code = answer.status();
+            let code = response.status();
             if !code.is_success() {
-                bail!("{}", answer.text().await?);
+                bail!("{}", response.text().await?);
             }
             writeln!(out, "done")?;
         }
@@ -170,14 +170,14 @@ fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
     }
     if let Some(path) = &args.identity {
         let identity = reqwest::Identity::from_pem(&read(path)?);
-        let what = || format!("--identity {}: needs certificate and key", path.display());
-        builder = builder.identity(identity.with_context(what)?);
+        let context = || format!("--identity {}: needs certificate and key", path.display());
+        builder = builder.identity(identity.with_context(context)?);
     }
     Ok(builder.build()?)
 }
 
-/// Points to the ring's leader, if the node that answered is another one.
-fn leader_elsewhere(status: &Value) -> Option<String> {
+/// A hint that names the ring's leader; `None` if the responding node is the leader.
+fn leader_hint(status: &Value) -> Option<String> {
     let view = &status["view"];
     if view["leader"].is_u64() && view["leader"] == status["raftId"] {
         return None;
@@ -192,7 +192,7 @@ fn leader_elsewhere(status: &Value) -> Option<String> {
 
 fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
     let view = &status["view"];
-    let elsewhere = leader_elsewhere(status);
+    let not_leader = leader_hint(status);
     Ok(match action {
         Action::Members => {
             let mut text = format!(
@@ -201,7 +201,7 @@ fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
             );
             for member in view["members"].as_array().map(Vec::as_slice).unwrap_or_default() {
                 let word = |field: &str| member[field].as_str().unwrap_or("-").to_owned();
-                let is_known = elsewhere.is_none() || member["raftId"] == status["raftId"];
+                let is_known = not_leader.is_none() || member["raftId"] == status["raftId"];
                 let known = |field: &str| match is_known {
                     true => member[field].to_string(),
                     false => "-".to_owned(),
@@ -223,14 +223,14 @@ fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
                     }
                 );
             }
-            if let Some(whom) = elsewhere {
-                text += &format!("\nOnly the leader of the ring knows who is reachable and how far behind: {whom}\n");
+            if let Some(hint) = not_leader {
+                text += &format!("\nOnly the leader of the ring knows who is reachable and how far behind: {hint}\n");
             }
             text
         }
         Action::Shards => {
-            if let Some(whom) = elsewhere {
-                bail!("only the leader of the ring knows how the shards are: {whom}");
+            if let Some(hint) = not_leader {
+                bail!("only the leader of the ring knows the shards' health: {hint}");
             }
             format!("{}\n", serde_json::to_string_pretty(&view["shards"])?)
         }
@@ -251,9 +251,9 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_meant_by_id_by_disk_or_by_a_name_that_only_it_has() {
+    fn a_member_is_resolved_by_id_incarnation_or_unique_name() {
         let status = status();
-        let found = |word| member_of(&status, word).ok();
+        let found = |word| resolve_member(&status, word).ok();
         assert_eq!(
             (found("7"), found("0000000000000008"), found("a")),
             (Some(7), Some(8), Some(7))
@@ -287,14 +287,14 @@ mod tests {
     }
 
     #[test]
-    fn without_an_address_the_node_of_the_example_is_asked() {
+    fn the_default_url_matches_the_example_settings() {
         let address = DEFAULT_URL.trim_start_matches("http://");
         let example = include_str!("../../../settings/example.yaml");
         assert!(example.contains(&format!("# admin: {address} ")), "{address}");
     }
 
     #[test]
-    fn every_command_is_one_that_the_node_understands() {
+    fn the_node_parses_every_command() {
         let node = || "a".to_owned();
         let all = [
             Action::Drain {
@@ -321,8 +321,8 @@ mod tests {
             },
             Action::Recover,
         ];
-        for what in all {
-            let message = message(&what, |_| Ok(7)).unwrap().unwrap();
+        for action in all {
+            let message = command_body(&action, |_| Ok(7)).unwrap().unwrap();
             serde_json::from_value::<crate::node::AdminCommand>(message).unwrap();
         }
     }

@@ -1,7 +1,6 @@
 //! The command line. Parsing only; flags are combined with the settings file in [`StandaloneArgs::settings`].
 //!
-//! The environment stands in for the few flags that people change per machine. A flag beats the environment, both beat
-//! the file, the file beats the defaults.
+//! Environment variables exist for the few flags that differ per machine. Precedence: flag, environment, file, default.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -23,7 +22,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a node: a whole cluster by itself, or one of several.
+    /// Run a node, as a single-node cluster or as a member of a larger one.
     Standalone(StandaloneArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
@@ -46,7 +45,7 @@ pub enum Command {
     Export(super::import_export::ExportArgs),
     /// Delete everything under the bucket's prefix, after the last node was stopped permanently.
     Purge(super::purge::PurgeArgs),
-    /// Try rules of keep and erase before they are switched on, or print the rule that keeps a trace.
+    /// Dry-run keep and erase rules before enabling them, or print the rule that keeps a trace.
     Retention(super::retention::RetentionArgs),
     /// Generate a token, and the access settings that require it.
     Token(super::token::TokenArgs),
@@ -107,7 +106,7 @@ pub enum LogForm {
 }
 
 impl StandaloneArgs {
-    /// The file, or the defaults, overridden by the command line; checked as a whole.
+    /// The settings file, or the defaults, with the command line's overrides applied; the result is validated.
     pub fn settings(&self) -> Result<NodeSettings, SettingsError> {
         let mut settings = match &self.config {
             Some(path) => settings::load(path)?,
@@ -189,7 +188,7 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
 
 #[cfg(test)]
 mod tests {
-    //! Words in, settings out.
+    //! Tests of the settings that result from command-line flags.
 
     use super::*;
 
@@ -228,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_beats_the_common_ip_and_both_beat_the_file() {
+    fn a_port_flag_overrides_listen_and_both_override_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("node.yaml");
         std::fs::write(
@@ -276,14 +275,14 @@ mod tests {
             let Command::Standalone(args) = Cli::try_parse_from(words).unwrap().command else {
                 panic!()
             };
-            let said = args
+            let message = args
                 .settings()
                 .map_or_else(|error| error.to_string(), |_| String::new());
-            assert!(said.starts_with(expected), "{level}: {said}");
+            assert!(message.starts_with(expected), "{level}: {message}");
             assert_eq!(
-                said.lines().count(),
+                message.lines().count(),
                 usize::from(!expected.is_empty()),
-                "{level}: {said}"
+                "{level}: {message}"
             );
         }
     }

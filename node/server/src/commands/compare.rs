@@ -1,4 +1,4 @@
-//! `vivace compare`: prints the verdict on a rollout, and gives it to pipelines as the exit status.
+//! `vivace compare`: prints the verdict on a rollout, and returns it as the exit status for CI pipelines.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -16,14 +16,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Exit status: 0 pass, 1 fail, 2 the node could not be asked, 3 inconclusive.")]
 pub struct CompareArgs {
-    /// Its service.name
+    /// The service's service.name
     pub service: String,
     /// A version, image tag, pod-template hash, Deployment or TraceQL filter; '' for the default [default: all other pods]
     #[arg(requires = "new")]
     pub old: Option<String>,
     /// The new side, in the same forms as OLD [default: the newest pods]
     pub new: Option<String>,
-    /// Ask again for up to this time while the verdict is inconclusive
+    /// Keep polling for up to this long while the verdict is inconclusive
     #[arg(long)]
     pub wait: Option<Period>,
     /// How far back to look for the new pods [default: 70m]
@@ -57,7 +57,7 @@ pub struct CompareArgs {
     pub output: Output,
 }
 
-/// Returns the exit status. An error has one of its own, so that a pipeline does not take it for a regression.
+/// Returns the exit status. Errors have their own status, so that a pipeline does not mistake them for a regression.
 pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
     match run(&args, out).await {
         Ok(Verdict::Pass) => 0,
@@ -101,21 +101,22 @@ async fn wait_for_verdict(node: &ApiClient, args: &CompareArgs) -> anyhow::Resul
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)))
         .collect();
-    let (begun, mut has_answered) = (Instant::now(), false);
+    let (begun, mut has_responded) = (Instant::now(), false);
     loop {
         let fetched = node.get("/api/compare", &parameters, "application/json").await;
         let answer = fetched.and_then(|fetched| Ok(serde_json::from_slice::<Answer>(&fetched.body)?));
         let left = args
             .wait
             .map_or(Duration::ZERO, |wait| wait.duration().saturating_sub(begun.elapsed()));
-        // After a first answer the parameters are known to be right, and an error may be a node that restarts.
-        let is_open = answer
+        // After the first response the parameters are known to be valid, so an error may be a node restart and is
+        // retried.
+        let should_retry = answer
             .as_ref()
-            .map_or(has_answered, |answer| answer.result.verdict == Verdict::Inconclusive);
-        if !is_open || left.is_zero() {
+            .map_or(has_responded, |answer| answer.result.verdict == Verdict::Inconclusive);
+        if !should_retry || left.is_zero() {
             return answer;
         }
-        has_answered = true;
+        has_responded = true;
         tokio::time::sleep(left.min(POLL_INTERVAL)).await;
     }
 }

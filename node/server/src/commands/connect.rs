@@ -21,7 +21,8 @@ pub struct ConnectArgs {
     /// File with the token, for nodes that require one
     #[arg(long, env = "VIVACE_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// PEM: the authority that has signed the node's certificate, or the certificate if it has signed itself, for https [default: those of this machine]
+    /// PEM: the CA that signed the node's certificate, or that certificate if it is self-signed; for https [default:
+    /// the system's CAs]
     #[arg(long, env = "VIVACE_CA_FILE", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
 }
@@ -35,7 +36,7 @@ pub struct Encryption {
 }
 
 impl ConnectArgs {
-    /// The value of `Authorization`, which is not printed with the request that it is part of.
+    /// The `Authorization` header value, marked as sensitive so that `Debug` output omits it.
     pub fn authorization(&self) -> anyhow::Result<Option<HeaderValue>> {
         self.token_file.as_deref().map(authorization).transpose()
     }
@@ -50,7 +51,7 @@ impl ConnectArgs {
         Ok(builder.tls_backend_preconfigured(config).build()?)
     }
 
-    /// The TLS configuration for connections to `host` that speak `protocol`, as ALPN names it.
+    /// The TLS configuration for connections to `host`, with the ALPN id `protocol`.
     pub fn encryption(&self, host: &str, protocol: &str) -> anyhow::Result<Encryption> {
         let path = self.ca_file.as_deref();
         let path = path.context("https needs --ca-file, the authority that has signed the node's certificate")?;
@@ -63,7 +64,7 @@ impl ConnectArgs {
     }
 }
 
-/// For servers whose certificate an authority in the file has signed, or is such an authority itself.
+/// A client configuration that trusts the CAs in the file, also as self-signed server certificates.
 fn trusting(path: &Path) -> anyhow::Result<ClientConfig> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = ServerVerifier::new(certificates(path, &read_file(path)?)?, Arc::clone(&provider))?;
@@ -96,7 +97,7 @@ fn authorization(path: &Path) -> anyhow::Result<HeaderValue> {
 
 #[cfg(test)]
 mod tests {
-    //! Files in, headers out.
+    //! Tests of reading a token file.
 
     use super::*;
 

@@ -41,7 +41,7 @@ enum Output {
 /// The output of `vivace fsck -o json`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Checked<'a> {
+struct JsonReport<'a> {
     cluster: String,
     revision: Option<u64>,
     taken_unix_nanos: Option<u64>,
@@ -51,7 +51,7 @@ struct Checked<'a> {
     spans: u64,
     unnamed: u64,
     foreign: u64,
-    /// `null` where they cannot be listed.
+    /// `null` if the store cannot list them.
     unfinished_uploads: Option<usize>,
     problems: Vec<FoundProblem<'a>>,
 }
@@ -62,9 +62,9 @@ struct FoundProblem<'a> {
     problem: &'a str,
 }
 
-/// Checks, and reports on `out`.
+/// Runs the check and writes the report to `out`.
 ///
-/// Errors: that there are problems, after they were reported; or that the store cannot be asked.
+/// Errors: problems were found (and have been reported), or the store is unreachable.
 pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let settings = settings::load(&args.config)?;
     let (store, cluster) = open_store(&settings).await?;
@@ -80,7 +80,7 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
             show_unfinished(&unfinished, out)?;
         }
         Output::Json => {
-            let checked = Checked {
+            let report = JsonReport {
                 cluster: format!("{cluster:032x}"),
                 revision: findings.root.map(|(revision, _)| revision),
                 taken_unix_nanos: findings.root.map(|(_, taken)| taken),
@@ -97,7 +97,7 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
                     .map(|(object, problem)| FoundProblem { object, problem })
                     .collect(),
             };
-            serde_json::to_writer_pretty(&mut *out, &checked)?;
+            serde_json::to_writer_pretty(&mut *out, &report)?;
             writeln!(out)?;
         }
     }
@@ -107,7 +107,8 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
     }
 }
 
-/// Line by line, because an editor's line ending after the secret would make it absent everywhere.
+/// Checks that no object contains a line of `file`. Lines are trimmed, because a secret with an editor's trailing
+/// newline would match nothing.
 async fn prove_absent(store: &Store, file: &Path, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let text = settings::read_text(file)?;
     let secrets: Vec<&[u8]> = text
@@ -160,8 +161,8 @@ fn show(findings: &Findings, out: &mut (dyn Write + Send)) -> std::io::Result<()
         spans,
         ..
     } = findings;
-    for (key, why) in &findings.problems {
-        writeln!(out, "{key}: {why}")?;
+    for (key, reason) in &findings.problems {
+        writeln!(out, "{key}: {reason}")?;
     }
     match findings.root {
         Some((revision, taken)) => writeln!(out, "catalog of {} (revision {revision})", instant(taken))?,

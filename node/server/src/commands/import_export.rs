@@ -64,7 +64,7 @@ pub struct QueryApiArgs {
     /// File with a bearer token for the source
     #[arg(long, value_name = "FILE")]
     from_token_file: Option<PathBuf>,
-    /// PEM: the authority that signed the source's certificate [default: those of this machine]
+    /// PEM: the CA that signed the source's certificate [default: the system's CAs]
     #[arg(long, value_name = "FILE")]
     from_ca_file: Option<PathBuf>,
     /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
@@ -79,7 +79,7 @@ pub struct QueryApiArgs {
     /// Traces per search; a range with more is divided
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(2..))]
     limit: u32,
-    /// Divide ranges until they bring nothing new. For Cassandra, which may answer with fewer traces than exist
+    /// Subdivide ranges until they yield no new traces. For Cassandra, which may return fewer traces than exist
     #[arg(long)]
     thorough: bool,
     #[command(flatten)]
@@ -185,7 +185,7 @@ async fn import_by_query(protocol: Protocol, args: QueryApiArgs, out: &mut (dyn 
 
 /// Runs `vivace export` and reports on `out`.
 pub async fn export(args: ExportArgs, out: &mut (dyn Write + Send)) -> Result<()> {
-    // Hours that have not happened must not be recorded as finished.
+    // Capped at now, so that future hours are not recorded as finished.
     let window = window(args.start, args.end.min(parse_time("now")?))?;
     if !args.to.contains("://") && !Path::new(&args.to).exists() {
         shard::permissions::folder(Path::new(&args.to))

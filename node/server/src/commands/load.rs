@@ -1,10 +1,10 @@
-//! `vivace load`: sends generated traces to an OTLP receiver and measures how it takes them.
+//! `vivace load`: a load generator that sends synthetic traces to an OTLP receiver and measures throughput and latency.
 //!
 //! Owns [`LoadArgs`], [`Plan`] (the validated arguments) and [`run`], which benches and tests call too. The traffic,
 //! that of a web shop, comes from [`template`]; [`send`] sends and retries it, and [`report`] prints the result.
 //!
-//! A generator must cost far less than what it measures: requests are encoded once and copied with new ids and times
-//! (`--dry-run` measures that part alone).
+//! The generator must cost far less than the receiver that it measures, so requests are encoded once and copied with
+//! new ids and times (`--dry-run` measures only that part).
 
 pub mod report;
 mod rollout;
@@ -42,7 +42,7 @@ pub struct LoadArgs {
     /// Spread the traces of --spans over this much time before now
     #[arg(long, default_value = "30m", conflicts_with_all = ["rate", "duration"], requires = "spans")]
     pub history: Period,
-    /// Stop after this time; with --rate, when all that is due in it was sent [default: 30s, unless --spans is given]
+    /// Stop after this time; with --rate, once all spans due by then are sent [default: 30s, unless --spans is given]
     #[arg(long)]
     pub duration: Option<Period>,
     /// Connections
@@ -96,18 +96,18 @@ pub struct Plan {
     pub connections: u32,
     pub in_flight: u32,
     pub tenant: Option<String>,
-    /// Value of that header.
+    /// The value of the `Authorization` header.
     pub authorization: Option<HeaderValue>,
     /// `None`: plain text.
     pub encryption: Option<Encryption>,
     pub retry_for: Duration,
 }
 
-/// Spans of `--dry-run` without `--spans`.
+/// The number of spans that `--dry-run` builds without `--spans`.
 const DRY_SPANS: u64 = 5_000_000;
 
 impl LoadArgs {
-    /// Errors: an endpoint that has no address, or numbers that make no sense.
+    /// Errors: the endpoint does not resolve, or a numeric argument is out of range.
     pub fn plan(&self) -> anyhow::Result<Plan> {
         let (default, protocol) = match self.protocol {
             Protocol::Grpc => ("127.0.0.1:4317", "h2"),
@@ -157,9 +157,9 @@ impl LoadArgs {
 }
 
 impl Plan {
-    /// Traffic for this plan. With a number of spans it is whole copies, so that no trace is torn at the end.
+    /// The traffic layout for this plan. A span count is rounded up to complete copies, so that no trace is cut off.
     fn layout(&self, history: Duration) -> Layout {
-        /// The traffic of a copy repeats itself after this time at the latest, if the rate is low.
+        /// The longest time that one copy of the traffic may cover, which matters at low rates.
         const WINDOW_SECONDS_MAX: f64 = 3600.0;
         let mut layout = Layout::default();
         if let LoadEnd::Spans(spans) = self.until {
@@ -181,7 +181,7 @@ impl Plan {
     }
 }
 
-/// The command: runs the plan, shows progress on a terminal, prints the report.
+/// Runs `vivace load`: executes the plan, shows progress on a terminal, and prints the report.
 pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     if args.dry_run {
         let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));
@@ -224,7 +224,7 @@ async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Repo
     report
 }
 
-/// Sends until the plan is fulfilled and reports. `tally` may be watched meanwhile.
+/// Executes the plan and returns the report. `tally` can be read meanwhile, to show progress.
 pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
     let begun = Instant::now();
     let cpu_begun = crate::process::cpu_time();
@@ -243,26 +243,26 @@ pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> 
 /// Measures the cost of building requests, on one thread.
 fn dry_run(templates: &Templates, spans: u64) -> String {
     let begun = Instant::now();
-    let (mut made, mut bytes, mut request) = (0, 0, 0);
-    while made < spans {
+    let (mut built, mut bytes, mut request) = (0, 0, 0);
+    while built < spans {
         let copy = (request / templates.len()) as u64;
         let body = templates.copy(copy, request % templates.len(), 1_700_000_000_000_000_000);
         // Keeps the compiler from optimizing the copy away.
         bytes += std::hint::black_box(body).len() as u64;
-        made += u64::from(templates.spans_of(request));
+        built += u64::from(templates.spans_of(request));
         request += 1;
     }
     let took = begun.elapsed();
     format!(
-        "{made} spans in {took:.2?}: {:.0} ns per span, {} bytes per span, {} requests of {} spans",
-        took.as_nanos() as f64 / made as f64,
-        bytes / made,
+        "{built} spans in {took:.2?}: {:.0} ns per span, {} bytes per span, {} requests of {} spans",
+        took.as_nanos() as f64 / built as f64,
+        bytes / built,
         request,
-        made / request as u64,
+        built / request as u64,
     )
 }
 
-/// Prints the reason for the first retry: a wrong address would otherwise be silent until requests are given up.
+/// Prints the reason for the first retry: a wrong address would otherwise go unnoticed until the retries time out.
 async fn report_first_retry(plan: Plan, tally: Arc<Tally>) {
     let why = tally.first_retry().await;
     let (endpoint, retry_for) = (plan.endpoint, plan.retry_for);

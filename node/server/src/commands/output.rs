@@ -4,8 +4,8 @@
 
 use std::io::{ErrorKind, Result, Write};
 
-/// A writer whose reader may leave early, as `head` does. Later output is dropped and is no error: the reader has seen
-/// enough, and a command that also changes something must not stop half-way for it.
+/// A writer that ignores a broken pipe, as when the output is piped to `head`. Later output is dropped without an
+/// error, because a command that also changes something must not stop half-way.
 #[derive(Debug)]
 pub struct Output<W>(pub W);
 
@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn a_broken_pipe_is_ignored_and_a_full_disk_is_an_error() {
-        let mut left = Output(Broken(ErrorKind::BrokenPipe));
-        assert!(writeln!(left, "a line").and_then(|()| left.flush()).is_ok());
+        let mut closed = Output(Broken(ErrorKind::BrokenPipe));
+        assert!(writeln!(closed, "a line").and_then(|()| closed.flush()).is_ok());
         let mut full = Output(Broken(ErrorKind::StorageFull));
         assert!(writeln!(full, "a line").is_err() && full.flush().is_err());
     }

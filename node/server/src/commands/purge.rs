@@ -1,8 +1,8 @@
 //! `vivace purge`: deletes everything under the bucket's prefix, to remove a cluster permanently.
 //!
-//! **Invariant:** nothing outside the prefix is touched, and a prefix that is empty is refused; the record of ownership
-//! (the objects directly under it) goes last, so that the owner is still known after an interruption. A purge may be
-//! repeated. Out of scope: whether any node still runs; the caller has stopped them.
+//! **Invariant:** nothing outside the prefix is touched, and an empty prefix string is refused. The ownership record
+//! (the objects directly under the prefix) is deleted last, so that the owner is still known after an interruption. A
+//! purge is idempotent. Out of scope: checking that no node still runs; the caller must have stopped them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use futures::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _};
 
-/// Deletions under way at once.
-const AT_ONCE: usize = 16;
+/// Concurrent deletions.
+const CONCURRENCY: usize = 16;
 
 #[derive(Debug, Clone, Args)]
 pub struct PurgeArgs {
@@ -23,10 +23,10 @@ pub struct PurgeArgs {
     pub config: PathBuf,
 }
 
-/// Deletes, and says how many objects.
+/// Runs the purge and prints the number of deleted objects.
 pub async fn command(args: PurgeArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut settings = settings::read(&args.config)?;
-    // This process accepts no connections, and the nodes' certificates may be gone already.
+    // This process accepts no connections, and the nodes' certificates may be deleted already.
     settings.listen.tls = None;
     settings.cluster.tls = None;
     settings::check_secret_files(&settings)?;
@@ -37,7 +37,7 @@ pub async fn command(args: PurgeArgs, out: &mut dyn std::io::Write) -> anyhow::R
     Ok(())
 }
 
-/// Deletes every object under the prefix; gives how many there were.
+/// Deletes every object under the prefix and returns their number.
 pub async fn purge(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<usize> {
     let depth = prefix.parts().count();
     if depth == 0 {
@@ -55,7 +55,7 @@ pub async fn purge(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Res
                 Err(error) => Err(error),
             }
         });
-        let counts = deletions.try_buffer_unordered(AT_ONCE);
+        let counts = deletions.try_buffer_unordered(CONCURRENCY);
         deleted += counts
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
             .await

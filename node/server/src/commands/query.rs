@@ -1,8 +1,8 @@
-//! `vivace query`: asks a node over its HTTP API and prints the answer for people.
+//! `vivace query`: queries a node over its HTTP API and prints the result in human-readable form.
 //!
-//! Owns [`QueryArgs`] and [`command`]. The request follows from the arguments alone ([`Operation::of`]); fetching is
-//! the one thing here that waits; printing is pure and has its own files: [`tree`] for traces, [`table`] for searches,
-//! names and values, [`chart`] for series. With `-o json` the node's own answer is printed, indented.
+//! Owns [`QueryArgs`] and [`command`]. The request depends only on the arguments ([`Operation::of`]). Formatting is
+//! pure and has its own modules: [`tree`] for traces, [`table`] for searches, names and values, [`chart`] for series.
+//! With `-o json` the node's response is printed, indented.
 
 mod chart;
 mod table;
@@ -59,7 +59,7 @@ pub struct QueryArgs {
     /// Maximum number of spans per trace of a search
     #[arg(long, default_value_t = 3)]
     pub spss: u32,
-    /// Time between samples of a metrics query; without it, what fits the range
+    /// Time between samples of a metrics query [default: derived from the range]
     #[arg(long)]
     pub step: Option<Period>,
     /// One value per series over the whole range instead of samples
@@ -72,9 +72,9 @@ pub struct QueryArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// The node's answer.
+    /// The node's JSON response.
     Json,
 }
 
@@ -100,7 +100,7 @@ enum Explained {
 impl Operation {
     fn of(words: &[String], instant: bool) -> anyhow::Result<Self> {
         let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-        // In quotes it is one word, and means the same.
+        // A quoted `explain QUERY` arrives as one argument and means the same as two.
         if let [only] = words.as_slice()
             && let Some((word @ ("explain" | "tags" | "values"), rest)) = only.trim().split_once(' ')
         {
@@ -152,29 +152,29 @@ fn slowest_first(text: &str) -> String {
     query.to_string()
 }
 
-/// Asks and prints.
+/// Sends the query and prints the result.
 ///
 /// Errors: the node's error message, or why it is unreachable.
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let operation = Operation::of(&args.words, args.instant)?;
     let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
     let (path, parameters) = request(&operation, &args);
-    // Instant queries are never answered in protobuf.
+    // The API has no protobuf response for instant queries.
     let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
     let accept = if is_json {
         "application/json"
     } else {
         "application/protobuf"
     };
-    let answer = node.get(&path, &parameters, accept).await?;
+    let response = node.get(&path, &parameters, accept).await?;
     let text = match args.output {
-        Output::Json => indented(&answer.body),
-        Output::Text => print(&operation, answer, Screen::here())?,
+        Output::Json => indented(&response.body),
+        Output::Text => print(&operation, response, Screen::detect())?,
     };
     Ok(out.write_all(text.as_bytes())?)
 }
 
-/// JSON with indentation; other text as it is.
+/// Pretty-prints JSON; other text is returned unchanged.
 fn indented(body: &[u8]) -> String {
     match serde_json::from_slice::<serde_json::Value>(body) {
         Ok(json) => format!("{json:#}\n"),
@@ -182,8 +182,8 @@ fn indented(body: &[u8]) -> String {
     }
 }
 
-fn print(operation: &Operation, answer: Fetched, screen: Screen) -> anyhow::Result<String> {
-    let Fetched { body, missing } = answer;
+fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Result<String> {
+    let Fetched { body, missing } = response;
     let unless_empty = |message: String| (!message.is_empty()).then_some(message);
     Ok(match operation {
         Operation::Trace(id) => {
@@ -240,7 +240,7 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
     };
     let measure = |query: &str| with(std::iter::once(("q", query.to_owned())).chain(step.clone()).collect());
     match operation {
-        // Looking everywhere costs little, and ids rarely come with times.
+        // No time range: searching all blocks for an id is cheap, and users rarely know a trace's time.
         Operation::Trace(id) => (format!("/api/v2/traces/{id}"), Vec::new()),
         Operation::Search(query) => ("/api/search".to_owned(), search(query)),
         Operation::Range(query) => ("/api/metrics/query_range".to_owned(), measure(query)),
@@ -264,7 +264,7 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
     }
 }
 
-/// `1 span`, `2 spans`.
+/// A count with its noun: `1 span`, `2 spans`.
 pub(super) fn counted(n: usize, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
@@ -272,14 +272,14 @@ pub(super) fn counted(n: usize, noun: &str) -> String {
 /// The terminal's width and colour support.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Screen {
-    /// Columns.
+    /// The width in columns.
     pub(crate) width: usize,
-    /// Whether colours are understood.
+    /// Whether to use ANSI colours.
     pub(crate) has_colour: bool,
 }
 
 impl Screen {
-    fn here() -> Self {
+    fn detect() -> Self {
         let columns = std::env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
         let is_terminal = std::io::stdout().is_terminal();
         Self {
@@ -288,7 +288,7 @@ impl Screen {
         }
     }
 
-    /// The text in red, where that is understood.
+    /// The text in red, if colours are enabled.
     pub(crate) fn red(self, text: &str) -> String {
         if self.has_colour {
             format!("\u{1b}[31m{text}\u{1b}[0m")

@@ -1,4 +1,5 @@
-//! `vivace catalog rebuild`: makes a data directory from the object store, after all disks were lost.
+//! `vivace catalog rebuild`: disaster recovery. Creates a data directory from the object store after all disks were
+//! lost.
 //!
 //! **Invariant:** nothing is written to the object store. A rebuild writes only into a data directory that belongs to no
 //! cluster, and the directory belongs to none until the rebuild is complete. Out of scope: whether other nodes of the
@@ -27,8 +28,9 @@ pub struct CatalogArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum CatalogCommand {
-    /// When the disks of all nodes are lost: make a data directory from the object store. Spans that were never flushed
-    /// are lost with the disks. Start one node on the directory, then others with cluster.join and empty ones
+    /// When the disks of all nodes are lost: create a data directory from the object store. Spans that were never
+    /// flushed are lost with the disks. Start one node on the directory, then the others with cluster.join and empty
+    /// ones
     Rebuild(RebuildArgs),
 }
 
@@ -37,7 +39,7 @@ struct RebuildArgs {
     /// Settings file (YAML) of the cluster that owns the bucket
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     config: PathBuf,
-    /// Folder to make, in place of the settings' node.data_dir; must not belong to a cluster
+    /// Directory to create, instead of the settings' node.data_dir; must not belong to a cluster
     #[arg(long, env = "VIVACE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Report what would be rebuilt, write nothing
@@ -62,19 +64,19 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
         return Ok(());
     }
     let (store, cluster) = open_store(&settings).await?;
-    let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let names = Node::block_ids(Arc::clone(&common.clock));
+    let node_context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    let new_block_id = Node::block_ids(Arc::clone(&node_context.clock));
     let options = RebuildOptions {
         without_root: args.without_root,
     };
-    let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*names).await;
+    let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*new_block_id).await;
     let rebuilt = rebuilt.context("nothing was written; --without-root rebuilds without the catalog checkpoint")?;
     print_report(&rebuilt.report, out)?;
     if args.dry_run {
         return Ok(());
     }
-    Node::rebuild_from_store(&common, cluster, &rebuilt).await?;
-    let data_dir = common.settings.node.data_dir.display();
+    Node::rebuild_from_store(&node_context, cluster, &rebuilt).await?;
+    let data_dir = node_context.settings.node.data_dir.display();
     writeln!(out, "{data_dir} belongs to cluster {cluster:032x} now")?;
     Ok(())
 }
@@ -91,16 +93,16 @@ fn print_report(report: &Report, out: &mut (dyn Write + Send)) -> std::io::Resul
     }
     writeln!(out, "blocks flushed since: {}", report.blocks_since)?;
     writeln!(out, "spans: {}", report.spans)?;
-    writeln!(out, "objects that nothing names, to be collected: {}", report.unnamed)?;
+    writeln!(out, "unreferenced objects, to be collected: {}", report.unnamed)?;
     for key in &report.lost {
         writeln!(out, "lost: {key}")?;
     }
-    for (key, why) in &report.unreadable {
-        writeln!(out, "unreadable: {key}: {why}")?;
+    for (key, reason) in &report.unreadable {
+        writeln!(out, "unreadable: {key}: {reason}")?;
     }
     if !report.unreadable.is_empty() {
-        let what = "while unreadable objects are there, nothing is deleted from the object store: move them away";
-        writeln!(out, "{what} once nothing in them is wanted")?;
+        let advice = "while unreadable objects are there, nothing is deleted from the object store: move them away";
+        writeln!(out, "{advice} once their contents are not needed")?;
     }
     Ok(())
 }

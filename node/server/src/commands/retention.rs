@@ -32,7 +32,7 @@ enum Action {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Print the line for `keep` by which a trace stays after thin_after
+    /// Print the `keep` rule that preserves a trace beyond thin_after
     Keep { trace_id: String },
 }
 

@@ -1,12 +1,12 @@
 //! `vivace salvage`: recovers the unflushed spans of a log on disk into a running cluster.
 //!
-//! For when the ring can never have a majority again, or a lone node's own log of it is damaged:
-//! `vivace catalog rebuild` makes a new cluster from the object store; data acknowledged after the last flush is on the
-//! disks that are left, and this brings it over, from one of them after the other.
+//! It is needed when the ring can never regain a majority, or when a standalone node's ring log is damaged.
+//! `vivace catalog rebuild` then creates a new cluster from the object store. Data acknowledged after the last flush is
+//! only on the remaining disks, and this command sends it to the new cluster, one disk at a time.
 //!
-//! **Invariant:** nothing on the disk is deleted; it may be repeated, and the same spans may come from several disks: a
-//! span that is stored twice is answered once. Out of scope: a damaged shard of a running node, which repairs it itself
-//! ([`crate::node`]).
+//! **Invariant:** nothing on the disk is deleted. The command may be repeated, and the same spans may come from several
+//! disks, because queries deduplicate spans. Out of scope: a damaged shard of a running node, which the node repairs
+//! itself ([`crate::node`]).
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -35,12 +35,12 @@ use crate::net::rpc_status::Status;
 use crate::node::Node;
 use crate::process::clock::SystemClock;
 
-/// Log read at once.
+/// Log bytes read per step.
 const READ_BYTES: usize = 8 << 20;
 /// Approximate OTLP bytes per request, well below a node's limit.
 const REQUEST_BYTES: usize = 4 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Args)]
 pub struct SalvageArgs {
@@ -50,7 +50,7 @@ pub struct SalvageArgs {
     /// Its data directory, in place of the settings' node.data_dir. No node may run on it
     #[arg(long, env = "VIVACE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// OTLP/HTTP receiver of a node of the cluster that takes the spans
+    /// OTLP/HTTP receiver of a node of the destination cluster
     #[arg(long, default_value = "http://127.0.0.1:4318", value_name = "URL")]
     to: String,
     #[command(flatten)]
@@ -80,10 +80,12 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
     if let Some(data_dir) = &args.data_dir {
         settings.node.data_dir.clone_from(data_dir);
     }
-    let common = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let wal = Node::log_of(&common)?;
+    let node_context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    let wal = Node::log_of(&node_context)?;
     let sender = Sender {
-        client: args.connect.client(reqwest::Client::builder().timeout(ANSWER_WITHIN))?,
+        client: args
+            .connect
+            .client(reqwest::Client::builder().timeout(RESPONSE_TIMEOUT))?,
         url: format!("{}/v1/traces", args.to.trim_end_matches('/')),
         authorization: args.connect.authorization()?,
         retry_for: args.retry_for.duration(),
@@ -97,12 +99,8 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
     }
     wal.close();
     let Found { spans, lost } = found;
-    let what = if args.dry_run {
-        "in no block yet"
-    } else {
-        "brought over"
-    };
-    writeln!(out, "spans {what}: {spans}")?;
+    let label = if args.dry_run { "in no block yet" } else { "recovered" };
+    writeln!(out, "spans {label}: {spans}")?;
     if lost > 0 {
         writeln!(
             out,
@@ -169,7 +167,7 @@ fn add(entry: &Bytes, tenants: &mut BTreeMap<TenantId, TraceAssembler>) -> anyho
     Ok(())
 }
 
-/// Why a request was not taken: a receiver answers with a status message, a proxy with text.
+/// The reason for a refusal: a receiver responds with a protobuf `Status`, a proxy with plain text.
 fn refusal_text(body: &[u8]) -> String {
     match Status::decode(body) {
         Ok(status) if !status.message.is_empty() => status.message,
@@ -186,7 +184,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends spans of one tenant until they are stored; gives how many there were.
+    /// Sends one tenant's spans, retrying until they are stored; returns their number.
     async fn send(&self, tenant: &TenantId, spans: TraceAssembler) -> anyhow::Result<u64> {
         // A `Trace` message has the same encoding as an export request.
         let request = spans.finish();
@@ -204,13 +202,13 @@ impl Sender {
                 posting = posting.header(AUTHORIZATION, authorization);
             }
             let problem = match posting.body(body.clone()).send().await {
-                Ok(answer) if answer.status().is_success() => return Ok(request.span_count as u64),
-                Ok(answer) => {
-                    let status = answer.status();
-                    let reason = refusal_text(&answer.bytes().await.unwrap_or_default());
+                Ok(response) if response.status().is_success() => return Ok(request.span_count as u64),
+                Ok(response) => {
+                    let status = response.status();
+                    let reason = refusal_text(&response.bytes().await.unwrap_or_default());
                     let is_retryable = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
                     if !is_retryable {
-                        bail!("{} does not take spans of tenant {tenant}: {status} {reason}", self.url);
+                        bail!("{} refuses the spans of tenant {tenant}: {status} {reason}", self.url);
                     }
                     format!("{status} {reason}")
                 }
@@ -232,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_text_whatever_its_form() {
+    fn the_reason_is_read_from_a_status_or_from_plain_text() {
         let status = Status {
             code: 16,
             message: "no credential: send one".to_owned(),

@@ -1,8 +1,8 @@
 //! TLS server verification for commands that were given a CA file. Accepts servers whose certificate one of its CAs has
 //! signed, and servers whose certificate is one of them.
 //!
-//! `openssl req -x509` makes the second kind: a certificate that is its own authority. curl, Go and Grafana take it
-//! from a server when it is trusted; rustls alone does not, since an authority's certificate is no server's.
+//! `openssl req -x509` creates the second kind: a self-signed CA certificate. curl, Go and Grafana accept it from a
+//! server if it is trusted; rustls by default does not, because it rejects a CA certificate as an end entity.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::net::certificates::TlsError;
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     signed: Arc<WebPkiServerVerifier>,
-    named: Vec<CertificateDer<'static>>,
+    trusted: Vec<CertificateDer<'static>>,
 }
 
 impl ServerVerifier {
@@ -34,13 +34,13 @@ impl ServerVerifier {
         let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         Ok(Self {
             signed: signed.build().map_err(TlsError::Verifier)?,
-            named: certificates,
+            trusted: certificates,
         })
     }
 }
 
 /// Whether the only fault is that the server presents a CA certificate. Its validity period is checked before that.
-fn is_an_authority(error: &Error) -> bool {
+fn is_ca_used_as_end_entity(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error else {
         return false;
     };
@@ -60,7 +60,7 @@ impl ServerCertVerifier for ServerVerifier {
             .signed
             .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         match outcome {
-            Err(error) if is_an_authority(&error) && self.named.contains(end_entity) => {
+            Err(error) if is_ca_used_as_end_entity(&error) && self.trusted.contains(end_entity) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())
             }
@@ -93,7 +93,7 @@ impl ServerCertVerifier for ServerVerifier {
 
 #[cfg(test)]
 mod tests {
-    //! Certificates in, verdicts out.
+    //! Tests of the verification of self-signed server certificates.
 
     use std::time::Duration;
 
@@ -101,8 +101,8 @@ mod tests {
 
     use super::*;
 
-    /// A certificate as `openssl req -x509` makes it, for `localhost`, from 2020 to 2030.
-    fn own_authority() -> CertificateDer<'static> {
+    /// A self-signed certificate like those of `openssl req -x509`, for `localhost`, valid from 2020 to 2030.
+    fn self_signed() -> CertificateDer<'static> {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
@@ -113,16 +113,19 @@ mod tests {
     #[test]
     fn a_self_signed_certificate_is_accepted_if_it_is_in_the_ca_file() {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let certificate = own_authority();
+        let certificate = self_signed();
         let verifier = ServerVerifier::new(vec![certificate.clone()], provider).unwrap();
-        let believes = |shown: &CertificateDer<'_>, name: &str, year: u64| {
+        let accepts = |presented: &CertificateDer<'_>, name: &str, year: u64| {
             let name = ServerName::try_from(name.to_owned()).unwrap();
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600 + 86_400));
-            verifier.verify_server_cert(shown, &[], &name, &[], now).is_ok()
+            verifier.verify_server_cert(presented, &[], &name, &[], now).is_ok()
         };
-        assert!(believes(&certificate, "localhost", 2025));
-        assert!(!believes(&certificate, "elsewhere", 2025), "it is for another name");
-        assert!(!believes(&certificate, "localhost", 2031), "its time has passed");
-        assert!(!believes(&own_authority(), "localhost", 2025), "nobody named it");
+        assert!(accepts(&certificate, "localhost", 2025));
+        assert!(!accepts(&certificate, "elsewhere", 2025), "the name does not match");
+        assert!(!accepts(&certificate, "localhost", 2031), "the certificate has expired");
+        assert!(
+            !accepts(&self_signed(), "localhost", 2025),
+            "the certificate is not in the CA file"
+        );
     }
 }

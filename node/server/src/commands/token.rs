@@ -11,7 +11,7 @@ use settings::{AccessSettings, Grant, Role, TokenDigest};
 
 use crate::access::credential::TOKEN_PREFIX;
 
-/// Letters and digits behind [`TOKEN_PREFIX`]: 256 bits.
+/// The number of random letters and digits after [`TOKEN_PREFIX`]: 256 bits.
 const RANDOM_CHARS: usize = 43;
 
 #[derive(Debug, Clone, Args)]
@@ -50,7 +50,8 @@ impl From<RoleName> for Role {
     }
 }
 
-/// Makes a token. It goes to `out` alone, so that it can be written to a file; the settings that ask for it go to `note`.
+/// Generates a token. Only the token is written to `out`, so that it can be redirected to a file; the settings that
+/// accept it are written to `note`.
 pub fn command(args: TokenArgs, out: &mut dyn Write, note: &mut dyn Write) -> anyhow::Result<()> {
     let random = rand::rng().sample_iter(Alphanumeric).take(RANDOM_CHARS).map(char::from);
     let token: String = TOKEN_PREFIX.chars().chain(random).collect();
@@ -81,7 +82,7 @@ pub fn command(args: TokenArgs, out: &mut dyn Write, note: &mut dyn Write) -> an
     Ok(())
 }
 
-/// In one line, as people write grants.
+/// The grant as one line of flow-style YAML.
 fn grant_yaml(grant: &Grant) -> String {
     let digests: Vec<_> = grant.token_sha256.iter().map(|digest| format!("'{digest}'")).collect();
     let roles: Vec<_> = grant
@@ -99,14 +100,14 @@ fn grant_yaml(grant: &Grant) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Words in, a token and its grant out.
+    //! Tests of the token and the grant that `vivace token` prints.
 
     use clap::Parser as _;
 
     use super::*;
     use crate::commands::cli::{Cli, Command};
 
-    fn made(words: &str) -> anyhow::Result<(String, String)> {
+    fn generate(words: &str) -> anyhow::Result<(String, String)> {
         let words = ["vivace", "token"].into_iter().chain(words.split_whitespace());
         let Command::Token(args) = Cli::try_parse_from(words)?.command else {
             panic!("another command")
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_and_the_settings_that_ask_for_it() {
+    fn the_printed_settings_accept_the_printed_token() {
         for (words, more, tenants) in [
             ("", "", &[][..]),
             // Names that mean something else in YAML without quotes.
@@ -129,7 +130,7 @@ mod tests {
                 &["shop", "*"],
             ),
         ] {
-            let (token, note) = made(words).unwrap();
+            let (token, note) = generate(words).unwrap();
             let token = token.trim_end();
             assert!(token.starts_with("vvt_") && token.len() == 47, "{token}");
             assert!(token[4..].bytes().all(|byte| byte.is_ascii_alphanumeric()), "{token}");
@@ -141,7 +142,7 @@ mod tests {
             let expected = digest::digest(&digest::SHA256, token.as_bytes());
             assert_eq!(grant.token_sha256[0].0, expected.as_ref());
         }
-        assert_ne!(made("").unwrap().0, made("").unwrap().0);
-        assert!(made("--name a{b").is_err());
+        assert_ne!(generate("").unwrap().0, generate("").unwrap().0);
+        assert!(generate("--name a{b").is_err());
     }
 }

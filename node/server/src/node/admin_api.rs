@@ -1,19 +1,19 @@
 //! The admin API: cluster status and commands for administrators and the operator, on a separate port.
 //!
-//! Owns [`Admin`]. `GET /admin/v1/status` returns this node's view ([`status`]), `POST /admin/v1/command` runs a
-//! command ([`command`]); both speak the JSON that the operator has types for. `GET /admin/v1/join` has the settings
-//! for a new node.
+//! Owns [`Admin`]. `GET /admin/v1/status` returns this node's view ([`status`]) and `POST /admin/v1/command` runs a
+//! command ([`command`]); the operator has types for the JSON of both. `GET /admin/v1/join` returns the settings for a
+//! new node.
 //!
 //! Invariants: a command names its node by ring id, so a late command is harmless; commands are idempotent; one that
 //! would lose data is refused with an alternative; every command is logged with its outcome.
 //!
-//! | answer | means |
+//! | HTTP status | meaning |
 //! |---|---|
-//! | 200 | done, or it was done before |
+//! | 200 | the command was executed, now or earlier |
 //! | 400 | the request is malformed |
-//! | 409, and why | refused |
+//! | 409, with the reason | the command is refused |
 //! | 421, with the leader | send the command to the ring's leader |
-//! | 503, and why | the outcome is unknown; retry |
+//! | 503, with the reason | the outcome is unknown; retry |
 
 mod command;
 pub(crate) mod gauges;
@@ -63,7 +63,7 @@ pub(super) struct Admin {
     pub(super) remote_write: Arc<RemoteWrite>,
 }
 
-/// Listens where the settings say; `None` when they name no address.
+/// Starts the admin server on `listen.admin` and returns its address; `None` if that is not set.
 pub(super) async fn open(
     context: &NodeContext,
     membership: &Membership,

@@ -40,12 +40,13 @@ use crate::peer::PeerTransport;
 pub(crate) struct Membership {
     pub(crate) groups: Groups,
     pub(crate) ring: Arc<RingClient>,
-    /// `None`: this node is alone.
+    /// `None` on a standalone node.
     pub(crate) peers: Option<Peers>,
 }
 
 impl Membership {
-    /// Opens the ring: the one this disk belongs to, or for an empty disk the one that the settings name or a new one.
+    /// Opens the ring of the cluster that this disk belongs to. With an empty disk, joins the configured cluster or
+    /// founds a new one.
     pub(crate) async fn open(
         context: &NodeContext,
         platform: &Platform,
@@ -55,9 +56,9 @@ impl Membership {
         background: &Background,
     ) -> anyhow::Result<Self> {
         let settings = &context.settings;
-        let known = identity::cluster(&settings.node.data_dir)?;
-        let mut peers = Peers::open(settings, platform, id, known).await?;
-        let founding = match known {
+        let cluster_id = identity::cluster(&settings.node.data_dir)?;
+        let mut peers = Peers::open(settings, platform, id, cluster_id).await?;
+        let founding = match cluster_id {
             0 => {
                 let peers = peers.as_ref().map(|peers| &peers.transport);
                 bootstrap_mode::for_empty_disk(context, objects, &crate::object_store_client::prefix(settings), peers)
@@ -78,19 +79,19 @@ impl Membership {
         }
         let ring = bootstrap::open_ring(context, &groups, peers.as_ref(), founding, background).await?;
         let wal_driver = platform.wal_driver.clone();
-        let end = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
-        background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), end, stop));
+        let abort = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
+        background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), abort, stop));
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
-        let asked = settings.shards.count;
-        if count > asked || count < asked && peers.is_none() {
+        let configured = settings.shards.count;
+        if count > configured || count < configured && peers.is_none() {
             let why =
                 "shards.count is ignored: only a cluster of several nodes adds shards, and shards are never merged";
-            tracing::warn!(count, asked, "{why}");
+            tracing::warn!(count, configured, "{why}");
         }
         Ok(Self { groups, ring, peers })
     }
 
-    /// The connections to the other nodes; `None` when this node is alone.
+    /// The connections to the other nodes; `None` on a standalone node.
     pub(crate) fn transport(&self) -> Option<PeerTransport> {
         self.peers.as_ref().map(|peers| peers.transport.clone())
     }
@@ -115,7 +116,7 @@ impl Membership {
     }
 }
 
-/// Where Raft groups keep their snapshots.
+/// The directory of the Raft groups' snapshots.
 pub(crate) fn snapshot_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("snapshots")
 }

@@ -1,7 +1,7 @@
 //! The I/O that a simulation replaces: the log's disk, the peer network, and the log's writer.
 //!
 //! A process uses [`Platform::machine`]; a simulation supplies its own platform and injects faults through it. The node
-//! id, the spool and the caches are files of the machine in both.
+//! id, the spool and the caches use the real file system in both cases.
 
 use std::sync::Arc;
 
@@ -16,22 +16,22 @@ pub struct Platform {
     pub vfs: Arc<dyn Vfs>,
     /// The network to the other nodes.
     pub network: Arc<dyn StreamNetwork>,
-    /// Drives the log's writes. `None`: threads of its own, and a log that cannot be written ends the process.
+    /// Drives the log's writes. With `None` the log runs its own threads, and a write failure aborts the process.
     pub wal_driver: Option<Arc<dyn WalDriver>>,
     /// See [`consensus::GroupsOptions::applying_waits`].
     pub applying_waits: Option<watch::Receiver<bool>>,
 }
 
-/// Writes a log that has no threads of its own.
+/// Drives the writes of a log that runs no threads of its own.
 pub trait WalDriver: Send + Sync + 'static {
-    /// The log is open: from now on [`Wal::drive`] is to be called.
+    /// Takes the opened log; the driver must call [`Wal::drive`] from now on.
     fn keep(&self, wal: Wal);
-    /// The log cannot be written any more: the node must end now, before anything more is acknowledged.
+    /// Reports a fatal write error. The node must stop before anything more is acknowledged.
     fn failed(&self, error: &WalError);
 }
 
 impl Platform {
-    /// This machine.
+    /// The real file system and TCP.
     pub fn machine() -> Self {
         Self {
             vfs: Arc::new(RealVfs),

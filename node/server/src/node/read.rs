@@ -1,4 +1,5 @@
-//! The read path: which shards and blocks are read, where, and how the answer is put together.
+//! The read path: chooses the shards and blocks that a query reads, reads them locally or from peers, and merges the
+//! results.
 
 mod answers;
 mod compare;
@@ -50,7 +51,7 @@ impl ReadPath {
             losses: Default::default(),
             notices: Arc::clone(&context.notices),
         });
-        if !tails.is_alone() {
+        if !tails.is_standalone() {
             background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
             background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }

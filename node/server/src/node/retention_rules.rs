@@ -1,11 +1,12 @@
-//! The tasks that carry out `keep` and `erase` ([`lifecycle`]). Without such rules they only poll the settings.
+//! The background tasks for thinning (`keep`) and erasure (`erase`); see [`lifecycle`]. Without such rules they only
+//! poll the settings.
 //!
 //! | task | where | when |
 //! |---|---|---|
 //! | search for traces to be erased | every node | every [`SEARCH_EVERY`], and when the limits change |
 //! | wipe of the log | every node | see [`lifecycle::Erasures::is_wipe_due`] |
-//! | rounds that list blocks to be written again | the ring's leader | `retention.interval` |
-//! | the rewrites themselves | the ring's leader | in turns with merges, erasure first |
+//! | planning of the blocks to rewrite | the ring's leader | `retention.interval` |
+//! | the rewrites themselves | the ring's leader | alternating with merges, erasure first |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,10 +67,12 @@ impl RuleTasks {
             let (limits, next) = (context.limits.load_full(), tokio::time::Instant::now() + SEARCH_EVERY);
             let has_more = scanner.pass(reader, &reader.erasing_tenants(&limits)).await;
             let pending = reader.erasure().pending;
-            let notice = pending.first_key_value().map(|(tenant, why)| match pending.len() - 1 {
-                0 => format!("tenant {tenant}: {why}"),
-                others => format!("tenant {tenant}: {why}. {others} other tenants are at /status/erasure"),
-            });
+            let notice = pending
+                .first_key_value()
+                .map(|(tenant, reason)| match pending.len() - 1 {
+                    0 => format!("tenant {tenant}: {reason}"),
+                    others => format!("tenant {tenant}: {reason}. {others} other tenants are at /status/erasure"),
+                });
             context.notices.set(ERASURE_NOTICE, notice);
             while !has_more && tokio::time::Instant::now() < next && Arc::ptr_eq(&limits, &context.limits.load()) {
                 tokio::time::sleep(POLL).await;
@@ -106,7 +109,7 @@ impl RuleTasks {
             .map(|replica| replica.key)
             .collect::<Vec<_>>()
         {
-            // A generation that the catalog has retired is waited for until its replica is deleted.
+            // If the catalog has retired the generation, wait until its replica is deleted.
             let is_behind = |purged| {
                 view.watermark(key)
                     .or_else(|| self.reader.ring.view().watermark(key))
@@ -153,7 +156,8 @@ impl RuleTasks {
         }
     }
 
-    /// Switches the feature level on with the first `thin_after`: nodes of earlier releases refuse that setting anyway.
+    /// Whether thinning may run. Raises the feature level when `thin_after` is first configured; nodes of earlier
+    /// releases refuse that setting anyway.
     async fn may_thin(&self) -> anyhow::Result<bool> {
         let (ring, limits) = (&self.reader.ring, self.reader.node_context.limits.load_full());
         if ring.ring_view().state.feature_level >= THINNING_LEVEL {

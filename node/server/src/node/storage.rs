@@ -27,7 +27,7 @@ use self::stored_blocks::StoredBlocks;
 use super::admin_api::gauges::Gauges;
 use super::membership::Membership;
 use super::platform::Platform;
-use super::{Background, Node, RECOVERY_MAX};
+use super::{Background, Node, RECOVERY_TIMEOUT};
 use crate::context::NodeContext;
 
 /// The node's log, the shards that are replicated here, and the blocks of the cluster.
@@ -72,7 +72,7 @@ impl Storage {
             builds: Arc::new(Semaphore::new((threads / 2).max(1))),
         }));
         shards.reconcile().await;
-        shards.wait_for_own(RECOVERY_MAX).await?;
+        shards.wait_for_single_member_shards(RECOVERY_TIMEOUT).await?;
         background.spawn(|stop| Arc::clone(&shards).run(stop));
         background.spawn(|stop| Arc::clone(&shards).run_repair(stop));
         Ok(Self {
@@ -90,7 +90,7 @@ impl Storage {
         })
     }
 
-    /// Starts the maintenance tasks for the log and the stored blocks, and shows both on `/metrics`.
+    /// Starts the maintenance tasks for the log and the stored blocks, and registers their metrics.
     pub(crate) fn maintain(
         &self,
         context: &NodeContext,

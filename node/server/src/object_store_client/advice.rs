@@ -1,7 +1,7 @@
-//! The remedy for an object store that refuses or does not answer, in one sentence for the operator.
+//! Classifies object store errors and gives the remedy for each, in one sentence for the operator.
 //!
-//! Invariant: only the response of the store or the network decides, that is the status, the code in the body and the
-//! kind of the failure. Names, ports and durations stand in the same text and are shown, but never looked at.
+//! Invariant: the classification uses only the HTTP status, the error code in the body and the kind of network failure.
+//! Names, ports and durations appear in the same error text, but are never matched.
 
 use std::error::Error;
 
@@ -12,25 +12,25 @@ use crate::telemetry::error_chain;
 
 const NO_BUCKET: &str = "the bucket does not exist: create it, or correct its name";
 const NOT_ALLOWED: &str = "the credentials are not allowed to: grant put, get, delete and list";
-const NOT_LISTED: &str = "the credentials are not allowed to list, and without that the store refuses what is not there: grant \
-     s3:ListBucket on the bucket itself, without a condition";
+const LIST_DENIED: &str = "the credentials are not allowed to list, which the store requires for reads of \
+     missing objects: grant s3:ListBucket on the bucket itself, without a condition";
 const WRONG_CREDENTIALS: &str = "the credentials are missing, wrong or expired: correct them";
 const NO_CREDENTIALS: &str = "there are no credentials: name key files, or give this machine a role";
 const WRONG_CLOCK: &str = "the clock of this machine is wrong";
 const OTHER_REGION: &str = "the bucket is in another region: set storage.s3.region";
 pub(super) const NO_CONDITIONS: &str = "use a store that honours If-None-Match";
-const NOT_THERE: &str =
-    "the store does not have this request: use one that can put, get, list and delete objects as S3 does";
+const NOT_IMPLEMENTED: &str =
+    "the store does not implement this request: use one that can put, get, list and delete objects as S3 does";
 const UNREACHABLE: &str = "it cannot be reached: check endpoint and network";
 const OTHER: &str = "it answered with an error";
 
 /// The client's wording of a refusal. Its error type is private, so only the text can be matched; it is matched at the
 /// start of a cause, where no key or name of ours can appear.
-const STATUS_WORDS: &str = "Server returned non-2xx status code: ";
-const REDIRECT_WORDS: &str = "Received redirect without LOCATION";
-/// Markers in the client's errors: the words before the request, and the metadata service that it asks if it has no
-/// credentials.
-const REQUEST_WORDS: &str = "Error performing ";
+const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
+const REDIRECT_PREFIX: &str = "Received redirect without LOCATION";
+/// Markers in the client's errors: the text before the request line, and the metadata services that the client contacts
+/// if it has no credentials.
+const REQUEST_PREFIX: &str = "Error performing ";
 const METADATA: [&str; 2] = ["http://169.254.169.254/", "http://metadata.google.internal/"];
 
 /// A store operation, as messages name it.
@@ -39,7 +39,7 @@ pub(super) enum Step {
     Read,
     Write,
     ReadBack,
-    WriteOnCondition,
+    ConditionalWrite,
     Delete,
     List,
     /// A read of an object that does not exist.
@@ -52,10 +52,10 @@ impl Step {
             Self::Read => "read",
             Self::Write => "write",
             Self::ReadBack => "read back",
-            Self::WriteOnCondition => "write on a condition",
+            Self::ConditionalWrite => "write on a condition",
             Self::Delete => "delete",
             Self::List => "list below",
-            Self::ReadMissing => "ask whether there is",
+            Self::ReadMissing => "check the existence of",
         }
     }
 }
@@ -69,7 +69,7 @@ pub(super) fn explain(step: Step, key: &ObjectPath, error: &object_store::Error)
     )
 }
 
-/// Whether the store answered with a refusal, so that a retry is useless.
+/// Whether the store refused the request, so that a retry is useless.
 pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     ![UNREACHABLE, OTHER].contains(&of(error))
 }
@@ -79,7 +79,7 @@ pub(super) fn problem(text: &str) -> &'static str {
     let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
     if has(&[NO_BUCKET]) {
         "BucketNotFound"
-    } else if has(&[NOT_ALLOWED, NOT_LISTED, WRONG_CREDENTIALS, NO_CREDENTIALS, WRONG_CLOCK]) {
+    } else if has(&[NOT_ALLOWED, LIST_DENIED, WRONG_CREDENTIALS, NO_CREDENTIALS, WRONG_CLOCK]) {
         "AccessDenied"
     } else {
         "Unreachable"
@@ -89,9 +89,9 @@ pub(super) fn problem(text: &str) -> &'static str {
 /// The remedy for a failure of `step`.
 pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
     match of(error) {
-        // Stores answer with the same code whatever they lack; conditional writes are one such thing.
-        NO_CONDITIONS if step != Step::WriteOnCondition => NOT_THERE,
-        NOT_ALLOWED if matches!(step, Step::List | Step::ReadMissing) => NOT_LISTED,
+        // Stores return the same code for every unimplemented feature, not only for conditional writes.
+        NO_CONDITIONS if step != Step::ConditionalWrite => NOT_IMPLEMENTED,
+        NOT_ALLOWED if matches!(step, Step::List | Step::ReadMissing) => LIST_DENIED,
         advice => advice,
     }
 }
@@ -99,27 +99,29 @@ pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
 fn of(error: &(dyn Error + 'static)) -> &'static str {
     let causes = || std::iter::successors(Some(error), |&cause| cause.source());
     for cause in causes() {
-        let said = cause.to_string();
-        if said.starts_with(REDIRECT_WORDS) {
+        let message = cause.to_string();
+        if message.starts_with(REDIRECT_PREFIX) {
             return OTHER_REGION;
         }
-        if let Some((status, body)) = said.strip_prefix(STATUS_WORDS).and_then(status_and_body) {
+        if let Some((status, body)) = message.strip_prefix(STATUS_PREFIX).and_then(status_and_body) {
             return of_code(code(body)).unwrap_or_else(|| of_status(status, body));
         }
     }
     // The request's URL follows the method.
-    let asked_metadata = causes().any(|cause| {
-        let said = cause.to_string();
-        let asked = said.strip_prefix(REQUEST_WORDS).and_then(|rest| rest.split(' ').nth(1));
-        asked.is_some_and(|url| METADATA.iter().any(|host| url.starts_with(host)))
+    let is_metadata_request = causes().any(|cause| {
+        let message = cause.to_string();
+        let requested_url = message
+            .strip_prefix(REQUEST_PREFIX)
+            .and_then(|rest| rest.split(' ').nth(1));
+        requested_url.is_some_and(|url| METADATA.iter().any(|host| url.starts_with(host)))
     });
-    let is_cut_off = causes()
+    let is_network_error = causes()
         .filter_map(|cause| cause.downcast_ref())
         .any(|error: &HttpError| {
             use HttpErrorKind::{Connect, Interrupted, Request, Timeout};
             matches!(error.kind(), Connect | Interrupted | Request | Timeout)
         });
-    match (asked_metadata, is_cut_off) {
+    match (is_metadata_request, is_network_error) {
         (true, _) => NO_CREDENTIALS,
         (_, true) => UNREACHABLE,
         _ => OTHER,
@@ -127,13 +129,13 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
 }
 
 /// Splits text of the form "403 Forbidden: body".
-fn status_and_body(said: &str) -> Option<(u16, &str)> {
-    let (status, rest) = said.split_at_checked(3)?;
+fn status_and_body(message: &str) -> Option<(u16, &str)> {
+    let (status, rest) = message.split_at_checked(3)?;
     let body = rest.split_once(": ").map_or("", |(_, body)| body);
     Some((status.parse().ok()?, body))
 }
 
-/// The code in a body of S3, Google or Azure; all three write it alike.
+/// The error code in a response body; S3, Google and Azure use the same XML element.
 fn code(body: &str) -> &str {
     let after = body.split_once("<Code>").map_or("", |(_, after)| after);
     after.split_once("</Code>").map_or("", |(code, _)| code.trim())

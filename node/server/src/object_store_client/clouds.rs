@@ -1,9 +1,9 @@
 //! The clients of S3, Google Cloud Storage and Azure, from settings and environment.
 //!
-//! The platform puts the inputs of the credential chain (IRSA, ECS, workload identity) into the environment, so it is
-//! read. Invariant: settings beat the environment, and where settings name keys, no part of a credential comes from the
-//! environment: half of each makes a signature that is refused with words about the keys. The environment is handed in;
-//! a variable that is empty is as good as none.
+//! The environment is read because platforms put the inputs of the credential chain (IRSA, ECS, workload identity)
+//! there. Invariant: settings override the environment, and if the settings name keys, no part of a credential comes
+//! from the environment: a mix of both gives an invalid signature and a misleading error. The environment is a
+//! parameter; an empty variable counts as unset.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use settings::storage::{AzureSettings, GcsSettings, S3Settings, StorageSettings}
 use super::keys::{self, Files, KeyFiles};
 use super::read_secret;
 
-/// Connections kept open to one host.
+/// Idle connections kept open per host.
 const IDLE_CONNECTIONS: usize = 32;
 
 /// Environment variables; those that are not UTF-8 are ignored.
@@ -39,7 +39,7 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
         }),
         _ => None,
     };
-    // One request deletes many objects with `DeleteObjects`, which not every store of others has. We delete one by one.
+    // Objects are deleted one by one, because not every S3-compatible store implements `DeleteObjects`.
     let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
     for (name, value) in environment.iter().filter(|(name, _)| name.starts_with("AWS_")) {
         use AmazonS3ConfigKey::{AccessKeyId, SecretAccessKey, Token};
@@ -53,10 +53,10 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
         let named = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
         named.iter().find_map(|key| builder.get_config_value(key))
     };
-    // The client would put its own slash after one that is there.
+    // The client appends a slash of its own, so a trailing one is removed.
     let endpoint = s3.endpoint.clone().or_else(from_environment);
     let endpoint = endpoint.map(|url| url.trim_end_matches('/').to_owned());
-    let (endpoint, bucket_in_host) = addressed(s3, endpoint);
+    let (endpoint, bucket_in_host) = resolve_addressing(s3, endpoint);
     builder = builder
         .with_bucket_name(&s3.bucket)
         .with_virtual_hosted_style_request(bucket_in_host)
@@ -79,22 +79,22 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
     Ok(builder.build()?)
 }
 
-/// The endpoint as the client wants it, and whether the bucket is asked for by the name of the host. Then the client
-/// expects the bucket in the endpoint already; some users have already written it that way.
-fn addressed(s3: &S3Settings, endpoint: Option<String>) -> (Option<String>, bool) {
+/// The endpoint in the form that the client expects, and whether to use virtual-hosted-style requests. In that style
+/// the client expects the bucket name in the endpoint's host, where some users have already put it.
+fn resolve_addressing(s3: &S3Settings, endpoint: Option<String>) -> (Option<String>, bool) {
     let bucket = &s3.bucket;
-    // A certificate for all names below a host covers none with one more dot.
+    // A wildcard certificate covers only one label, so not a bucket name with a dot.
     let has_certificate = !bucket.contains('.');
     let Some((scheme, rest)) = endpoint.as_deref().and_then(|url| url.split_once("://")) else {
         return (endpoint, s3.virtual_hosted_style && has_certificate);
     };
     let host = rest.split('/').next().unwrap_or_default();
-    let is_there = host
+    let has_bucket_in_host = host
         .strip_prefix(bucket.as_str())
         .is_some_and(|rest| rest.starts_with('.'));
     let is_address = host.parse::<SocketAddr>().is_ok() || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     match s3.virtual_hosted_style {
-        true if is_there => (endpoint, true),
+        true if has_bucket_in_host => (endpoint, true),
         true if !is_address && (has_certificate || scheme == "http") => {
             (Some(format!("{scheme}://{bucket}.{rest}")), true)
         }
@@ -124,7 +124,8 @@ pub(super) fn gcs(
     if let Some(key) = &gcs.service_account_file {
         builder = builder.with_service_account_path(key.to_string_lossy());
     }
-    // Keys of test servers say where their server is. One that cannot be read is left to the client to report.
+    // A service account key for a test server holds that server's URL. An unreadable key is left to the client to
+    // report.
     let key = builder
         .get_config_value(&ServiceAccount)
         .and_then(|path| std::fs::read_to_string(path).ok())

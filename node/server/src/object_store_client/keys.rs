@@ -1,7 +1,7 @@
 //! Rotation of S3 credentials: keys are read from files and reloaded while the node runs.
 //!
 //! A mounted Secret changes while the node runs, and temporary keys expire, so reading them once would require
-//! restarts. Invariant: files that cannot be read leave the keys that were; a key is in no log line.
+//! restarts. Invariants: if a file cannot be read, the previous keys stay in effect; keys are never logged.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -27,21 +27,25 @@ pub(super) struct Files {
 
 pub(super) struct KeyFiles {
     files: Files,
-    every: Duration,
-    kept: Mutex<(Instant, Arc<AwsCredential>)>,
+    interval: Duration,
+    cached: Mutex<(Instant, Arc<AwsCredential>)>,
 }
 
 impl KeyFiles {
     /// Errors: a file that cannot be read.
-    pub(super) fn open(files: Files, every: Duration) -> anyhow::Result<Self> {
-        let kept = Mutex::new((Instant::now(), Arc::new(read(&files)?)));
-        Ok(Self { files, every, kept })
+    pub(super) fn open(files: Files, interval: Duration) -> anyhow::Result<Self> {
+        let cached = Mutex::new((Instant::now(), Arc::new(read(&files)?)));
+        Ok(Self {
+            files,
+            interval,
+            cached,
+        })
     }
 
     fn current(&self) -> Arc<AwsCredential> {
-        let mut kept = self.kept.lock();
-        let (read_at, keys) = &mut *kept;
-        if read_at.elapsed() >= self.every {
+        let mut cached = self.cached.lock();
+        let (read_at, keys) = &mut *cached;
+        if read_at.elapsed() >= self.interval {
             *read_at = Instant::now();
             match read(&self.files) {
                 Ok(read) => *keys = Arc::new(read),
@@ -84,7 +88,7 @@ impl fmt::Debug for KeyFiles {
 
 #[cfg(test)]
 mod tests {
-    //! Files in, keys out.
+    //! Tests of key reloading.
 
     use super::*;
 
@@ -103,18 +107,18 @@ mod tests {
             secret: secret.clone(),
             token: Some(token.clone()),
         };
-        let short_retries = KeyFiles::open(files.clone(), Duration::ZERO).unwrap();
-        let patient = KeyFiles::open(files, Duration::from_secs(3600)).unwrap();
-        let shown = |keys: &KeyFiles| {
+        let eager = KeyFiles::open(files.clone(), Duration::ZERO).unwrap();
+        let lazy = KeyFiles::open(files, Duration::from_secs(3600)).unwrap();
+        let keys_of = |keys: &KeyFiles| {
             let keys = keys.current();
             format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
         };
-        assert_eq!(shown(&short_retries), r#"i1 s1 Some("t1")"#);
+        assert_eq!(keys_of(&eager), r#"i1 s1 Some("t1")"#);
         write(["i2", "s2", "t2"]);
-        assert_eq!(shown(&short_retries), r#"i2 s2 Some("t2")"#);
-        assert_eq!(shown(&patient), r#"i1 s1 Some("t1")"#);
+        assert_eq!(keys_of(&eager), r#"i2 s2 Some("t2")"#);
+        assert_eq!(keys_of(&lazy), r#"i1 s1 Some("t1")"#);
         std::fs::remove_file(&token).unwrap();
-        assert_eq!(shown(&short_retries), r#"i2 s2 Some("t2")"#);
-        assert!(!format!("{short_retries:?}").contains("s2"), "{short_retries:?}");
+        assert_eq!(keys_of(&eager), r#"i2 s2 Some("t2")"#);
+        assert!(!format!("{eager:?}").contains("s2"), "{eager:?}");
     }
 }

@@ -26,11 +26,11 @@ use shard::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX, Uploads};
 use super::{clouds, folder, missing};
 
 /// Validity of the signed URL for one page of a listing.
-const SIGNED_FOR: Duration = Duration::from_secs(300);
+const SIGNED_URL_VALIDITY: Duration = Duration::from_secs(300);
 
 /// The lister of unfinished uploads; `None` for stores that have none.
 ///
-/// Errors: as of [`super::open`].
+/// Errors: as for [`super::open`].
 pub fn unfinished(settings: &NodeSettings) -> anyhow::Result<Option<Arc<dyn Uploads>>> {
     let storage = &settings.storage;
     Ok(match storage.r#type {
@@ -45,7 +45,7 @@ pub fn unfinished(settings: &NodeSettings) -> anyhow::Result<Option<Arc<dyn Uplo
     })
 }
 
-/// A bucket of S3. [`object_store`] signs the listing for us and gives uploads up, but does not list them.
+/// An S3 bucket. [`object_store`] can sign the listing request and abort uploads, but cannot list them.
 #[derive(Debug)]
 struct Bucket {
     bucket: AmazonS3,
@@ -91,11 +91,11 @@ impl Bucket {
         let bucket = ObjectPath::default();
         let url = self
             .bucket
-            .signed_url_opts(http::Method::GET, &bucket, SIGNED_FOR, &options);
+            .signed_url_opts(http::Method::GET, &bucket, SIGNED_URL_VALIDITY, &options);
         let request = http::Request::get(url.await?.as_str()).body(HttpRequestBody::empty());
-        let answer = self.client.execute(request.map_err(failed)?).await.map_err(failed)?;
-        let status = answer.status();
-        let body = answer.into_body().bytes().await.map_err(failed)?;
+        let response = self.client.execute(request.map_err(failed)?).await.map_err(failed)?;
+        let status = response.status();
+        let body = response.into_body().bytes().await.map_err(failed)?;
         if !status.is_success() {
             return Err(failed(format!("{status}: {}", String::from_utf8_lossy(&body))));
         }
@@ -136,7 +136,7 @@ impl Uploads for Bucket {
     }
 }
 
-/// A folder of this machine: [`object_store`] writes `NAME#1` and renames it, and its listings leave such files out.
+/// A local directory: [`object_store`] writes `NAME#1` and renames it, and its listings omit such files.
 #[derive(Debug)]
 struct Folder(PathBuf);
 
@@ -168,7 +168,7 @@ impl Uploads for Folder {
 
 fn find_unfinished(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>) -> std::io::Result<()> {
     let entries = match std::fs::read_dir(folder) {
-        // Nothing was stored yet, or a folder was removed that became empty.
+        // Nothing was stored yet, or the directory was removed when it became empty.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
@@ -192,7 +192,7 @@ fn find_unfinished(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>
         if found.len() == UNFINISHED_MAX {
             return Ok(());
         }
-        // The last write, which is later than the beginning.
+        // The time of the last write stands in for the start of the upload, and is never earlier.
         let written = match entry.metadata() {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             metadata => metadata?.modified()?,
@@ -209,7 +209,7 @@ fn find_unfinished(root: &Path, folder: &Path, found: &mut Vec<IncompleteUpload>
 
 #[cfg(test)]
 mod tests {
-    //! Where uploads end half-way: a folder, and a server that speaks as S3 does.
+    //! Tests of listing incomplete uploads, in a directory and on a mock S3 server.
 
     use object_store::{ObjectStoreExt as _, PutPayload};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_crash_leaves_in_a_folder_is_found_and_goes() {
+    async fn an_incomplete_upload_in_a_directory_is_listed_and_removed() {
         let folder = tempfile::tempdir().unwrap();
         let mut settings = settings::parse("storage: {prefix: a/b}").unwrap();
         settings.node.data_dir = folder.path().to_owned();
@@ -230,7 +230,7 @@ mod tests {
         let path = ObjectPath::from("a/b/blocks/t%2Ax/2.parquet");
         let mut upload = store.put_multipart(&path).await.unwrap();
         upload.put_part(PutPayload::from("part")).await.unwrap();
-        // As a crash does.
+        // Simulates a crash: the upload is neither completed nor aborted.
         std::mem::forget(upload);
         let found = uploads.unfinished(&prefix).await.unwrap();
         assert_eq!(found.iter().map(|found| &found.path).collect::<Vec<_>>(), [&path]);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pages_of_a_bucket_are_read_to_the_last() {
+    async fn all_pages_of_a_buckets_listing_are_read() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let page = |number: u32, more: &str| {
@@ -255,10 +255,10 @@ mod tests {
         };
         let more = "<IsTruncated>true</IsTruncated><NextKeyMarker>k/1</NextKeyMarker>\
                     <NextUploadIdMarker>id&amp;1</NextUploadIdMarker>";
-        let answers = [page(1, more), page(2, "<IsTruncated>false</IsTruncated>")];
+        let responses = [page(1, more), page(2, "<IsTruncated>false</IsTruncated>")];
         let server = tokio::spawn(async move {
-            let mut asked = Vec::new();
-            for body in answers {
+            let mut request_lines = Vec::new();
+            for body in responses {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = Vec::new();
                 while !request.ends_with(b"\r\n\r\n") {
@@ -270,9 +270,9 @@ mod tests {
                 );
                 stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
                 let request = String::from_utf8(request).unwrap();
-                asked.push(request.lines().next().unwrap().to_owned());
+                request_lines.push(request.lines().next().unwrap().to_owned());
             }
-            asked
+            request_lines
         });
         let folder = tempfile::tempdir().unwrap();
         let key = folder.path().join("key");
@@ -289,16 +289,16 @@ mod tests {
             .map(|found| (found.path.as_ref(), found.id.as_str()))
             .collect();
         assert_eq!(found, [("p/blocks/t%2Ax/1", "id&1"), ("p/blocks/t%2Ax/2", "id&2")]);
-        let asked = server.await.unwrap();
+        let request_lines = server.await.unwrap();
         assert!(
-            asked[0].starts_with("GET /b/?") && asked[0].contains("uploads=&prefix=p%2F"),
+            request_lines[0].starts_with("GET /b/?") && request_lines[0].contains("uploads=&prefix=p%2F"),
             "{}",
-            asked[0]
+            request_lines[0]
         );
         assert!(
-            asked[1].contains("key-marker=k%2F1&upload-id-marker=id%261"),
+            request_lines[1].contains("key-marker=k%2F1&upload-id-marker=id%261"),
             "{}",
-            asked[1]
+            request_lines[1]
         );
     }
 }

@@ -1,7 +1,8 @@
 //! Health check of the object store, also without traffic: keys are revoked and buckets deleted while a node is idle.
 //!
-//! Owns the notices about it. [`watch`] reads a small object now and then; writers report failures with [`refused`].
-//! **Invariant:** a notice changes only when its remedy does, so that pollers see no spurious changes.
+//! Owns the `/status` notices about the store. [`watch`] reads a small object periodically; writers report failures
+//! with [`refused`]. **Invariant:** a notice changes only when its remedy does, so that pollers see no spurious
+//! changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +19,14 @@ use crate::telemetry::notice::Notices;
 
 /// Subject of the notices.
 const SUBJECT: &str = "storage";
-/// The part of it that is about reading; writers have other parts.
+/// The notice slot for read failures; each writer has a slot of its own.
 const READS: u64 = 0;
 /// The probe interval. Administrators should learn of a failure within a minute.
-const EVERY: Duration = Duration::from_secs(10);
-/// Consecutive unanswered probes after which the store counts as unreachable; a refusal counts at once.
-const SILENT_MAX: u32 = 2;
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// Consecutive failed probes after which the store counts as unreachable; a refusal counts at once.
+const FAILURES_MAX: u32 = 2;
 /// Timeout of one probe, including its retries.
-const WITHIN: Duration = Duration::from_secs(8);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Probes until stopped. A filesystem store is not probed: its writers notice failures.
 pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: CancellationToken) {
@@ -44,33 +45,33 @@ pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: Can
     };
     let key = prefix(&settings).join("owner.json");
     let probing = async {
-        let mut silent = 0;
+        let mut failures = 0;
         loop {
-            probe_once(&*store, &key, &notices, &mut silent).await;
-            tokio::time::sleep(EVERY).await;
+            probe_once(&*store, &key, &notices, &mut failures).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
     };
     stop.run_until_cancelled(probing).await;
 }
 
-async fn probe_once(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, silent: &mut u32) {
+async fn probe_once(store: &dyn ObjectStore, key: &ObjectPath, notices: &Notices, failures: &mut u32) {
     let read = async { store.get(key).await?.bytes().await };
-    let answer = tokio::time::timeout(WITHIN, read).await.unwrap_or_else(|_| {
+    let result = tokio::time::timeout(PROBE_TIMEOUT, read).await.unwrap_or_else(|_| {
         Err(StoreError::Generic {
             store: "object store",
-            source: format!("no answer within {WITHIN:?}").into(),
+            source: format!("no answer within {PROBE_TIMEOUT:?}").into(),
         })
     });
-    match answer {
-        // A missing object is a healthy answer; a missing bucket is not.
+    match result {
+        // A missing object is a healthy response; a missing bucket is not.
         Err(error) if !matches!(error, StoreError::NotFound { .. }) || advice::is_refusal(&error) => {
-            *silent += 1;
-            if *silent >= SILENT_MAX || advice::is_refusal(&error) {
+            *failures += 1;
+            if *failures >= FAILURES_MAX || advice::is_refusal(&error) {
                 set_notice(notices, READS, Step::Read, key, &error);
             }
         }
         _ => {
-            *silent = 0;
+            *failures = 0;
             notices.set_of(SUBJECT, READS, None);
         }
     }
@@ -110,24 +111,24 @@ mod tests {
 
     use super::*;
 
-    fn refusal(what: &str) -> StoreError {
+    fn refusal(text: &str) -> StoreError {
         StoreError::Generic {
             store: "S3",
-            source: what.to_owned().into(),
+            source: text.to_owned().into(),
         }
     }
 
     #[tokio::test]
-    async fn a_store_without_the_object_is_well() {
+    async fn a_store_without_the_probed_object_is_healthy() {
         let (notices, key) = (Notices::default(), ObjectPath::from("a/owner.json"));
-        let mut silent = 1;
+        let mut failures = 1;
         set_notice(&notices, READS, Step::Read, &key, &refusal("down"));
         assert_eq!(
             current_problem(&notices).map(|(problem, _)| problem),
             Some("Unreachable")
         );
-        probe_once(&InMemory::new(), &key, &notices, &mut silent).await;
-        assert_eq!((silent, current_problem(&notices)), (0, None));
+        probe_once(&InMemory::new(), &key, &notices, &mut failures).await;
+        assert_eq!((failures, current_problem(&notices)), (0, None));
     }
 
     #[test]
@@ -136,17 +137,17 @@ mod tests {
         let error =
             anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: no")).context("flush");
         refused(&notices, 3, Some(&error));
-        let (problem, words) = current_problem(&notices).unwrap();
+        let (problem, message) = current_problem(&notices).unwrap();
         assert_eq!(problem, "AccessDenied");
         assert!(
-            words.starts_with("object store: cannot write") && words.contains("grant"),
-            "{words}"
+            message.starts_with("object store: cannot write") && message.contains("grant"),
+            "{message}"
         );
-        // Another time in the same answer is no news.
+        // The same refusal with another text does not change the notice.
         let later = anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: again"));
         refused(&notices, 3, Some(&later));
-        assert_eq!(current_problem(&notices).unwrap().1, words);
-        // A disk that is full is nothing of the store's.
+        assert_eq!(current_problem(&notices).unwrap().1, message);
+        // A full local disk is not a problem of the store.
         refused(&notices, 3, Some(&anyhow::anyhow!("no room")));
         assert_eq!(current_problem(&notices), None);
     }

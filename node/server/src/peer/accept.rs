@@ -5,8 +5,8 @@
 //! | accept loop | the listener | [`PeerListener::serve`] | stop token |
 //! | one per connection | its socket | accept | peer closes; after stop, when its calls have ended |
 //!
-//! Invariants: nothing is read from a connection beyond its hello before certificate, cluster and node id are
-//! right; a refused one is closed at once and logged.
+//! Invariants: nothing beyond the hello is read from a connection until its certificate, cluster and node id are
+//! verified; a refused connection is closed at once and logged.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -42,26 +42,26 @@ use crate::net::certificates::TlsError;
 
 /// Two connections from each of a thousand nodes, doubled to allow for reconnects.
 const CONNECTIONS_MAX: usize = 4_000;
-/// Calls of one connection at once: every group of a node may stream, and requests come on top.
+/// Concurrent calls per connection: every group of a node may have a stream open, in addition to other requests.
 const STREAMS_MAX: u32 = 4_096;
-/// Calls that their callers gave up before this node saw them. A node that stalled for as long as a connection may be
-/// silent finds as many as its peers made meanwhile, and must not lose the connection for it: a thousand groups, whose
-/// heartbeats come twice a second and are given up as often, in ten seconds, three times over. Their memory is bounded
-/// by the window and by [`HEADERS_BYTES_MAX`].
+/// Limit on calls that their callers cancelled before this node accepted them. A node that stalls for just under the
+/// keep-alive timeout finds all calls that its peers made meanwhile, and must not lose the connection over them. Sized
+/// for a thousand groups with two cancelled heartbeats a second for ten seconds, times three. Their memory is bounded
+/// by the flow-control window and by [`HEADERS_BYTES_MAX`].
 const PENDING_RESETS_MAX: usize = 65_536;
 /// Header limit per call. Peers send only a path and gRPC's required headers.
 const HEADERS_BYTES_MAX: u32 = 4 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Answers requests that are not Raft's.
+/// Handles all peer requests other than Raft messages.
 pub trait RequestHandler: Send + Sync + 'static {
-    /// Answers `request`, which `caller` asks. Bytes both ways, see [`super::request`].
+    /// Handles a request from `caller`. Request and response are encoded as in [`super::request`].
     ///
     /// Errors: a status that the caller's transport turns into a refusal.
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>>;
 }
 
-/// Answers peers on one port.
+/// The server side of the peer protocol, on one port.
 #[derive(Clone)]
 pub struct PeerListener {
     transport: PeerTransport,
@@ -97,7 +97,7 @@ impl PeerListener {
         }
     }
 
-    /// Accepts until `stop` is cancelled. Connections are tasks of `tasks`.
+    /// Accepts connections until `stop` is cancelled, and spawns a task on `tasks` for each.
     pub async fn serve(self, mut listener: Box<dyn StreamListener>, stop: CancellationToken, tasks: TaskTracker) {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
@@ -136,7 +136,7 @@ impl PeerListener {
                 return;
             }
         };
-        self.transport.address_book().hear(caller.from, &caller.address);
+        self.transport.address_book().observe(caller.from, &caller.address);
         let caller = Arc::new(caller);
         let service = service_fn(move |request| {
             let (this, caller) = (self.clone(), Arc::clone(&caller));
@@ -160,7 +160,7 @@ impl PeerListener {
             _ = served.as_mut() => return,
             () = stop.cancelled() => {}
         }
-        // Streams of entries have no end of their own: in-flight appends may go unanswered, as in a crash.
+        // Append streams never end by themselves, so in-flight appends may get no response, as in a crash.
         served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(Duration::from_secs(1), served).await;
     }
@@ -205,8 +205,8 @@ impl PeerListener {
                 let append = tower::service_fn(move |request: Request<Streaming<Envelope>>| {
                     let groups = groups.clone();
                     async move {
-                        let answers = append(groups, request.into_inner()).await?;
-                        Ok::<_, Status>(tonic::Response::new(answers))
+                        let responses = append(groups, request.into_inner()).await?;
+                        Ok::<_, Status>(tonic::Response::new(responses))
                     }
                 });
                 let mut grpc = Grpc::new(EnvelopeCodec(PartLimit::Entries))
@@ -230,7 +230,8 @@ impl PeerListener {
     }
 }
 
-/// Answers a stream of appends to one group. An undecodable message ends it and is reported as its last answer.
+/// Serves a stream of appends to one group. An undecodable message ends the stream, with the error as its last
+/// response.
 async fn append(
     groups: Groups,
     mut envelopes: Streaming<Envelope>,
@@ -238,30 +239,31 @@ async fn append(
     let Some(Envelope { group, message }) = envelopes.message().await? else {
         return Ok(stream::empty().boxed());
     };
-    let bad = Arc::new(Mutex::new(None));
-    let found = Arc::clone(&bad);
+    let failure = Arc::new(Mutex::new(None));
+    let failure_slot = Arc::clone(&failure);
     let rest = envelopes
         .map(move |envelope| match envelope {
             Ok(envelope) if envelope.group == group => Some(envelope.message),
             Ok(_) => {
-                *found.lock() = Some(Status::invalid_argument("a stream is for one group"));
+                *failure_slot.lock() = Some(Status::invalid_argument("a stream is for one group"));
                 None
             }
             Err(status) => {
-                *found.lock() = Some(status);
+                *failure_slot.lock() = Some(status);
                 None
             }
         })
         .take_while(|message| futures::future::ready(message.is_some()))
         .filter_map(futures::future::ready);
     let messages: BoxStream<'static, PeerMessage> = stream::iter([message]).chain(rest).boxed();
-    let answers = groups.answer_stream(group, messages).map_err(status_of)?;
-    let answers = answers.map(move |answer| match answer {
+    let responses = groups.answer_stream(group, messages).map_err(status_of)?;
+    let responses = responses.map(move |answer| match answer {
         Ok(message) => Ok(Envelope { group, message }),
         Err(error) => Err(status_of(error)),
     });
-    let last = stream::once(async move { bad.lock().take() }).filter_map(|bad| futures::future::ready(bad.map(Err)));
-    Ok(answers.chain(last).boxed())
+    let last = stream::once(async move { failure.lock().take() })
+        .filter_map(|failure| futures::future::ready(failure.map(Err)));
+    Ok(responses.chain(last).boxed())
 }
 
 fn status_of(error: PeerError) -> Status {

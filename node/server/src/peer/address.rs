@@ -1,7 +1,7 @@
 //! The address book of peers.
 //!
-//! Two sources: the ring's records, and the address that a peer gave when it called. The later update wins: a node that
-//! moved calls before the ring has agreed on its new address.
+//! Addresses come from the ring's records and from the hello of each incoming connection. The later update wins,
+//! because a node that has moved connects before the ring has committed its new address.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl AddressBook {
     }
 
     /// Records the address that a node reports for itself.
-    pub fn hear(&self, node: NodeId, address: &Arc<str>) {
+    pub fn observe(&self, node: NodeId, address: &Arc<str>) {
         if address.is_empty() || self.address_of(node).as_ref() == Some(address) {
             return;
         }
@@ -83,7 +83,7 @@ mod tests {
         let (address_book, node) = (AddressBook::default(), NodeId(1));
         let [a, b, c]: [Arc<str>; 3] = ["a:1".into(), "b:1".into(), "c:1".into()];
         address_book.record(node, &a);
-        address_book.hear(node, &b);
+        address_book.observe(node, &b);
         assert_eq!(address_book.address_of(node), Some(b.clone()));
         // The ring repeats its old address.
         address_book.record(node, &a);
@@ -98,7 +98,7 @@ mod tests {
     fn the_address_book_is_bounded() {
         let (address_book, address) = (AddressBook::default(), Arc::from("a:1"));
         for node in 1..=ENTRIES_MAX as u64 + 1 {
-            address_book.hear(NodeId(node), &address);
+            address_book.observe(NodeId(node), &address);
         }
         assert!(address_book.address_of(NodeId(ENTRIES_MAX as u64)).is_some());
         assert!(address_book.address_of(NodeId(ENTRIES_MAX as u64 + 1)).is_none());

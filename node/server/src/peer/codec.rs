@@ -4,9 +4,9 @@
 //! format:u8 group: kind u8, shard u32, generation u64   head: length u32   parts: count u32, lengths u32…
 //! bytes of the head, bytes of the parts   crc32c:u32 of everything before
 //! ```
-//! Invariants: lengths are checked against the received bytes before anything is allocated; no entry above
-//! [`ENTRY_BYTES_MAX`] passes; a message that is inconsistent or has a wrong checksum ends the call and is never handed
-//! on. Decoding does not copy: head and parts are slices of one buffer.
+//! Invariants: lengths are checked against the received bytes before anything is allocated; entries above
+//! [`ENTRY_BYTES_MAX`] are rejected; a message that is inconsistent or has a wrong checksum ends the call and is never
+//! delivered. Decoding does not copy: head and parts are slices of one buffer.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use consensus::{ENTRY_BYTES_MAX, GroupId, PeerMessage};
@@ -21,7 +21,7 @@ const CRC_BYTES: usize = 4;
 /// openraft sends at most 300 entries at once.
 const PARTS_MAX: usize = 4_096;
 
-/// A Raft message with the group that it is for.
+/// A Raft message and its destination group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Envelope {
     pub(super) group: GroupId,
@@ -41,12 +41,12 @@ pub(super) enum EnvelopeError {
     EntryTooLarge { bytes: usize },
 }
 
-/// How long a part may be.
+/// The size limit for each part of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartLimit {
-    /// Parts are entries.
+    /// Parts are log entries, limited to [`ENTRY_BYTES_MAX`].
     Entries,
-    /// A part may be a snapshot; the message as a whole is bounded.
+    /// A part may be a snapshot; only the whole message is limited.
     Whole,
 }
 
@@ -219,7 +219,7 @@ impl Decoder for Raw {
 
 #[cfg(test)]
 mod tests {
-    //! Envelopes to bytes and back, and bytes that are none.
+    //! Tests of envelope round trips and of malformed input.
 
     use super::*;
 
@@ -255,30 +255,30 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_may_be_as_long_as_the_log_takes_and_no_longer() {
+    fn entries_above_the_logs_size_limit_are_rejected() {
         let of = |bytes| bytes_of(&envelope(vec![Bytes::from(vec![7; bytes])]));
-        for (bytes, is_taken) in [
+        for (bytes, is_accepted) in [
             (ENTRY_BYTES_MAX - 1, true),
             (ENTRY_BYTES_MAX, true),
             (ENTRY_BYTES_MAX + 1, false),
         ] {
             let decoded = Envelope::decode(of(bytes), PartLimit::Entries);
-            assert_eq!(decoded.is_ok(), is_taken, "{bytes}");
+            assert_eq!(decoded.is_ok(), is_accepted, "{bytes}");
         }
         assert!(Envelope::decode(of(ENTRY_BYTES_MAX + 1), PartLimit::Whole).is_ok());
     }
 
     #[test]
-    fn every_flipped_bit_and_every_missing_byte_is_noticed() {
-        let whole = bytes_of(&envelope(vec![Bytes::from_static(b"entry")]));
-        for bit in 0..whole.len() * 8 {
-            let mut bad = whole.to_vec();
+    fn every_bit_flip_and_truncation_is_detected() {
+        let intact = bytes_of(&envelope(vec![Bytes::from_static(b"entry")]));
+        for bit in 0..intact.len() * 8 {
+            let mut bad = intact.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(Envelope::decode(bad.into(), PartLimit::Entries).is_err(), "bit {bit}");
         }
-        for length in 0..whole.len() {
+        for length in 0..intact.len() {
             assert!(
-                Envelope::decode(whole.slice(..length), PartLimit::Entries).is_err(),
+                Envelope::decode(intact.slice(..length), PartLimit::Entries).is_err(),
                 "{length}"
             );
         }

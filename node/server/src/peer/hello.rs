@@ -2,15 +2,16 @@
 //!
 //! ```text
 //! caller    "VIVP" version:u8 kind:u8 cluster:u128 from:u64 to:u64 feature_level:u32 address: length u16, text
-//! answerer  "VIVP" version:u8 verdict:u8 cluster:u128 node:u64 feature_level:u32
+//! callee    "VIVP" version:u8 verdict:u8 cluster:u128 node:u64 feature_level:u32
 //! ```
-//! All numbers little-endian. HTTP/2 begins after a verdict of 0; any other verdict is the last byte of the connection.
+//! All numbers are little-endian. HTTP/2 begins after a verdict of 0; after any other verdict the connection is closed.
 //!
-//! Invariants: nothing else is read from a caller whose cluster is another one, that means another node (a disk that
-//! came back empty behind the same address is one), or that is too old for the cluster's feature level. Reading takes
-//! at most [`HELLO_BYTES_MAX`] bytes.
+//! Invariants: nothing beyond the hello is read from a caller that belongs to another cluster, that addresses another
+//! node id (as after a restart with an empty disk at the same address), or that is too old for the cluster's feature
+//! level. At most [`HELLO_BYTES_MAX`] bytes are read.
 //!
-//! Out of scope: certificates ([`super::tls`]); membership (the ring: a member may know more of it than we do).
+//! Out of scope: certificates ([`super::tls`]); membership, because the caller may have a newer view of the ring than
+//! this node.
 
 use std::io;
 use std::sync::Arc;
@@ -23,11 +24,11 @@ const MAGIC: [u8; 4] = *b"VIVP";
 const VERSION: u8 = 1;
 const ADDRESS_BYTES_MAX: usize = 320;
 const HEAD_BYTES: usize = 4 + 1 + 1 + 16 + 8 + 8 + 4 + 2;
-const ANSWER_BYTES: usize = 4 + 1 + 1 + 16 + 8 + 4;
+const RESPONSE_BYTES: usize = 4 + 1 + 1 + 16 + 8 + 4;
 /// Longest hello.
 pub(super) const HELLO_BYTES_MAX: usize = HEAD_BYTES + ADDRESS_BYTES_MAX;
 
-/// A connection's purpose. Control is kept apart so that no large message is in front of a heartbeat.
+/// A connection's purpose. Control traffic has its own connection, so that no large message delays a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionKind {
     /// Votes, heartbeats, transfers.
@@ -40,7 +41,7 @@ pub enum ConnectionKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     pub kind: ConnectionKind,
-    /// 0: an empty disk that looks for a cluster.
+    /// 0 from a node with an empty disk that wants to join a cluster.
     pub cluster: u128,
     pub from: NodeId,
     /// 0 accepts any node.
@@ -54,14 +55,14 @@ pub struct Hello {
 /// The callee's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HelloResponder {
-    /// 0: an empty disk.
+    /// 0 while the callee belongs to no cluster.
     pub cluster: u128,
     pub node: NodeId,
     /// The cluster's feature level.
     pub feature_level: u32,
 }
 
-/// Why a connection was closed before it began.
+/// Why a handshake was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HelloRefusal {
     /// The peer belongs to another cluster; never try again.
@@ -73,7 +74,7 @@ pub enum HelloRefusal {
     /// The caller's version does not support the cluster's feature level.
     #[error("the cluster has switched on feature level {level}, which this program does not know")]
     TooOld { level: u32 },
-    /// Not our protocol, or a version of it that is not spoken.
+    /// The peer uses another protocol, or an unsupported version of this one.
     #[error("the other side does not speak the peer protocol")]
     NotUnderstood,
     /// The callee has not joined any cluster yet.
@@ -157,8 +158,8 @@ impl Hello {
     }
 }
 
-/// Whether `us` accepts the caller; pure.
-pub(super) fn judge(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusal> {
+/// Checks whether the callee `us` accepts the caller.
+pub(super) fn check_caller(hello: &Hello, us: HelloResponder) -> Result<(), HelloRefusal> {
     if hello.to.0 != 0 && hello.to != us.node {
         return Err(HelloRefusal::OtherNode { node: us.node });
     }
@@ -184,11 +185,11 @@ pub(super) async fn answer(
 ) -> Result<Hello, HelloError> {
     let hello = Hello::read(stream).await;
     let verdict = match &hello {
-        Ok(hello) => judge(hello, us).err(),
+        Ok(hello) => check_caller(hello, us).err(),
         Err(HelloError::Refused(refusal)) => Some(*refusal),
         Err(HelloError::Io(_)) => return hello,
     };
-    let mut out = Vec::with_capacity(ANSWER_BYTES);
+    let mut out = Vec::with_capacity(RESPONSE_BYTES);
     out.put_slice(&MAGIC);
     out.put_u8(VERSION);
     out.put_u8(verdict.map_or(0, HelloRefusal::code));
@@ -200,21 +201,21 @@ pub(super) async fn answer(
     match verdict {
         None => hello,
         Some(refusal) => {
-            // The caller reads the verdict before it sees the end.
+            // A clean shutdown lets the caller read the verdict before the end of the stream.
             let _ = stream.shutdown().await;
             Err(refusal.into())
         }
     }
 }
 
-/// The caller's side of the handshake. The answer must come from the intended cluster and node.
+/// The caller's side of the handshake. The response must come from the intended cluster and node.
 pub(super) async fn call(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     hello: &Hello,
 ) -> Result<HelloResponder, HelloError> {
     stream.write_all(&hello.encode()).await?;
     stream.flush().await?;
-    let mut answer = [0; ANSWER_BYTES];
+    let mut answer = [0; RESPONSE_BYTES];
     stream.read_exact(&mut answer).await?;
     let mut rest = &answer[..];
     if rest[..4] != MAGIC || rest[4] != VERSION {
@@ -222,29 +223,37 @@ pub(super) async fn call(
     }
     rest.advance(5);
     let verdict = rest.get_u8();
-    let them = HelloResponder {
+    let responder = HelloResponder {
         cluster: rest.get_u128_le(),
         node: NodeId(rest.get_u64_le()),
         feature_level: rest.get_u32_le(),
     };
     match verdict {
         0 => {}
-        1 => return Err(HelloRefusal::OtherCluster { cluster: them.cluster }.into()),
-        2 => return Err(HelloRefusal::OtherNode { node: them.node }.into()),
+        1 => {
+            return Err(HelloRefusal::OtherCluster {
+                cluster: responder.cluster,
+            }
+            .into());
+        }
+        2 => return Err(HelloRefusal::OtherNode { node: responder.node }.into()),
         3 => {
-            let level = them.feature_level;
+            let level = responder.feature_level;
             return Err(HelloRefusal::TooOld { level }.into());
         }
         5 => return Err(HelloRefusal::NotJoined.into()),
         _ => return Err(HelloRefusal::NotUnderstood.into()),
     }
-    if hello.to.0 != 0 && hello.to != them.node {
-        return Err(HelloRefusal::OtherNode { node: them.node }.into());
+    if hello.to.0 != 0 && hello.to != responder.node {
+        return Err(HelloRefusal::OtherNode { node: responder.node }.into());
     }
-    if hello.cluster != 0 && hello.cluster != them.cluster {
-        return Err(HelloRefusal::OtherCluster { cluster: them.cluster }.into());
+    if hello.cluster != 0 && hello.cluster != responder.cluster {
+        return Err(HelloRefusal::OtherCluster {
+            cluster: responder.cluster,
+        }
+        .into());
     }
-    Ok(them)
+    Ok(responder)
 }
 
 #[cfg(test)]
@@ -272,15 +281,15 @@ mod tests {
 
     async fn handshake(hello: &Hello, us: HelloResponder) -> (Result<HelloResponder, String>, Result<Hello, String>) {
         let (mut caller, mut responder) = tokio::io::duplex(4096);
-        let (called, answered) = tokio::join!(call(&mut caller, hello), answer(&mut responder, us));
-        (called.map_err(|e| e.to_string()), answered.map_err(|e| e.to_string()))
+        let (called, accepted) = tokio::join!(call(&mut caller, hello), answer(&mut responder, us));
+        (called.map_err(|e| e.to_string()), accepted.map_err(|e| e.to_string()))
     }
 
     #[tokio::test]
     async fn the_handshake_identifies_both_sides() {
         for caller in [hello(7, 2, 3), hello(7, 0, 4), hello(0, 0, 3)] {
-            let (called, answered) = handshake(&caller, US).await;
-            assert_eq!((called, answered), (Ok(US), Ok(caller)));
+            let (called, accepted) = handshake(&caller, US).await;
+            assert_eq!((called, accepted), (Ok(US), Ok(caller)));
         }
     }
 
@@ -296,13 +305,13 @@ mod tests {
         ];
         for (caller, us, refusal) in cases {
             let expected = format!("refused: {refusal}");
-            let (called, answered) = handshake(&caller, us).await;
-            assert_eq!((called, answered), (Err(expected.clone()), Err(expected)));
+            let (called, accepted) = handshake(&caller, us).await;
+            assert_eq!((called, accepted), (Err(expected.clone()), Err(expected)));
         }
     }
 
     #[tokio::test]
-    async fn noise_is_refused_without_reading_on() {
+    async fn a_malformed_hello_is_refused_without_further_reads() {
         let longest = Hello {
             address: "x".repeat(ADDRESS_BYTES_MAX).into(),
             ..hello(7, 2, 3)
@@ -312,12 +321,12 @@ mod tests {
         let at = HEAD_BYTES - 2;
         too_long[at..at + 2].copy_from_slice(&(ADDRESS_BYTES_MAX as u16 + 1).to_le_bytes());
         let http = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n0123456789012345678901234567890123".to_vec();
-        for noise in [too_long, http] {
+        for malformed in [too_long, http] {
             let (mut caller, mut responder) = tokio::io::duplex(4096);
-            caller.write_all(&noise).await.unwrap();
-            let answered = answer(&mut responder, US).await;
+            caller.write_all(&malformed).await.unwrap();
+            let accepted = answer(&mut responder, US).await;
             assert!(matches!(
-                answered,
+                accepted,
                 Err(HelloError::Refused(HelloRefusal::NotUnderstood))
             ));
         }

@@ -1,7 +1,7 @@
 //! Peer requests and responses other than Raft's, with their encoding.
 //!
-//! Every message opens with a format byte and a kind byte; numbers are little-endian, texts have a 16-bit length in
-//! front. A message is decoded completely or refused.
+//! Every message starts with a format byte and a kind byte; numbers are little-endian, and strings have a 16-bit length
+//! prefix. A message is decoded completely or refused.
 //!
 //! Out of scope: handling them (`crate::node`).
 
@@ -22,12 +22,12 @@ const FORMAT: u8 = 1;
 /// A request to a peer. The caller is known from its connection.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PeerRequest {
-    /// To the ring's leader: the caller wants to be a member; also said after each start, since addresses change.
+    /// To the ring's leader: add the caller as a member, or update its record.
     Join {
         /// The node's human-readable name.
         name: Arc<str>,
         zone: Arc<str>,
-        /// Where peers reach it.
+        /// The address that peers connect to.
         address: Arc<str>,
         feature_level: u32,
     },
@@ -35,10 +35,10 @@ pub enum PeerRequest {
     Propose(Bytes),
     /// To the ring's leader: the index up to which the caller must apply the ring for a linearizable read (ReadIndex).
     RingIndex,
-    /// To the leader of the trace's shard: all that is known of one tenant's trace. Which spans are picked stays with the caller.
+    /// To the leader of the trace's shard: look up one tenant's trace. [`TraceQuery::pick`] is not transmitted.
     Trace(TraceQuery),
-    /// To the leader of a generation: committed entries above `after`, for an answer that needs its live spans. The first
-    /// time without `upto`: then a majority confirms how far the log goes.
+    /// To the leader of a generation: the committed entries above `after`, for a query that needs its live spans. The
+    /// first page has no `upto`; the leader then confirms its commit index with a majority.
     Tail {
         group: GroupKey,
         after: LogIndex,
@@ -60,15 +60,15 @@ pub enum PeerRequest {
 /// A peer's response.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PeerResponse {
-    /// Done: the caller is a member, the sub-batch is committed.
+    /// Success: the caller is a member, or the sub-batch is committed.
     Done,
-    /// The sub-batch is committed except for this. Answers [`PeerRequest::StoreLimited`] alone.
+    /// The sub-batch is committed without these spans and values. Only in response to [`PeerRequest::StoreLimited`].
     Stored(TraceExcess),
-    /// The command is committed at this position, and its result is found by applying it; or the position asked for.
+    /// A log index: that of a committed command, whose result the caller learns by applying it, or the read index.
     At(LogIndex),
     /// A trace, with a list of its unreadable parts.
     Trace(TraceAnswer),
-    /// Committed entries, how far they reach, and how far the log goes.
+    /// One page of committed entries. The page ends at `reached`, and the whole tail at `upto`.
     Tail {
         entries: Vec<TailEntry>,
         reached: LogIndex,
@@ -83,7 +83,7 @@ pub enum PeerResponse {
         leader: Option<NodeId>,
         address: Option<Arc<str>>,
     },
-    /// The generation is sealed; retry with the current one. `epoch` is that of the shard map that says so.
+    /// The generation is sealed; retry with the current one. `epoch` is that of the callee's shard map.
     Sealed { epoch: u64 },
     /// The request failed.
     Refused(ApiError),
@@ -93,9 +93,9 @@ pub enum PeerResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TailEntry {
     pub index: LogIndex,
-    /// Positions of sub-batches in it that had been stored before.
+    /// The positions of the entry's sub-batches that are duplicates of earlier ones.
     pub repeats: Vec<u32>,
-    /// As it stands in the log.
+    /// The entry's payload, as stored in the log.
     pub command: Bytes,
 }
 
@@ -376,10 +376,11 @@ fn put_group(out: &mut BytesMut, group: GroupKey) {
     out.put_u64_le(group.generation.0);
 }
 
-/// Limits of a trace; a message names one by its position, from 1.
+/// The per-trace limits. A message identifies one by its 1-based position.
 const TRACE_LIMITS: [&str; 2] = ["trace_spans_max", "trace_bytes_max"];
 
-/// A trace and the limit that it reached: position in [`TRACE_LIMITS`], or 0 for none and nothing more, its value, the trace.
+/// Encodes a trace and the limit that it reached: the limit's position in [`TRACE_LIMITS`], its value, and the trace
+/// id. `None` is a single 0 byte.
 fn put_trace_limit(out: &mut BytesMut, reached: Option<(TraceId, Limit)>) {
     let known = reached.and_then(|(trace_id, limit)| {
         let at = TRACE_LIMITS.iter().position(|setting| *setting == limit.setting)?;
@@ -477,7 +478,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    fn queries() -> Vec<PeerRequest> {
+    fn requests() -> Vec<PeerRequest> {
         vec![
             PeerRequest::Join {
                 name: "node-0".into(),
@@ -530,8 +531,8 @@ mod tests {
         ]
     }
 
-    fn replies() -> Vec<PeerResponse> {
-        let mut replies = vec![
+    fn responses() -> Vec<PeerResponse> {
+        let mut responses = vec![
             PeerResponse::Done,
             PeerResponse::Stored(TraceExcess {
                 spans: 3,
@@ -564,7 +565,7 @@ mod tests {
                 upto: LogIndex(4),
             },
         ];
-        // The message's last part has no length of its own, so cutting it is not noticed here but by the transport.
+        // A trailing field has no length prefix, so only the transport detects its truncation. It is left empty here.
         let answer = TraceAnswer {
             is_cut: true,
             stats: ScanStats {
@@ -573,32 +574,32 @@ mod tests {
             },
             ..TraceAnswer::default()
         };
-        replies.push(PeerResponse::Trace(answer));
-        replies.extend(Kind::ALL.map(|kind| PeerResponse::Refused(ApiError::new(kind, "because"))));
-        replies
+        responses.push(PeerResponse::Trace(answer));
+        responses.extend(Kind::ALL.map(|kind| PeerResponse::Refused(ApiError::new(kind, "because"))));
+        responses
     }
 
     #[test]
     fn messages_round_trip() {
-        for request in queries() {
+        for request in requests() {
             assert_eq!(PeerRequest::decode(request.encode()), Ok(request));
         }
-        for reply in replies() {
+        for reply in responses() {
             assert_eq!(PeerResponse::decode(reply.encode()), Ok(reply));
         }
     }
 
     #[test]
-    fn a_message_that_is_cut_or_of_another_format_is_refused() {
-        for whole in replies().iter().map(PeerResponse::encode) {
+    fn truncated_messages_and_unknown_formats_are_refused() {
+        for whole in responses().iter().map(PeerResponse::encode) {
             for length in 0..whole.len() {
                 assert_eq!(PeerResponse::decode(whole.slice(..length)), Err(Malformed));
             }
         }
-        let mut newer = queries()[0].encode().to_vec();
+        let mut newer = requests()[0].encode().to_vec();
         newer[0] = FORMAT + 1;
         assert_eq!(PeerRequest::decode(newer.into()), Err(Malformed));
-        let mut longer = queries()[0].encode().to_vec();
+        let mut longer = requests()[0].encode().to_vec();
         longer.push(0);
         assert_eq!(PeerRequest::decode(longer.into()), Err(Malformed));
     }

@@ -1,6 +1,6 @@
 //! The byte streams under peer connections: TCP, or a simulated network.
 //!
-//! Everything above it (certificates, hello, HTTP/2) is the same whichever it is.
+//! The layers above (TLS, hello, HTTP/2) are the same for both.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::Duplex;
 
-/// Opens byte streams to other nodes and takes theirs.
+/// Opens byte streams to other nodes and accepts streams from them.
 pub trait StreamNetwork: Send + Sync + 'static {
     /// Opens a stream to `address`.
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;
@@ -32,7 +32,7 @@ pub trait StreamListener: Send + Sync + 'static {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<IncomingStream>>;
 }
 
-/// The machine's network.
+/// The real network.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Tcp;
 

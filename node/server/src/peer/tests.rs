@@ -1,4 +1,4 @@
-//! Nodes that meet over loopback: good ones replicate, bad ones are turned away with a reason.
+//! Tests of the peer transport over loopback: replication, size limits, and the refusal of unauthorized peers.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,10 +23,10 @@ use super::*;
 
 const NAME: &str = "peers.vivace.internal";
 const CLUSTER: u128 = 77;
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SLEEP: &str = "sleep";
 
-/// Counts bytes.
+/// A state machine that sums the payload sizes.
 #[derive(Debug, Default)]
 struct Total(u64);
 
@@ -57,13 +57,13 @@ impl RequestHandler for Echo {
     }
 }
 
-/// Stands still when it is asked to, and everything on its thread with it, as a process does that was stopped.
-struct Sleeper {
+/// Blocks its thread on a [`SLEEP`] request until it is woken, which simulates a stopped process.
+struct Staller {
     sleeps: tokio::sync::mpsc::UnboundedSender<()>,
     wake: Mutex<std::sync::mpsc::Receiver<()>>,
 }
 
-impl RequestHandler for Sleeper {
+impl RequestHandler for Staller {
     fn answer(&self, _: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>> {
         if request == SLEEP {
             self.sleeps.send(()).unwrap();
@@ -169,7 +169,7 @@ impl TestNode {
         self.transport.identity().node
     }
 
-    fn knows(&self, other: &Self) {
+    fn learn_address(&self, other: &Self) {
         self.transport.address_book().record(other.id(), &other.address());
     }
 
@@ -181,13 +181,13 @@ impl TestNode {
     }
 }
 
-async fn trio(security: impl Fn(u64) -> Security) -> Vec<TestNode> {
+async fn three_nodes(security: impl Fn(u64) -> Security) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for id in 1..=3 {
         nodes.push(TestNode::start(id, CLUSTER, security(id)).await);
     }
     for node in &nodes {
-        nodes.iter().for_each(|other| node.knows(other));
+        nodes.iter().for_each(|other| node.learn_address(other));
     }
     nodes
 }
@@ -204,11 +204,11 @@ async fn open_ring(nodes: &[TestNode]) -> Vec<Group<Total>> {
 
 async fn leader(groups: &[Group<Total>]) -> &Group<Total> {
     let mut watch = groups[0].leadership();
-    let now = tokio::time::timeout(SOON, watch.wait_for(|now| now.leader.is_some()));
+    let now = tokio::time::timeout(TIMEOUT, watch.wait_for(|now| now.leader.is_some()));
     let id = now.await.unwrap().unwrap().leader.unwrap();
     let group = groups.iter().find(|group| group.node() == id).unwrap();
     let mut watch = group.leadership();
-    tokio::time::timeout(SOON, watch.wait_for(|now| now.is_leader))
+    tokio::time::timeout(TIMEOUT, watch.wait_for(|now| now.is_leader))
         .await
         .unwrap();
     group
@@ -217,14 +217,14 @@ async fn leader(groups: &[Group<Total>]) -> &Group<Total> {
 async fn replicate(nodes: Vec<TestNode>) {
     let groups = open_ring(&nodes).await;
     let leader = leader(&groups).await;
-    // The leader has to hear from a majority before it takes anything.
+    // The leader accepts proposals only after a majority has confirmed it.
     let confirmed = async {
         while leader.read_index().await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(SOON, confirmed).await.unwrap();
-    // As large as an entry may be, many at once, and small ones.
+    tokio::time::timeout(TIMEOUT, confirmed).await.unwrap();
+    // An entry of the maximum size, and large and small ones, all in flight at once.
     let sizes = [consensus::ENTRY_BYTES_MAX, 1, 100_000, 700_000, 3];
     let mut submitted = Vec::new();
     for size in sizes {
@@ -232,7 +232,7 @@ async fn replicate(nodes: Vec<TestNode>) {
     }
     let mut last = (LogIndex(0), 0);
     for one in submitted {
-        last = tokio::time::timeout(SOON, one.outcome()).await.unwrap().unwrap();
+        last = tokio::time::timeout(TIMEOUT, one.outcome()).await.unwrap().unwrap();
     }
     assert_eq!(last.1, sizes.iter().sum::<usize>() as u64);
     for group in &groups {
@@ -241,7 +241,7 @@ async fn replicate(nodes: Vec<TestNode>) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(SOON, caught_up).await.unwrap();
+        tokio::time::timeout(TIMEOUT, caught_up).await.unwrap();
     }
     for node in nodes {
         node.stop().await;
@@ -251,27 +251,27 @@ async fn replicate(nodes: Vec<TestNode>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_of_three_replicates_over_tls() {
     let authority = Authority::new();
-    replicate(trio(|id| tls(&authority.sign(&format!("node-{id}"), NAME))).await).await;
+    replicate(three_nodes(|id| tls(&authority.sign(&format!("node-{id}"), NAME))).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_three_replicates_without_tls_where_that_was_asked_for() {
-    replicate(trio(|_| Security::Plaintext).await).await;
+async fn a_group_of_three_replicates_in_plaintext_mode() {
+    replicate(three_nodes(|_| Security::Plaintext).await).await;
 }
 
 async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes, String> {
-    let asked = from
+    let result = from
         .transport
-        .ask(to.id(), Bytes::from_static(text.as_bytes()), SOON)
+        .ask(to.id(), Bytes::from_static(text.as_bytes()), TIMEOUT)
         .await;
-    asked.map_err(|error| crate::telemetry::error_chain(&error))
+    result.map_err(|error| crate::telemetry::error_chain(&error))
 }
 
 #[tokio::test]
-async fn requests_are_answered_and_the_caller_is_known() {
-    let nodes = trio(|_| Security::Plaintext).await;
-    let answer = ask(&nodes[0], &nodes[1], "how are you").await.unwrap();
-    assert_eq!(answer, [&1_u64.to_le_bytes()[..], b"how are you"].concat());
+async fn the_handler_receives_the_request_and_the_callers_id() {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
+    let response = ask(&nodes[0], &nodes[1], "how are you").await.unwrap();
+    assert_eq!(response, [&1_u64.to_le_bytes()[..], b"how are you"].concat());
     // The caller's address is known without the ring.
     assert_eq!(
         nodes[1].transport.address_book().address_of(NodeId(1)),
@@ -280,46 +280,46 @@ async fn requests_are_answered_and_the_caller_is_known() {
 }
 
 #[tokio::test]
-async fn a_question_as_long_as_allowed_passes_and_a_longer_one_does_not() {
-    let nodes = trio(|_| Security::Plaintext).await;
+async fn messages_above_the_size_limit_are_refused() {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
     for (bytes, passes) in [
         (ASK_BYTES_MAX - 9, true),
         (ASK_BYTES_MAX - 8, true),
         (ASK_BYTES_MAX - 7, false),
     ] {
         let request = Bytes::from(vec![1; bytes]);
-        let answer = nodes[0].transport.ask(NodeId(2), request, SOON).await;
-        assert_eq!(answer.is_ok(), passes, "{bytes}: {answer:?}");
-        if let Err(error) = answer {
+        let response = nodes[0].transport.ask(NodeId(2), request, TIMEOUT).await;
+        assert_eq!(response.is_ok(), passes, "{bytes}: {response:?}");
+        if let Err(error) = response {
             assert!(matches!(error, PeerError::Refused(_)), "{error:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_is_turned_away() {
+async fn a_node_of_another_cluster_is_refused() {
     let ours = TestNode::start(1, CLUSTER, Security::Plaintext).await;
     let theirs = TestNode::start(2, CLUSTER + 1, Security::Plaintext).await;
-    theirs.knows(&ours);
+    theirs.learn_address(&ours);
     let refusal = HelloRefusal::OtherCluster { cluster: CLUSTER };
     let error = ask(&theirs, &ours, "hello").await.unwrap_err();
     assert!(error.contains(&refusal.to_string()), "{error}");
 }
 
 #[tokio::test]
-async fn a_message_for_a_disk_that_is_gone_does_not_reach_the_one_in_its_place() {
-    let nodes = trio(|_| Security::Plaintext).await;
-    // Node 9 lived where node 2 lives now.
+async fn a_message_for_a_former_node_does_not_reach_its_successor_at_the_address() {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
+    // Node 9 had the address that node 2 has now.
     nodes[0].transport.address_book().record(NodeId(9), &nodes[1].address());
-    let asked = nodes[0].transport.ask(NodeId(9), Bytes::new(), SOON).await;
-    let error = crate::telemetry::error_chain(&asked.unwrap_err());
+    let result = nodes[0].transport.ask(NodeId(9), Bytes::new(), TIMEOUT).await;
+    let error = crate::telemetry::error_chain(&result.unwrap_err());
     let refusal = HelloRefusal::OtherNode { node: NodeId(2) };
     assert!(error.contains(&refusal.to_string()), "{error}");
 }
 
 #[tokio::test]
-async fn a_program_too_old_for_what_is_switched_on_is_turned_away() {
-    let nodes = trio(|_| Security::Plaintext).await;
+async fn a_program_below_the_clusters_feature_level_is_refused() {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
     nodes[1].transport.set_feature_level(2);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();
     let refusal = HelloRefusal::TooOld { level: 2 };
@@ -327,14 +327,14 @@ async fn a_program_too_old_for_what_is_switched_on_is_turned_away() {
 }
 
 #[tokio::test]
-async fn foreign_certificates_wrong_names_and_plain_text_are_turned_away() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+async fn foreign_certificates_wrong_names_and_plaintext_are_refused() {
+    let (authority, foreign_ca) = (Authority::new(), Authority::new());
     let ours = TestNode::start(1, CLUSTER, tls(&authority.sign("ours", NAME))).await;
-    let mut half_foreign = stranger.sign("half", NAME);
-    // Believes us, but shows a certificate of somebody else.
+    let mut half_foreign = foreign_ca.sign("half", NAME);
+    // This node trusts our CA, but presents a certificate from another CA.
     half_foreign.ca_file = file_in(&authority.folder, "ca.pem");
     let others = [
-        ("foreign", tls(&stranger.sign("foreign", NAME)), false),
+        ("foreign", tls(&foreign_ca.sign("foreign", NAME)), false),
         ("half", tls(&half_foreign), false),
         (
             "other name",
@@ -344,29 +344,32 @@ async fn foreign_certificates_wrong_names_and_plain_text_are_turned_away() {
         ("plain", Security::Plaintext, false),
         ("peer", tls(&authority.sign("peer", NAME)), true),
     ];
-    for (who, security, is_peer) in others {
+    for (case, security, is_peer) in others {
         let other = TestNode::start(2, CLUSTER, security).await;
-        other.knows(&ours);
-        assert_eq!(ask(&other, &ours, "hello").await.is_ok(), is_peer, "{who}");
-        ours.knows(&other);
-        // Nor do we call them.
-        assert_eq!(ask(&ours, &other, "hello").await.is_ok(), is_peer, "{who}");
+        other.learn_address(&ours);
+        assert_eq!(ask(&other, &ours, "hello").await.is_ok(), is_peer, "{case}");
+        ours.learn_address(&other);
+        // Outgoing connections to such nodes are refused too.
+        assert_eq!(ask(&ours, &other, "hello").await.is_ok(), is_peer, "{case}");
         ours.transport.retain(|_| false);
         other.stop().await;
     }
 }
 
 #[tokio::test]
-async fn the_admin_port_takes_certificates_of_nodes_alone() {
+async fn the_admin_port_accepts_only_node_certificates() {
     let authority = Authority::new();
     let ours = PeerTls::load(&authority.sign("ours", NAME)).unwrap();
-    for (who, name, is_taken) in [("node", NAME, true), ("other", "client.vivace.internal", false)] {
-        let theirs = PeerTls::load(&authority.sign(who, name)).unwrap();
+    for (case, name, is_accepted) in [("node", NAME, true), ("other", "client.vivace.internal", false)] {
+        let theirs = PeerTls::load(&authority.sign(case, name)).unwrap();
         let (client, server) = tokio::io::duplex(64 << 10);
         let (_connected, accepted) = tokio::join!(theirs.connect(Box::new(client)), ours.accept_admin(server));
         match accepted {
-            Ok(_) => assert!(is_taken, "{who}"),
-            Err(error) => assert!(!is_taken && matches!(error, TlsError::OtherName(_)), "{who}: {error}"),
+            Ok(_) => assert!(is_accepted, "{case}"),
+            Err(error) => assert!(
+                !is_accepted && matches!(error, TlsError::OtherName(_)),
+                "{case}: {error}"
+            ),
         }
     }
 }
@@ -377,10 +380,10 @@ async fn certificates_change_without_a_restart() {
     let settings = old.sign("a", NAME);
     let a = TestNode::start(1, CLUSTER, tls(&settings)).await;
     let b = TestNode::start(2, CLUSTER, tls(&new.sign("b", NAME))).await;
-    b.knows(&a);
+    b.learn_address(&a);
     assert!(ask(&b, &a, "hello").await.is_err());
     let Security::Tls(loaded) = &a.transport.inner.security else {
-        unreachable!("it was started with certificates")
+        unreachable!("the node was started with TLS")
     };
     assert!(!loaded.reload().unwrap());
     let renewed = new.sign("renewed", NAME);
@@ -397,31 +400,31 @@ async fn certificates_change_without_a_restart() {
     std::fs::write(&settings.key_file, "nonsense").unwrap();
     assert!(loaded.reload().is_err());
     b.transport.retain(|_| false);
-    b.knows(&a);
+    b.learn_address(&a);
     assert!(ask(&b, &a, "hello").await.is_ok());
 }
 
 #[tokio::test]
-async fn a_group_that_is_not_here_is_a_refusal() {
-    let nodes = trio(|_| Security::Plaintext).await;
+async fn a_message_for_an_unknown_group_is_refused() {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
     let group = GroupId::Shard(model::ShardId(1), model::Generation(1));
     let to = Peer { node: NodeId(2), group };
-    let nothing = PeerMessage {
+    let empty = PeerMessage {
         head: Bytes::new(),
         parts: Vec::new(),
     };
     for class in [TrafficClass::Control, TrafficClass::Snapshot] {
-        let called = nodes[0].transport.call(to, class, nothing.clone(), SOON).await;
+        let called = nodes[0].transport.call(to, class, empty.clone(), TIMEOUT).await;
         assert!(matches!(called, Err(PeerError::Refused(_))), "{called:?}");
     }
-    let requests = futures::stream::iter([nothing]).boxed();
+    let requests = futures::stream::iter([empty]).boxed();
     let streamed = nodes[0].transport.stream(to, requests).await;
     assert!(matches!(streamed, Err(PeerError::Refused(_))));
 }
 
 #[tokio::test]
 async fn an_entry_that_is_too_large_ends_the_stream_with_a_reason() {
-    let nodes = trio(|_| Security::Plaintext).await;
+    let nodes = three_nodes(|_| Security::Plaintext).await;
     let _ring = open_ring(&nodes).await;
     let to = Peer {
         node: NodeId(2),
@@ -434,7 +437,7 @@ async fn an_entry_that_is_too_large_ends_the_stream_with_a_reason() {
     let requests = futures::stream::iter([message]).boxed();
     let refused = match nodes[0].transport.stream(to, requests).await {
         Err(error) => error,
-        Ok(mut answers) => answers.next().await.unwrap().unwrap_err(),
+        Ok(mut responses) => responses.next().await.unwrap().unwrap_err(),
     };
     assert!(matches!(refused, PeerError::Refused(_)), "{refused:?}");
 }
@@ -446,7 +449,7 @@ async fn a_stalled_node_keeps_its_connections_despite_cancelled_calls() {
     let (waker, wake) = std::sync::mpsc::channel();
     let (started, is_started) = tokio::sync::oneshot::channel();
     let theirs = std::thread::spawn(move || {
-        let handler = Arc::new(Sleeper {
+        let handler = Arc::new(Staller {
             sleeps,
             wake: Mutex::new(wake),
         });
@@ -460,38 +463,38 @@ async fn a_stalled_node_keeps_its_connections_despite_cancelled_calls() {
     });
     let (address, stop) = is_started.await.unwrap();
     ours.transport.address_book().record(NodeId(2), &address);
-    let ask = |request, within| ours.transport.ask(NodeId(2), Bytes::from_static(request), within);
-    let patient = async { ask(SLEEP.as_bytes(), SOON).await };
-    let impatient = async {
+    let ask = |request, timeout| ours.transport.ask(NodeId(2), Bytes::from_static(request), timeout);
+    let long_call = async { ask(SLEEP.as_bytes(), TIMEOUT).await };
+    let short_calls = async {
         has_slept.recv().await.unwrap();
-        let given_up = (0..200).map(|_| ask(b"hello", Duration::from_millis(100)));
-        let given_up = futures::future::join_all(given_up).await;
+        let timed_out = (0..200).map(|_| ask(b"hello", Duration::from_millis(100)));
+        let timed_out = futures::future::join_all(timed_out).await;
         waker.send(()).unwrap();
-        given_up
+        timed_out
     };
-    let (answer, given_up) = tokio::join!(patient, impatient);
-    assert!(given_up.iter().all(Result::is_err));
-    // Asked over the same connection before them.
-    assert_eq!(answer.unwrap(), SLEEP);
+    let (response, timed_out) = tokio::join!(long_call, short_calls);
+    assert!(timed_out.iter().all(Result::is_err));
+    // This request was sent over the same connection before the cancelled ones, so the connection has survived.
+    assert_eq!(response.unwrap(), SLEEP);
     stop.cancel();
     theirs.join().unwrap();
 }
 
 #[tokio::test]
-async fn a_peer_that_comes_back_is_reached_again() {
+async fn a_restarted_peer_is_reconnected() {
     let a = TestNode::start(1, CLUSTER, Security::Plaintext).await;
     let b = TestNode::start(2, CLUSTER, Security::Plaintext).await;
-    a.knows(&b);
+    a.learn_address(&b);
     assert!(ask(&a, &b, "hello").await.is_ok());
     b.stop().await;
-    let asked = a.transport.ask(NodeId(2), Bytes::new(), SOON).await;
-    assert!(asked.is_err());
+    let result = a.transport.ask(NodeId(2), Bytes::new(), TIMEOUT).await;
+    assert!(result.is_err());
     let b = TestNode::start(2, CLUSTER, Security::Plaintext).await;
-    a.knows(&b);
+    a.learn_address(&b);
     let reached = async {
         while ask(&a, &b, "hello").await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(SOON, reached).await.unwrap();
+    tokio::time::timeout(TIMEOUT, reached).await.unwrap();
 }

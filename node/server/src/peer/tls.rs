@@ -1,8 +1,8 @@
 //! Mutual TLS (mTLS) between nodes: TLS 1.3, both sides present a certificate, and it must be for the name that all
 //! peers share.
 //!
-//! Invariants: a certificate that no known authority signed, or that is for another name, never gets as far as the
-//! first byte of [`super::hello`]. Connections keep the certificate they began with.
+//! Invariants: a certificate from an unknown authority, or for another name, is refused before any byte of
+//! [`super::hello`] is read. A reload does not affect open connections.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(crate) struct FileHashes {
 }
 
 impl PeerTls {
-    /// Reads the files.
+    /// Loads the certificate, its key and the CA file.
     pub fn load(settings: &PeerTlsSettings) -> Result<Self, TlsError> {
         let name = ServerName::try_from(settings.peer_name.clone());
         Ok(Self {
@@ -59,9 +59,9 @@ impl PeerTls {
         })
     }
 
-    /// Reads the files again; says whether there is something new in effect.
+    /// Reloads the files; returns whether the configuration changed.
     ///
-    /// Errors: nothing changed.
+    /// Errors: a file is unreadable or invalid; the previous configuration stays in effect.
     pub fn reload(&self) -> Result<bool, TlsError> {
         self.loaded.reload(|files| build(&self.settings, files))
     }
@@ -83,8 +83,8 @@ impl PeerTls {
         Ok(Box::new(stream.map_err(TlsError::Handshake)?))
     }
 
-    /// Accepts a connection to the admin port. The certificate must be one of a node, as between peers: other certificates of
-    /// the same authority do not open it.
+    /// Accepts a connection to the admin port. As between peers, the client must present a node's certificate; other
+    /// certificates of the same authority are refused.
     pub(crate) async fn accept_admin(&self, socket: impl Duplex + 'static) -> Result<Box<dyn Duplex>, TlsError> {
         let config = Arc::clone(&self.loaded.current().value.admin);
         self.accept_as(config, socket).await
@@ -115,7 +115,7 @@ impl PeerTls {
     }
 }
 
-/// In the order in which [`build`] takes them.
+/// The TLS files, in the order that [`build`] expects.
 fn paths(settings: &PeerTlsSettings) -> [PathBuf; 3] {
     [&settings.certificate_file, &settings.key_file, &settings.ca_file].map(Clone::clone)
 }

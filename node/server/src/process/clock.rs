@@ -26,7 +26,7 @@ impl Default for SystemClock {
 
 impl Clock for SystemClock {
     fn unix_nanos(&self) -> u64 {
-        // A clock before 1970 is as good as the epoch: nothing of ours depends on wall time being right.
+        // A clock before 1970 is clamped to the epoch: correctness does not depend on the wall time.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
     }

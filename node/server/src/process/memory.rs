@@ -1,9 +1,9 @@
 //! The process's memory limit (cgroup or machine), and protection from out-of-memory (OOM) kills.
 //!
 //! [`available`] is the base for the shares of [`settings::memory`]. The budgets do not cover all memory: allocators
-//! keep pages, and some memory has no budget. So [`keep_queries_within`] watches the process's actual usage, and gives
-//! queries less when it comes near the limit: they are refused before the kernel ends the process. Ingest continues
-//! meanwhile.
+//! keep pages, and some memory has no budget. So [`keep_queries_within`] monitors the process's actual usage and
+//! shrinks the query budget near the limit, so that queries are refused before the kernel kills the process. Ingest
+//! continues meanwhile.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 const POLL: Duration = Duration::from_millis(50);
 /// Percentage of the memory limit above which the queries' budget shrinks linearly.
 const PRESSURE_PERCENT: u64 = 75;
-/// Percentage at which it reaches [`QUERY_BYTES_MIN`].
+/// Percentage at which the queries' budget reaches [`QUERY_BYTES_MIN`].
 const FULL_PERCENT: u64 = 90;
-/// Queries may always hold this much, so that a small one is answered.
+/// The minimum query budget, so that small queries still run.
 const QUERY_BYTES_MIN: u64 = 1 << 20;
 
-/// Bytes that this process may have: the least limit of its cgroup and of those above it, or all memory of the machine.
+/// The process's memory limit: the smallest limit of its cgroup and that cgroup's ancestors, or the machine's memory.
 pub fn available() -> ByteSize {
     ByteSize(available_below(Path::new("/")).unwrap_or(ByteSize::gib(1).bytes()))
 }
@@ -42,24 +42,25 @@ fn available_below(root: &Path) -> Option<u64> {
     limits.chain(machine).min()
 }
 
-/// Bytes behind `name` in a file of the kernel that counts in KiB.
+/// The value of the field `name`, in bytes, from a `/proc` file that reports KiB.
 fn kib_of(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib << 10)
 }
 
-/// Where cgroups are mounted that limit memory.
+/// A mounted cgroup hierarchy that can limit memory.
 #[derive(Debug)]
 struct Hierarchy<'a> {
     is_v2: bool,
-    /// The group that stands at the mount point: containers often see only their own.
+    /// The cgroup at the mount point: containers often see only their own.
     root: &'a str,
     mounted_at: &'a str,
 }
 
 impl<'a> Hierarchy<'a> {
-    /// From a line of `/proc/self/mountinfo`: id, parent, device, root, mount point, options … - type, source, options.
+    /// Parses a line of `/proc/self/mountinfo`: id, parent, device, root, mount point, options … - type, source,
+    /// options.
     fn of_mount(line: &'a str) -> Option<Self> {
         let (mount, filesystem) = line.split_once(" - ")?;
         let mut filesystem = filesystem.split(' ');
@@ -77,7 +78,7 @@ impl<'a> Hierarchy<'a> {
         })
     }
 
-    /// The group of this process by `/proc/self/cgroup`, whose lines are `number:controllers:/path`.
+    /// This process's cgroup according to `/proc/self/cgroup`, whose lines are `number:controllers:/path`.
     fn group<'g>(&self, groups: &'g str) -> Option<&'g str> {
         groups.lines().find_map(|line| {
             let mut parts = line.splitn(3, ':');
@@ -90,10 +91,10 @@ impl<'a> Hierarchy<'a> {
         })
     }
 
-    /// The least limit from the group up to the mount point: each holds for all that is below it.
+    /// The smallest limit from the cgroup up to the mount point: each limit applies to all descendants.
     fn limit(&self, root: &Path, group: &str) -> Option<u64> {
         let files: &[&str] = match self.is_v2 {
-            // Above `high` a process is slowed down until it is of no use.
+            // Above `memory.high` the kernel throttles a process so heavily that it is unusable.
             true => &["memory.max", "memory.high"],
             false => &["memory.limit_in_bytes"],
         };
@@ -106,19 +107,20 @@ impl<'a> Hierarchy<'a> {
         }
         let groups = folder.ancestors().take_while(|folder| folder.starts_with(&top));
         let limits = groups.flat_map(|folder| files.iter().map(move |file| folder.join(file)));
-        // `max` is no number, and no limit.
+        // The value `max` means no limit; it fails to parse and is skipped.
         limits
             .filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok())
             .min()
     }
 }
 
-/// Bytes that the process takes and cannot give back: its heap and stacks. `None` where the kernel does not say.
-fn taken() -> Option<u64> {
+/// The process's anonymous resident memory (heap and stacks), which the kernel cannot reclaim. `None` if it is not
+/// reported.
+fn resident_anonymous_bytes() -> Option<u64> {
     kib_of(&std::fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
 }
 
-/// The memory allowed to all queries while the process takes `taken` of the `available` bytes.
+/// The memory allowed to all queries while the process uses `taken` of the `available` bytes.
 fn allowed(budget: u64, taken: u64, available: u64) -> u64 {
     let (pressed, full) = (available / 100 * PRESSURE_PERCENT, available / 100 * FULL_PERCENT);
     let left = full.saturating_sub(taken.max(pressed));
@@ -126,21 +128,21 @@ fn allowed(budget: u64, taken: u64, available: u64) -> u64 {
     u64::try_from(part).unwrap_or(budget).max(QUERY_BYTES_MIN.min(budget))
 }
 
-/// Gives queries less than their `budget` while the process is near the end of its memory. Runs until stopped.
+/// Shrinks the queries' `budget` while the process is near its memory limit. Runs until stopped.
 pub(crate) async fn keep_queries_within(
     queries: Arc<SharedMemory>,
     budget: ByteSize,
     available: ByteSize,
     stop: CancellationToken,
 ) {
-    let mut is_pressed = false;
-    while let Some(taken) = taken() {
+    let mut is_under_pressure = false;
+    while let Some(taken) = resident_anonymous_bytes() {
         let allowed = allowed(budget.bytes(), taken, available.bytes());
         queries.set_limit(allowed);
-        if (allowed < budget.bytes()) != is_pressed {
-            is_pressed = !is_pressed;
+        if (allowed < budget.bytes()) != is_under_pressure {
+            is_under_pressure = !is_under_pressure;
             let (taken, available) = (taken >> 20, available.bytes() >> 20);
-            if is_pressed {
+            if is_under_pressure {
                 tracing::warn!(taken, available, "memory is low (MiB); reducing the queries' budget");
             } else {
                 tracing::info!(
@@ -163,7 +165,7 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     /// The limit detected on a machine with these files.
-    fn found(files: &[(&str, &str)]) -> Option<u64> {
+    fn detected_limit(files: &[(&str, &str)]) -> Option<u64> {
         let machine = tempfile::tempdir().unwrap();
         for (path, text) in files {
             let path = machine.path().join(path);
@@ -180,29 +182,29 @@ mod tests {
     );
 
     #[test]
-    fn a_machine_without_limits() {
-        assert_eq!(found(&[]), None);
-        assert_eq!(found(&[MEMINFO]), Some(16 * GIB));
+    fn without_a_cgroup_limit_the_machines_memory_applies() {
+        assert_eq!(detected_limit(&[]), None);
+        assert_eq!(detected_limit(&[MEMINFO]), Some(16 * GIB));
         let unlimited = [
             MEMINFO,
             V2,
             ("proc/self/cgroup", "0::/user.slice\n"),
             ("sys/fs/cgroup/user.slice/memory.max", "max\n"),
         ];
-        assert_eq!(found(&unlimited), Some(16 * GIB));
+        assert_eq!(detected_limit(&unlimited), Some(16 * GIB));
     }
 
     #[test]
     fn a_container_sees_its_own_group_as_the_root() {
         let group = ("proc/self/cgroup", "0::/\n");
         let limit = ("sys/fs/cgroup/memory.max", "536870912\n");
-        assert_eq!(found(&[MEMINFO, V2, group, limit]), Some(GIB / 2));
+        assert_eq!(detected_limit(&[MEMINFO, V2, group, limit]), Some(GIB / 2));
         let high = ("sys/fs/cgroup/memory.high", "268435456\n");
-        assert_eq!(found(&[MEMINFO, V2, group, limit, high]), Some(GIB / 4));
+        assert_eq!(detected_limit(&[MEMINFO, V2, group, limit, high]), Some(GIB / 4));
     }
 
     #[test]
-    fn the_least_limit_of_all_groups_above_counts() {
+    fn the_smallest_limit_of_all_ancestor_cgroups_applies() {
         let files = [
             MEMINFO,
             V2,
@@ -212,12 +214,12 @@ mod tests {
             ("sys/fs/cgroup/pods/one/node/memory.max", "max\n"),
             ("sys/fs/cgroup/pods/two/memory.max", "1\n"),
         ];
-        assert_eq!(found(&files), Some(GIB));
+        assert_eq!(detected_limit(&files), Some(GIB));
     }
 
-    /// Version 1 without a namespace: the path is the host's, and only the container's own group is mounted.
+    /// cgroup v1 without a cgroup namespace: the path is the host's, and only the container's own cgroup is mounted.
     #[test]
-    fn a_container_of_version_1() {
+    fn the_limit_of_a_cgroup_v1_container_is_detected() {
         let mount = "36 32 0:33 /docker/abc /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n\
                      37 32 0:34 /docker/abc /sys/fs/cgroup/cpu ro - cgroup cgroup rw,cpu\n";
         let files = [
@@ -227,17 +229,20 @@ mod tests {
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n"),
             ("sys/fs/cgroup/cpu/memory.limit_in_bytes", "1\n"),
         ];
-        assert_eq!(found(&files), Some(GIB));
+        assert_eq!(detected_limit(&files), Some(GIB));
         let unlimited = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n");
-        assert_eq!(found(&[files[0], files[1], files[2], unlimited]), Some(16 * GIB));
+        assert_eq!(
+            detected_limit(&[files[0], files[1], files[2], unlimited]),
+            Some(16 * GIB)
+        );
     }
 
     #[test]
-    fn a_group_outside_of_what_is_mounted() {
+    fn a_cgroup_outside_the_mount_gets_the_mount_points_limit() {
         let limit = ("sys/fs/cgroup/memory.max", "1073741824\n");
         for group in ["0::/../other\n", "0::/gone\n"] {
             assert_eq!(
-                found(&[MEMINFO, V2, ("proc/self/cgroup", group), limit]),
+                detected_limit(&[MEMINFO, V2, ("proc/self/cgroup", group), limit]),
                 Some(GIB),
                 "{group}"
             );
@@ -253,7 +258,7 @@ mod tests {
         assert_eq!(
             super::allowed(10, GIB, GIB),
             10,
-            "a budget below the least stays as it is"
+            "a budget below the minimum is not raised"
         );
         assert_eq!(super::allowed(budget, 0, 0), 1 << 20);
     }

@@ -1,9 +1,9 @@
 //! The node's span metrics counters, by tenant, for the spans that it proposed.
 //!
-//! Owns [`SpanCounters`]. Rows come from the shards ([`shard::span_counter`]): when the series are read, when spans
-//! become a block, and when another node takes over. Settings are read each time, so a change is in effect at once.
+//! Owns [`SpanCounters`]. The shards ([`shard::span_counter`]) submit their rows when the series are read, when spans
+//! are flushed to a block, and when leadership moves. Settings are read each time, so a change takes effect at once.
 //!
-//! Locks are taken in one order: a shard's, a table's, a tenant's counters.
+//! Lock order: shard, table, tenant's counters.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -23,27 +23,28 @@ use span_metrics::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCou
 
 use crate::telemetry::metrics::encode_values;
 
-/// Rows that are counted at once. Appends to the table and readers of the counters wait for so many: below a millisecond.
-const SLICE: u32 = 8192;
+/// Rows counted per lock acquisition. Appends to the table and readers of the counters wait for one slice, which takes
+/// under a millisecond.
+const SLICE_ROWS: u32 = 8192;
 
 pub struct SpanCounters {
     settings: Arc<ArcSwap<SpanMetricsSettings>>,
-    switches: ArcSwap<Switches>,
+    enablement: ArcSwap<Enablement>,
     clock: Arc<dyn Clock>,
     memory: Arc<Memory>,
-    tenants: RwLock<HashMap<TenantId, Arc<Mutex<Counted>>>>,
+    tenants: RwLock<HashMap<TenantId, Arc<Mutex<TenantState>>>>,
     shards: Mutex<Vec<Weak<Shard>>>,
 }
 
-/// Which tenants have span metrics enabled. Asked for each batch of spans, so it is worked out once per change of the
+/// Which tenants have span metrics enabled. Checked for each batch of spans, so it is computed once per change of the
 /// settings.
-struct Switches {
+struct Enablement {
     settings: Arc<SpanMetricsSettings>,
     by_default: bool,
     tenants: HashMap<String, bool>,
 }
 
-impl Switches {
+impl Enablement {
     fn new(settings: Arc<SpanMetricsSettings>) -> Self {
         let of = |tenant: &str| settings.of(tenant).makes_any();
         Self {
@@ -68,19 +69,20 @@ impl Switches {
 }
 
 /// One tenant's counters, and the settings that they follow.
-struct Counted {
+struct TenantState {
     counters: TenantCounters,
     settings: Arc<SpanMetricsSettings>,
-    /// When its page was last read, on the monotonic clock; `None` if it was not, or not since the end.
-    read: Option<Duration>,
+    /// When the tenant's series were last scraped, on the monotonic clock; `None` if never, or not since
+    /// [`SpanCounters::end`].
+    last_scrape: Option<Duration>,
 }
 
-/// Label sets of one tenant.
+/// The numbers of one tenant's label sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LabelSetCounts {
-    /// Counted apart from others.
-    pub(crate) apart: u64,
-    /// Counted together, because there are too many.
+    /// Label sets that have series of their own.
+    pub(crate) distinct: u64,
+    /// Label sets that share the overflow series, because of the cardinality limit.
     pub(crate) overflowed: u64,
 }
 
@@ -95,7 +97,7 @@ impl std::fmt::Debug for SpanCounters {
 impl SpanCounters {
     pub fn new(settings: Arc<ArcSwap<SpanMetricsSettings>>, clock: Arc<dyn Clock>, bytes_max: usize) -> Self {
         Self {
-            switches: ArcSwap::from_pointee(Switches::new(settings.load_full())),
+            enablement: ArcSwap::from_pointee(Enablement::new(settings.load_full())),
             settings,
             clock,
             memory: Memory::new(bytes_max),
@@ -113,23 +115,25 @@ impl SpanCounters {
         self.refreshed().is_on(tenant.as_str())
     }
 
-    fn refreshed(&self) -> Guard<Arc<Switches>> {
+    fn refreshed(&self) -> Guard<Arc<Enablement>> {
         let settings = self.settings.load();
-        if !Arc::ptr_eq(&settings, &self.switches.load().settings) {
-            let switches = Switches::new(Arc::clone(&settings));
-            self.tenants.write().retain(|tenant, _| switches.is_on(tenant.as_str()));
-            self.switches.store(Arc::new(switches));
+        if !Arc::ptr_eq(&settings, &self.enablement.load().settings) {
+            let enablement = Enablement::new(Arc::clone(&settings));
+            self.tenants
+                .write()
+                .retain(|tenant, _| enablement.is_on(tenant.as_str()));
+            self.enablement.store(Arc::new(enablement));
         }
-        self.switches.load()
+        self.enablement.load()
     }
 
-    /// Spans that were counted since the node started, those that came too late included.
+    /// The number of spans counted since the node started, including late ones.
     pub fn counted_spans(&self) -> u64 {
         self.count_all();
         let all = self.all().into_iter();
-        all.map(|(_, counted)| {
-            let counted = counted.lock();
-            counted.counters.spans() + counted.counters.late_spans()
+        all.map(|(_, state)| {
+            let state = state.lock();
+            state.counters.spans() + state.counters.late_spans()
         })
         .sum()
     }
@@ -155,30 +159,31 @@ impl SpanCounters {
         let mut all: Vec<_> = self.all().into_iter().map(|(tenant, _)| tenant).collect();
         all.sort();
         let series = |tenant: TenantId| {
-            let series = self.with_tenant(&tenant, |counted| counted.counters.collect(self.now()))?;
+            let series = self.with_tenant(&tenant, |state| state.counters.collect(self.now()))?;
             Some((tenant, series))
         };
         all.into_iter().filter_map(series).collect()
     }
 
-    /// The series of one tenant for a scrape; `None` if nothing is counted for it.
+    /// The series of one tenant for a scrape; `None` if span metrics are disabled for it.
     pub fn collect_of(&self, tenant: &TenantId) -> Option<Vec<Series>> {
         if !self.is_on(tenant) {
             return None;
         }
         self.count_all();
-        let series = self.with_tenant(tenant, |counted| {
+        let series = self.with_tenant(tenant, |state| {
             let now = self.now();
-            counted.read = Some(now.monotonic);
-            counted.counters.collect(now)
+            state.last_scrape = Some(now.monotonic);
+            state.counters.collect(now)
         });
         Some(series.unwrap_or_default())
     }
 
-    /// Tenants whose page was read since then, on the monotonic clock. After [`Self::end`] only later readers count.
-    pub(crate) fn read_since(&self, since: Duration) -> HashSet<TenantId> {
+    /// Tenants that were scraped at or after `since`, on the monotonic clock. After [`Self::end`] only later scrapes
+    /// count.
+    pub(crate) fn scraped_since(&self, since: Duration) -> HashSet<TenantId> {
         let all = self.all().into_iter();
-        let read = all.filter(|(_, counted)| counted.lock().read.is_some_and(|read| read >= since));
+        let read = all.filter(|(_, state)| state.lock().last_scrape.is_some_and(|read| read >= since));
         read.map(|(tenant, _)| tenant).collect()
     }
 
@@ -192,25 +197,25 @@ impl SpanCounters {
         self.refreshed().is_used()
     }
 
-    /// Label sets of each tenant for which anything was counted.
+    /// The label set counts of each tenant that has counters.
     pub(crate) fn label_sets(&self) -> Vec<(TenantId, LabelSetCounts)> {
         let all = self.all().into_iter();
-        let counts = |counted: &Mutex<Counted>| {
-            let counted = counted.lock();
+        let counts = |state: &Mutex<TenantState>| {
+            let state = state.lock();
             LabelSetCounts {
-                apart: counted.counters.label_sets() as u64,
-                overflowed: counted.counters.overflowed() as u64,
+                distinct: state.counters.label_sets() as u64,
+                overflowed: state.counters.overflowed() as u64,
             }
         };
-        all.map(|(tenant, counted)| (tenant, counts(&counted))).collect()
+        all.map(|(tenant, state)| (tenant, counts(&state))).collect()
     }
 
-    /// The node is about to stop: new series show their values in the next [`Self::collect`], which is the last.
+    /// Prepares for shutdown: new series report their values in the next [`Self::collect`], which is the last.
     pub fn end(&self) {
-        for (_, counted) in self.all() {
-            let mut counted = counted.lock();
-            counted.counters.end();
-            counted.read = None;
+        for (_, state) in self.all() {
+            let mut state = state.lock();
+            state.counters.end();
+            state.last_scrape = None;
         }
     }
 
@@ -219,59 +224,59 @@ impl SpanCounters {
         shards.iter().for_each(|shard| shard.count_spans());
     }
 
-    /// Calls `look` with a tenant's counters, updated to the newest settings; `None` if it has none.
-    fn with_tenant<T>(&self, tenant: &TenantId, look: impl FnOnce(&mut Counted) -> T) -> Option<T> {
-        let counted = Arc::clone(self.tenants.read().get(tenant)?);
-        let mut counted = counted.lock();
-        if !self.refresh(&mut counted, tenant) {
-            drop(counted);
+    /// Calls `visit` with a tenant's counters, updated to the newest settings; `None` if it has none.
+    fn with_tenant<T>(&self, tenant: &TenantId, visit: impl FnOnce(&mut TenantState) -> T) -> Option<T> {
+        let state = Arc::clone(self.tenants.read().get(tenant)?);
+        let mut state = state.lock();
+        if !self.refresh(&mut state, tenant) {
+            drop(state);
             self.tenants.write().remove(tenant);
             return None;
         }
-        Some(look(&mut counted))
+        Some(visit(&mut state))
     }
 
-    fn all(&self) -> Vec<(TenantId, Arc<Mutex<Counted>>)> {
+    fn all(&self) -> Vec<(TenantId, Arc<Mutex<TenantState>>)> {
         let tenants = self.tenants.read();
         let all = tenants
             .iter()
-            .map(|(tenant, counted)| (tenant.clone(), Arc::clone(counted)));
+            .map(|(tenant, state)| (tenant.clone(), Arc::clone(state)));
         all.collect()
     }
 
-    /// Puts the newest settings in effect; says whether anything is still counted for the tenant.
-    fn refresh(&self, counted: &mut Counted, tenant: &TenantId) -> bool {
+    /// Applies the newest settings; returns whether span metrics are still enabled for the tenant.
+    fn refresh(&self, state: &mut TenantState, tenant: &TenantId) -> bool {
         let settings = self.settings.load_full();
-        if Arc::ptr_eq(&settings, &counted.settings) {
+        if Arc::ptr_eq(&settings, &state.settings) {
             return true;
         }
         let Some(options) = Options::of(&settings, tenant.as_str()) else {
             return false;
         };
-        if options != *counted.counters.options() {
-            counted.counters.set_options(options, self.now());
+        if options != *state.counters.options() {
+            state.counters.set_options(options, self.now());
         }
-        counted.settings = settings;
+        state.settings = settings;
         true
     }
 
-    /// The counters of a tenant; `None` if nothing is counted for it.
-    fn of(&self, tenant: &TenantId) -> Option<Arc<Mutex<Counted>>> {
-        if let Some(counted) = self.tenants.read().get(tenant) {
-            return Some(Arc::clone(counted));
+    /// The counters of a tenant, created on first use; `None` if span metrics are disabled for it.
+    fn of(&self, tenant: &TenantId) -> Option<Arc<Mutex<TenantState>>> {
+        if let Some(state) = self.tenants.read().get(tenant) {
+            return Some(Arc::clone(state));
         }
         let settings = self.settings.load_full();
         let options = Options::of(&settings, tenant.as_str())?;
         let mut tenants = self.tenants.write();
-        let counted = tenants.entry(tenant.clone()).or_insert_with(|| {
+        let state = tenants.entry(tenant.clone()).or_insert_with(|| {
             let counters = TenantCounters::new(options, Arc::clone(&self.memory));
-            Arc::new(Mutex::new(Counted {
+            Arc::new(Mutex::new(TenantState {
                 counters,
                 settings,
-                read: None,
+                last_scrape: None,
             }))
         });
-        Some(Arc::clone(counted))
+        Some(Arc::clone(state))
     }
 
     fn now(&self) -> Now {
@@ -295,30 +300,30 @@ impl SpanCounter for ShardCounter {
     }
 
     fn count(&self, tenant: &TenantId, chunk: &HeadChunk, uncounted: &[Uncounted]) {
-        let Some(counted) = self.counters.of(tenant) else {
+        let Some(state) = self.counters.of(tenant) else {
             return;
         };
         let mut notes = TableNotes::default();
         let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
-            let starts = rows.clone().step_by(SLICE as usize);
-            starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE)), *arrived))
+            let starts = rows.clone().step_by(SLICE_ROWS as usize);
+            starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE_ROWS)), *arrived))
         });
         for (slice, arrived) in slices {
             let table = chunk.table();
-            let mut counted = counted.lock();
-            if !self.counters.refresh(&mut counted, tenant) {
+            let mut state = state.lock();
+            if !self.counters.refresh(&mut state, tenant) {
                 return;
             }
             let now = self.counters.now();
-            let counters = &mut counted.counters;
+            let counters = &mut state.counters;
             counters.count(self.shard, &table, slice, &mut notes, arrived, now);
         }
     }
 
     fn let_go(&self) {
-        for (_, counted) in self.counters.all() {
+        for (_, state) in self.counters.all() {
             let now = self.counters.now();
-            counted.lock().counters.let_go(self.shard, now);
+            state.lock().counters.let_go(self.shard, now);
         }
     }
 }
@@ -330,17 +335,17 @@ pub(crate) struct OwnMetrics(pub(crate) Arc<SpanCounters>);
 impl Collector for OwnMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let (mut label_sets, mut late_spans, mut edges, mut dropped_spans) = (0, 0, 0, 0);
-        for (_, counted) in self.0.all() {
-            let counted = counted.lock();
-            label_sets += counted.counters.label_sets() as u64;
-            late_spans += counted.counters.late_spans();
-            edges += counted.counters.edges();
-            dropped_spans += counted.counters.dropped_spans();
+        for (_, state) in self.0.all() {
+            let state = state.lock();
+            label_sets += state.counters.label_sets() as u64;
+            late_spans += state.counters.late_spans();
+            edges += state.counters.edges();
+            dropped_spans += state.counters.dropped_spans();
         }
         let gauges = [
             (
                 "span_metrics_label_sets",
-                "Label sets of metrics from spans that are counted apart",
+                "Label sets of metrics from spans that have series of their own",
                 label_sets,
             ),
             (
@@ -352,7 +357,7 @@ impl Collector for OwnMetrics {
         let counters = [
             (
                 "span_metrics_late_spans",
-                "Spans that metrics leave out because they ended too long before they came, or in the future",
+                "Spans that metrics leave out because they ended too long before they arrived, or in the future",
                 late_spans,
             ),
             (

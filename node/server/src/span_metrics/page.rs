@@ -1,13 +1,13 @@
-//! Series of metrics from spans as OpenMetrics text, for scrapers.
+//! Encodes span metrics in the OpenMetrics text format, for scrapers.
 //!
-//! The text has no native histograms: of those it shows sum and count.
+//! The format has no native histograms, so only their sum and count are written.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use span_metrics::{Exemplar, Labels, Series, Value};
 
-/// Writes all series. `exemplar_label` holds the trace id of exemplars.
+/// Encodes all series. `exemplar_label` is the label for an exemplar's trace id.
 pub(crate) fn write(series: &[Series], exemplar_label: &str) -> String {
     let mut families: BTreeMap<&str, Vec<&Series>> = BTreeMap::new();
     for one in series {
@@ -143,9 +143,9 @@ mod tests {
         }
     }
 
-    /// Label sets are admitted by how long their text will be, which only this module knows exactly.
+    /// Label sets are admitted by an estimate of their text's length, which this test compares with the real encoding.
     #[test]
-    fn a_page_is_as_long_as_its_budget_allows() {
+    fn the_page_size_matches_its_budget() {
         let settings = "span_metrics: {defaults: {processors: [span-metrics, service-graphs]}}";
         let settings = settings::parse(settings).unwrap().span_metrics;
         let mut counters = TenantCounters::new(Options::of(&settings, "").unwrap(), Memory::new(usize::MAX));

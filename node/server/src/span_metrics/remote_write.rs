@@ -1,22 +1,22 @@
-//! Sends metrics to receivers of Prometheus remote write.
+//! Exports span metrics to receivers of Prometheus remote write.
 //!
 //! ```text
 //! collect ─► round: series as requests ─► queue (one per receiver) ─► client ─► receiver
 //!                                           ▲                          │
-//!                                           └──────── answer ◄─────────┘
+//!                                           └─────── response ◄────────┘
 //! ```
 //!
-//! Owns [`RemoteWrite`]: once an interval it asks for all series and hands them to the receivers of their tenants.
-//! Samples are totals, so there is no log of them on disk: an outage costs only resolution. The decisions are in
-//! [`queue`] and [`round`], which do no I/O; [`client`] sends one request.
+//! Owns [`RemoteWrite`], which collects all series once per interval and queues them for their tenants' receivers.
+//! Samples are cumulative, so they are not persisted: an outage costs only resolution. The decisions are in [`queue`]
+//! and [`round`], which do no I/O; [`client`] sends one request.
 //!
 //! Out of scope: counting.
 
-mod answer;
 mod client;
 mod negotiated_version;
 mod points;
 mod queue;
+mod response;
 mod rewrite;
 mod round;
 mod target;
@@ -49,11 +49,11 @@ use queue::Counted;
 use round::{TenantLabels, TenantSeries};
 use target::Target;
 
-/// How long a receiver may take to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// How long the last values may take when the node stops.
-const FINISH_WITHIN: Duration = Duration::from_secs(5);
-/// Names the writer of a series, as Tempo's metrics generator does: each node has its own counters.
+/// Timeout of one request to a receiver.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for sending the final values at shutdown.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The label that identifies the writing node, as in Tempo's metrics generator: each node has its own counters.
 const INSTANCE_LABEL: &str = "__metrics_gen_instance";
 const SUBJECT: &str = "remote write";
 
@@ -70,14 +70,14 @@ pub struct RemoteWrite {
     targets: Mutex<BTreeMap<TargetKey, Running>>,
 }
 
-/// Metrics from spans as the operator reads them.
+/// The status of span metrics, as the operator reads it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SpanMetricsStatus {
     label_sets: u64,
     overflowed: u64,
     receivers: Vec<ReceiverStatus>,
-    /// The tenants for which anything was counted.
+    /// The tenants that have counters.
     tenants: BTreeMap<TenantId, TenantStatus>,
 }
 
@@ -111,7 +111,7 @@ impl fmt::Debug for RemoteWrite {
 }
 
 impl RemoteWrite {
-    /// `instance` names this node in all series.
+    /// `instance` is the value of [`INSTANCE_LABEL`] in all series.
     pub fn new(context: NodeContext, collect: Collect, instance: Arc<str>) -> Arc<Self> {
         let new = Arc::new(Self {
             context,
@@ -119,14 +119,14 @@ impl RemoteWrite {
             instance,
             targets: Mutex::default(),
         });
-        let shown = Arc::clone(&new);
+        let exported = Arc::clone(&new);
         new.context
             .metrics
-            .register(|registry| registry.register_collector(Box::new(TargetMetrics(shown))));
+            .register(|registry| registry.register_collector(Box::new(TargetMetrics(exported))));
         new
     }
 
-    /// Sends a round each interval until stopped. [`RemoteWrite::finish`] comes after it.
+    /// Sends a round each interval until stopped. Call [`RemoteWrite::finish`] afterwards.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
             let interval = self.context.span_metrics.load().interval.duration();
@@ -142,11 +142,11 @@ impl RemoteWrite {
         }
     }
 
-    /// Sends the last values, when nothing is counted any more.
+    /// Sends the final values, after counting has ended.
     pub async fn finish(&self) {
         self.round().await;
         let targets = self.targets();
-        join_all(targets.iter().map(|(_, target)| target.finish(FINISH_WITHIN))).await;
+        join_all(targets.iter().map(|(_, target)| target.finish(FINISH_TIMEOUT))).await;
     }
 
     fn targets(&self) -> Vec<(TargetKey, Arc<Target>)> {
@@ -171,7 +171,7 @@ impl RemoteWrite {
         let label_sets = self.context.span_counters.label_sets();
         let tenants = label_sets.into_iter().map(|(tenant, counts)| {
             let status = TenantStatus {
-                label_sets: counts.apart,
+                label_sets: counts.distinct,
                 overflowed: counts.overflowed,
                 last_written: self.last_written(&tenant),
             };
@@ -186,7 +186,7 @@ impl RemoteWrite {
         }
     }
 
-    /// When a receiver last took series of this tenant.
+    /// When a receiver last accepted series of this tenant.
     fn last_written(&self, tenant: &TenantId) -> Option<Timestamp> {
         let settings = self.context.span_metrics.load_full();
         let targets = self.targets().into_iter();
@@ -205,7 +205,7 @@ impl RemoteWrite {
             return;
         }
         let collect = Arc::clone(&self.collect);
-        // Work is lost only while the process ends.
+        // The pool drops work only while the process shuts down.
         let Ok(series) = self.context.cpu.run(move || collect()).await else {
             return;
         };
@@ -227,7 +227,7 @@ impl RemoteWrite {
         }
     }
 
-    /// Starts and ends receivers as the settings have them.
+    /// Starts, reconfigures and stops receivers to match the settings.
     fn configure(&self, settings: &SpanMetricsSettings) {
         let of_all = settings.remote_write.iter().map(|one| (None, one));
         let of_tenants = settings.tenants.iter().flat_map(|(name, tenant)| {
@@ -250,10 +250,14 @@ impl RemoteWrite {
         });
         for (key, one) in wanted {
             if let Some(running) = targets.get(&key) {
-                running.target.configure(one, ANSWER_WITHIN);
+                running.target.configure(one, RESPONSE_TIMEOUT);
                 continue;
             }
-            let target = Arc::new(Target::new(one.clone(), Arc::clone(&self.context.clock), ANSWER_WITHIN));
+            let target = Arc::new(Target::new(
+                one.clone(),
+                Arc::clone(&self.context.clock),
+                RESPONSE_TIMEOUT,
+            ));
             let stop = CancellationToken::new();
             // Ends with its token; an in-flight request is sent again by `finish`.
             tokio::spawn(Arc::clone(&target).run(stop.clone()));
@@ -264,7 +268,7 @@ impl RemoteWrite {
     /// Reports a receiver's problem at `/status` and in the log.
     fn report(&self, key: &TargetKey, target: &Target) {
         let notice = target.queue.lock().notice(target.now());
-        let notice = notice.map(|notice| format!("{}: {notice}", shown(key)));
+        let notice = notice.map(|notice| format!("{}: {notice}", display_name(key)));
         let part = part(key);
         if let Some(notice) = &notice
             && self.context.notices.of(SUBJECT, part).as_ref() != Some(notice)
@@ -275,7 +279,7 @@ impl RemoteWrite {
     }
 }
 
-fn shown((tenant, name): &TargetKey) -> String {
+fn display_name((tenant, name): &TargetKey) -> String {
     match tenant {
         Some(tenant) => format!("{name} of tenant {tenant}"),
         None => name.clone(),
@@ -286,26 +290,27 @@ fn part(key: &TargetKey) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(key)
 }
 
-/// Whether a tenant's series are sent to the receivers of this scope: of one tenant, or of all that have none of their own.
+/// Whether a tenant's series are sent to the receivers of `scope`: one tenant's own receivers, or with `None` the
+/// shared ones, which serve all tenants that have none of their own.
 fn is_sent(tenant: &TenantId, scope: Option<&TenantId>, settings: &SpanMetricsSettings) -> bool {
     let own = settings.tenants.get(tenant.as_str());
     let has_receivers = own.is_some_and(|own| own.remote_write.is_some());
-    let is_for_it = match scope {
+    let is_in_scope = match scope {
         Some(scope) => has_receivers && scope == tenant,
         None => !has_receivers,
     };
     let dry_run = own.and_then(|own| own.dry_run).unwrap_or(settings.defaults.dry_run);
-    is_for_it && !dry_run
+    is_in_scope && !dry_run
 }
 
-/// Labels that series get on their way out.
+/// The labels that are added to exported series.
 struct Labelling {
     instance: Arc<str>,
     is_multitenant: bool,
 }
 
 impl Labelling {
-    /// The series that this receiver is sent.
+    /// The series to send to one receiver, by tenant.
     fn tenants_of<'a>(
         &self,
         (scope, name): &TargetKey,
@@ -398,7 +403,7 @@ impl Collector for TargetMetrics {
             ),
             (
                 "span_metrics_samples",
-                "Samples that receivers of remote write took, and those that were given up",
+                "Samples that receivers of remote write accepted, and those that were dropped",
                 |counted| [("written", counted.written), ("dropped", counted.dropped)],
             ),
         ];
@@ -415,7 +420,7 @@ impl Collector for TargetMetrics {
                 }
             }
         }
-        let help = "Age of the oldest samples that a receiver of remote write has not taken yet";
+        let help = "Age of the oldest samples that a receiver of remote write has not accepted yet";
         let mut family =
             encoder.encode_descriptor("span_metrics_lag", help, Some(&Unit::Seconds), MetricType::Gauge)?;
         for (labels, _, lag) in &targets {

@@ -1,7 +1,7 @@
 //! Per-tenant statistics of accepted and refused spans since startup, with times and messages, for diagnosing missing
 //! spans. `/metrics` has the same counts.
 //!
-//! Owns [`IngestStats`]. Always holds: at most [`TENANTS_MAX`] tenants are remembered, and of each one entry per reason.
+//! Owns [`IngestStats`]. Invariant: at most [`TENANTS_MAX`] tenants are tracked, each with one entry per reason.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -33,7 +33,7 @@ pub struct TenantIngest {
     pub refused: BTreeMap<Reason, Refused>,
 }
 
-/// Why something was refused: a metric label, and whether single spans or whole requests were.
+/// The reason for a refusal, as a metric label, and whether it applied to single spans or to whole requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     Spans(&'static str),
@@ -50,7 +50,7 @@ pub struct Refused {
 }
 
 impl IngestStats {
-    /// Notes a request that was acknowledged.
+    /// Records an acknowledged request.
     pub(crate) fn take(
         &self,
         transport: &'static str,
@@ -59,7 +59,7 @@ impl IngestStats {
         outcome: &IngestOutcome,
         unix_ms: u64,
     ) {
-        self.note(tenant, |stats| {
+        self.update(tenant, |stats| {
             stats.requests += 1;
             stats.bytes += bytes as u64;
             if outcome.accepted_spans > 0 {
@@ -72,10 +72,10 @@ impl IngestStats {
         });
     }
 
-    /// Notes a request that was refused as a whole.
+    /// Records a request that was refused as a whole.
     pub(crate) fn refuse(&self, tenant: &TenantId, refusal: &ApiError, unix_ms: u64) {
         let reason = Reason::Requests(refusal.kind.label());
-        self.note(tenant, |stats| stats.refuse(reason, 1, unix_ms, &refusal.message));
+        self.update(tenant, |stats| stats.refuse(reason, 1, unix_ms, &refusal.message));
     }
 
     /// The combined statistics of these tenants.
@@ -96,15 +96,15 @@ impl IngestStats {
         sum
     }
 
-    fn note(&self, tenant: &TenantId, change: impl FnOnce(&mut TenantIngest)) {
+    fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut TenantIngest)) {
         let mut tenants = self.tenants.lock();
         if let Some(stats) = tenants.get_mut(tenant) {
             return change(stats);
         }
         if tenants.len() >= TENANTS_MAX {
-            let silent = tenants.iter().min_by_key(|(_, stats)| stats.heard_unix_ms());
-            if let Some(silent) = silent.map(|(tenant, _)| tenant.clone()) {
-                tenants.remove(&silent);
+            let idlest = tenants.iter().min_by_key(|(_, stats)| stats.last_activity_unix_ms());
+            if let Some(idlest) = idlest.map(|(tenant, _)| tenant.clone()) {
+                tenants.remove(&idlest);
             }
         }
         change(tenants.entry(tenant.clone()).or_default());
@@ -121,7 +121,7 @@ impl TenantIngest {
         }
     }
 
-    fn heard_unix_ms(&self) -> u64 {
+    fn last_activity_unix_ms(&self) -> u64 {
         let refused = self.refused.values().map(|refused| refused.last_unix_ms);
         refused.max().unwrap_or(0).max(self.last_unix_ms)
     }

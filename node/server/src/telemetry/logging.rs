@@ -1,8 +1,8 @@
 //! Logging: the node's own log lines on stderr, rate-limited.
 //!
-//! Owns the subscriber and [`RepeatGuard`], which lets a line through only so often per minute. A node that cannot
-//! reach its bucket would otherwise write the same line thousands of times a second, and fill the disk it needs. Lines
-//! never contain bodies, attribute values, credentials.
+//! Owns the subscriber and [`RepeatGuard`], which limits the lines per call site and minute. A node that cannot reach
+//! its bucket would otherwise write the same line thousands of times a second, and fill the disk that it needs. Lines
+//! never contain request bodies, attribute values or credentials.
 
 use std::collections::HashMap;
 use std::io::IsTerminal as _;
@@ -18,7 +18,7 @@ use tracing_subscriber::{EnvFilter, Layer as _, layer::SubscriberExt as _, util:
 
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Installs the subscriber of this process. Once per process; tests do without.
+/// Installs the process's global subscriber. Call it once; tests do not call it.
 ///
 /// Errors: an invalid level, or a second call.
 pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
@@ -38,7 +38,7 @@ pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
     Ok(guard)
 }
 
-/// The log filter, or why `level` is invalid; a check of settings asks the same as a start.
+/// The log filter, or why `level` is invalid. Used both to validate the settings and at startup.
 pub(crate) fn levels(settings: &LogSettings) -> Result<EnvFilter, String> {
     EnvFilter::try_new(directives(&settings.level))
         .map_err(|error| format!("{:?} is neither a level nor directives: {error}", settings.level))
@@ -71,22 +71,22 @@ fn own_crates(level: &str) -> String {
     .join(",")
 }
 
-/// Counts lines per place in the code.
+/// Rate-limits log lines per call site.
 #[derive(Debug)]
 pub struct RepeatGuard {
     per_window: u32,
-    places: Mutex<HashMap<Identifier, Place>>,
+    call_sites: Mutex<HashMap<Identifier, CallSite>>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct CallSite {
     name: &'static str,
     window_began: Instant,
     lines: u32,
     dropped: u64,
 }
 
-/// Lines of one place that were not printed.
+/// The number of suppressed lines of one call site.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Dropped {
     pub place: &'static str,
@@ -97,14 +97,14 @@ impl RepeatGuard {
     fn new(per_window: u32) -> Self {
         Self {
             per_window,
-            places: Mutex::default(),
+            call_sites: Mutex::default(),
         }
     }
 
-    /// Whether this line may be printed. The number of places is the number of log calls in the program.
+    /// Whether this line may be printed. The map is bounded by the number of log calls in the program.
     fn admit(&self, place: &'static Metadata<'static>, now: Instant) -> bool {
-        let mut places = self.places.lock();
-        let place = places.entry(place.callsite()).or_insert_with(|| Place {
+        let mut call_sites = self.call_sites.lock();
+        let place = call_sites.entry(place.callsite()).or_insert_with(|| CallSite {
             name: place.name(),
             window_began: now,
             lines: 0,
@@ -124,8 +124,8 @@ impl RepeatGuard {
 
     /// The lines suppressed since the last call, for a summary line.
     pub fn take_dropped(&self) -> Vec<Dropped> {
-        let mut places = self.places.lock();
-        let dropped = places.values_mut().filter(|place| place.dropped > 0);
+        let mut call_sites = self.call_sites.lock();
+        let dropped = call_sites.values_mut().filter(|place| place.dropped > 0);
         let mut dropped: Vec<_> = dropped
             .map(|place| Dropped {
                 place: place.name,
@@ -151,7 +151,7 @@ impl<S: Subscriber> Filter<S> for RepeatFilter {
 
 #[cfg(test)]
 mod tests {
-    //! The guard, driven through a subscriber of its own.
+    //! Tests of the rate limit, through a local subscriber.
 
     use super::*;
 

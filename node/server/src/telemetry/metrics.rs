@@ -1,7 +1,8 @@
 //! The Prometheus metrics of the node's listeners; other components register theirs in the same registry.
 //!
-//! Owns [`Metrics`]. Names follow Tempo's where Tempo has the thing, with `vivace_` for `tempo_`. Invariant: every
-//! label has a fixed set of values, except `tenant`, which the cap on tenants bounds, and `grant`, which the settings do.
+//! Owns [`Metrics`]. Names follow Tempo's where Tempo has an equivalent, with `vivace_` for `tempo_`. Invariant: every
+//! label has a fixed set of values, except `tenant`, which is bounded by the cap on tenants, and `grant`, which is
+//! bounded by the settings.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +56,7 @@ pub struct ReasonLabels {
 /// Labels of requests that needed a credential.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct AccessLabels {
-    /// Empty where no grant knows the credential.
+    /// Empty if the credential matches no grant.
     pub grant: String,
     pub outcome: &'static str,
 }
@@ -100,7 +101,7 @@ pub struct Metrics {
     pub acknowledged: Acknowledged,
     /// Ingest statistics by tenant, with times and messages, for the status page.
     pub ingest_stats: IngestStats,
-    /// Requests that were refused because the node is full, not because a tenant is over its limit.
+    /// Requests that were refused because the node is overloaded, not because a tenant is over its limit.
     pub shed_requests: AtomicU64,
     /// Requests that were not acknowledged.
     pub refused_requests: Family<ReasonLabels, Count>,
@@ -114,7 +115,7 @@ pub struct Metrics {
     pub open_connections: Gauge,
     pub in_flight_bytes: Gauge,
     pub dropped_log_lines: Count,
-    /// Rounds of a shard's flush that ended in an error; each is tried again.
+    /// Failed flush attempts of shards; each is retried.
     pub failed_flushes: Count,
     /// Row groups scanned for queries that other nodes coordinate.
     pub row_groups_for_others: Count,
@@ -157,7 +158,7 @@ impl Metrics {
     pub fn new() -> Arc<Self> {
         let mut registry = Registry::with_prefix("vivace");
         let request_duration = Family::<RequestLabels, Histogram>::new_with_constructor(duration_buckets);
-        let help = "Time from the request's head to the answer's head";
+        let help = "Time from the request's headers to the response's headers";
         registry.register_with_unit("request_duration", help, Unit::Seconds, request_duration.clone());
         let mut registry = Registrar(registry);
         let metrics = Self {
@@ -165,7 +166,7 @@ impl Metrics {
             received_bytes: registry.add("receiver_bytes", "Decompressed OTLP bytes of acknowledged requests"),
             received_spans: registry.add("receiver_accepted_spans", "Spans acknowledged"),
             discarded_spans: registry.add("discarded_spans", "Spans named in partial_success as refused, by reason"),
-            cut: registry.add("receiver_cut", "Parts of accepted spans that were cut, left out or repaired, by what they are"),
+            cut: registry.add("receiver_cut", "Parts of accepted spans that were cut, left out or repaired, by kind"),
             refused_requests: registry.add("receiver_refused_requests", "Ingest requests not acknowledged, by reason"),
             dropped_datagrams: registry.add("receiver_dropped_datagrams", "UDP datagrams whose spans were not stored, by transport and reason"),
             access_requests: registry.add("access_requests", "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse"),
@@ -196,7 +197,7 @@ impl Metrics {
     /// The registry as OpenMetrics text.
     pub fn encode(&self) -> String {
         let mut text = String::new();
-        // Writing into a String cannot fail; another component's metric that fails to encode leaves the text short.
+        // Writing into a String cannot fail; if another component's metric fails to encode, the text is truncated.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry.lock());
         text
     }

@@ -1,7 +1,7 @@
 //! Notices for operators: one sentence per problem, shown at `/status` while it lasts.
 //!
-//! The component that detects a problem sets and clears its notice. Out of scope: the log and the metrics, which say
-//! the same for machines.
+//! The component that detects a problem sets and clears its notice. Out of scope: logs and metrics, which report the
+//! same problems.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Notices {
-    /// By subject and part of it.
+    /// Keyed by subject and part number.
     by_subject: Mutex<BTreeMap<(&'static str, u64), String>>,
 }
 
@@ -41,7 +41,7 @@ impl Notices {
         parts.next().map(|(_, notice)| notice.clone())
     }
 
-    /// A line each; empty when all is well. Identical notices of several parts appear once.
+    /// One line per notice; empty if there is none. Identical notices of several parts appear once.
     pub fn lines(&self) -> String {
         let by_subject = self.by_subject.lock();
         let mut lines: Vec<_> = by_subject
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_notice_is_shown_until_it_is_taken_back() {
+    fn a_notice_is_shown_until_it_is_cleared() {
         let notices = Notices::default();
         assert_eq!(notices.lines(), "");
         notices.set("b", Some("one".to_owned()));

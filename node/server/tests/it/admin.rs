@@ -1,5 +1,5 @@
-//! The admin API of one node: its status is the document that the operator understands, its commands are those that the
-//! operator gives, and a command that would lose data is refused with an alternative.
+//! Tests of one node's admin API: its status and commands match the operator's, and a command that would lose data is
+//! refused with an alternative.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::strict;
 const STATUS: &str = include_str!("../../testdata/admin/status.json");
 const COMMANDS: &str = include_str!("../../testdata/admin/commands.json");
 
-struct Open {
+struct AdminNode {
     backend: Backend,
-    at: SocketAddr,
+    address: SocketAddr,
     _folder: TempDir,
 }
 
-impl Open {
+impl AdminNode {
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut settings = settings::parse(
@@ -37,31 +37,31 @@ impl Open {
         let objects = server::object_store_client::open(&context.settings).unwrap();
         let node = Node::open(context, objects).await.unwrap();
         Self {
-            at: node.admin_address().unwrap(),
+            address: node.admin_address().unwrap(),
             backend: node.backend(),
             _folder: folder,
         }
     }
 
     async fn status(&self) -> Value {
-        let answer = strict::get(format!("http://{}/admin/v1/status", self.at))
+        let response = strict::get(format!("http://{}/admin/v1/status", self.address))
             .await
             .unwrap();
-        serde_json::from_str(&answer.text().await.unwrap()).unwrap()
+        serde_json::from_str(&response.text().await.unwrap()).unwrap()
     }
 
-    async fn tell(&self, command: &Value) -> (u16, String) {
-        let asked = reqwest::Client::new()
-            .post(format!("http://{}/admin/v1/command", self.at))
+    async fn post_command(&self, command: &Value) -> (u16, String) {
+        let request = reqwest::Client::new()
+            .post(format!("http://{}/admin/v1/command", self.address))
             .body(command.to_string());
-        let answer = asked.send().await.unwrap();
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let response = request.send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
     }
 
     /// The output or error of `vivace admin`.
-    async fn type_in(&self, action: Action) -> Result<String, String> {
+    async fn run_cli(&self, action: Action) -> Result<String, String> {
         let args = AdminArgs {
-            url: format!("http://{}", self.at),
+            url: format!("http://{}", self.address),
             ca: None,
             identity: None,
             action,
@@ -77,7 +77,8 @@ impl Open {
     }
 }
 
-/// Where one document has a key, or a kind of value, that the other has not. Nulls, and empty lists and maps, may be anything.
+/// The first path at which two documents differ in their keys or value types. Nulls, empty lists and empty maps match
+/// anything.
 fn difference(path: &str, one: &Value, other: &Value) -> Option<String> {
     match (one, other) {
         (Value::Null, _) | (_, Value::Null) => None,
@@ -105,17 +106,17 @@ fn difference(path: &str, one: &Value, other: &Value) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_is_the_document_that_the_operator_reads() {
-    let open = Open::new().await;
-    assert_eq!(open.status().await["view"]["tenants"], json!({}));
+    let admin = AdminNode::new().await;
+    assert_eq!(admin.status().await["view"]["tenants"], json!({}));
     let request = Templates::new(7).copy(0, 0, SystemClock::new().unix_nanos());
-    let ingest = open
+    let ingest = admin
         .backend
         .ingest
         .ingest(TenantId::single(), request[5..].to_vec().into());
     assert!(ingest.await.unwrap().accepted_spans > 0);
-    let status = open.status().await;
-    let agreed: Value = serde_json::from_str(STATUS).unwrap();
-    assert_eq!(difference("", &status, &agreed), None, "{status:#}");
+    let status = admin.status().await;
+    let contract: Value = serde_json::from_str(STATUS).unwrap();
+    assert_eq!(difference("", &status, &contract), None, "{status:#}");
     let view = &status["view"];
     assert_eq!((&view["hasQuorum"], &view["leader"]), (&json!(true), &status["raftId"]));
     assert_eq!(
@@ -127,56 +128,56 @@ async fn the_status_is_the_document_that_the_operator_reads() {
         status["signals"]["memoryBytes"].as_u64().unwrap() > 1 << 20,
         "{status:#}"
     );
-    open.close().await;
+    admin.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_at_the_limit_and_one_beyond_it() {
+async fn the_size_of_a_command_is_limited() {
     const BYTES_MAX: usize = 1 << 20;
-    let open = Open::new().await;
+    let admin = AdminNode::new().await;
     let post = async |body: String| {
-        let asked = reqwest::Client::new().post(format!("http://{}/admin/v1/command", open.at));
-        let answer = asked.body(body).send().await.unwrap();
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let request = reqwest::Client::new().post(format!("http://{}/admin/v1/command", admin.address));
+        let response = request.body(body).send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
     };
     let snapshot = r#"{"command": "snapshot"}"#;
     for (length, code) in [(BYTES_MAX - 1, 200), (BYTES_MAX, 200), (BYTES_MAX + 1, 413)] {
-        let room = " ".repeat(length - snapshot.len());
-        let (said, why) = post(format!("{snapshot}{room}")).await;
-        assert_eq!(said, code, "{length}: {why}");
+        let padding = " ".repeat(length - snapshot.len());
+        let (status, text) = post(format!("{snapshot}{padding}")).await;
+        assert_eq!(status, code, "{length}: {text}");
     }
-    // A command that is not understood is not repeated at length.
-    let (code, said) = post(json!({"command": "x".repeat(BYTES_MAX / 2)}).to_string()).await;
-    assert!(code == 400 && said.len() < 1_000, "{code} {}", said.len());
-    open.close().await;
+    // The error for an unknown command does not echo all of it.
+    let (code, text) = post(json!({"command": "x".repeat(BYTES_MAX / 2)}).to_string()).await;
+    assert!(code == 400 && text.len() < 1_000, "{code} {}", text.len());
+    admin.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_are_checked_as_those_of_a_file_are() {
-    let open = Open::new().await;
+async fn set_limits_validates_like_the_settings_file() {
+    let admin = AdminNode::new().await;
     let set = |retention: &str| json!({"command": "setLimits", "limits": {"defaults": {"retention": retention}}});
-    let (code, said) = open.tell(&set("59m")).await;
+    let (code, text) = admin.post_command(&set("59m")).await;
     assert!(
-        code == 409 && said.contains("limits.defaults.retention"),
-        "{code} {said}"
+        code == 409 && text.contains("limits.defaults.retention"),
+        "{code} {text}"
     );
-    assert_eq!(open.tell(&set("1h")).await.0, 200);
-    open.close().await;
+    assert_eq!(admin.post_command(&set("1h")).await.0, 200);
+    admin.close().await;
 }
 
 #[test]
-fn every_command_of_the_operator_is_understood() {
+fn every_command_of_the_operator_is_parsed() {
     let commands: Vec<Value> = serde_json::from_str(COMMANDS).unwrap();
     for command in commands {
-        let understood = serde_json::from_value::<AdminCommand>(command.clone());
-        assert!(understood.is_ok(), "{command}: {understood:?}");
+        let parsed = serde_json::from_value::<AdminCommand>(command.clone());
+        assert!(parsed.is_ok(), "{command}: {parsed:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_would_lose_data_is_refused_with_what_to_do_instead() {
-    let open = Open::new().await;
-    let me = open.status().await["raftId"].as_u64().unwrap();
+async fn unsafe_commands_are_refused_with_an_alternative() {
+    let admin = AdminNode::new().await;
+    let me = admin.status().await["raftId"].as_u64().unwrap();
     let refused = [
         (json!({"command": "remove", "member": me, "lost": false}), "only member"),
         (json!({"command": "remove", "member": me, "lost": true}), "only member"),
@@ -202,49 +203,50 @@ async fn what_would_lose_data_is_refused_with_what_to_do_instead() {
         ),
         (json!({"command": "finalize", "format": 9}), ""),
     ];
-    for (command, instead) in refused {
-        let (code, said) = open.tell(&command).await;
-        assert!(code == 409 && said.contains(instead), "{command}: {code} {said}");
+    for (command, alternative) in refused {
+        let (code, text) = admin.post_command(&command).await;
+        assert!(code == 409 && text.contains(alternative), "{command}: {code} {text}");
     }
-    assert_eq!(open.tell(&json!({"command": "dance"})).await.0, 400);
-    // And none of it did anything.
-    assert_eq!(open.status().await["view"]["shards"]["healthy"], 2);
-    open.close().await;
+    assert_eq!(admin.post_command(&json!({"command": "dance"})).await.0, 400);
+    // None of the refused commands had an effect.
+    assert_eq!(admin.status().await["view"]["shards"]["healthy"], 2);
+    admin.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_say_the_same_with_vivace_admin() {
-    let open = Open::new().await;
-    let id = open.status().await["raftId"].to_string();
-    let members = open.type_in(Action::Members).await.unwrap();
+async fn vivace_admin_reads_the_status_and_runs_commands() {
+    let admin = AdminNode::new().await;
+    let id = admin.status().await["raftId"].to_string();
+    let members = admin.run_cli(Action::Members).await.unwrap();
     assert!(members.contains(&id) && members.contains("leads the ring"), "{members}");
-    assert!(open.type_in(Action::Shards).await.unwrap().contains("\"healthy\": 2"));
-    assert!(open.type_in(Action::Status).await.unwrap().contains("\"signals\""));
-    assert_eq!(open.type_in(Action::Snapshot).await.unwrap(), "done\n");
+    assert!(admin.run_cli(Action::Shards).await.unwrap().contains("\"healthy\": 2"));
+    assert!(admin.run_cli(Action::Status).await.unwrap().contains("\"signals\""));
+    assert_eq!(admin.run_cli(Action::Snapshot).await.unwrap(), "done\n");
     let restart = |node: &str| Action::Drain {
         node: node.to_owned(),
         mode: Mode::Restart,
     };
-    assert_eq!(open.type_in(restart(&id)).await.unwrap(), "done\n");
-    assert_ne!(open.status().await["drain"], "None");
+    assert_eq!(admin.run_cli(restart(&id)).await.unwrap(), "done\n");
+    assert_ne!(admin.status().await["drain"], "None");
     assert_eq!(
-        open.type_in(Action::Undrain { node: id.clone() }).await.unwrap(),
+        admin.run_cli(Action::Undrain { node: id.clone() }).await.unwrap(),
         "done\n"
     );
-    assert_eq!(open.status().await["drain"], "None");
-    let removed = open
-        .type_in(Action::Remove { node: id, lost: false })
+    assert_eq!(admin.status().await["drain"], "None");
+    let removed = admin
+        .run_cli(Action::Remove { node: id, lost: false })
         .await
         .unwrap_err();
     assert!(removed.contains("delete its data directory"), "{removed}");
     assert!(
-        open.type_in(restart("nobody"))
+        admin
+            .run_cli(restart("nobody"))
             .await
             .unwrap_err()
             .contains("no member has the id or name nobody")
     );
-    let joining = open.type_in(Action::Join).await.unwrap_err();
+    let joining = admin.run_cli(Action::Join).await.unwrap_err();
     assert!(joining.contains("listen.peer"), "{joining}");
-    assert!(open.type_in(Action::Recover).await.unwrap_err().contains("majority"));
-    open.close().await;
+    assert!(admin.run_cli(Action::Recover).await.unwrap_err().contains("majority"));
+    admin.close().await;
 }

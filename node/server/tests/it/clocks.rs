@@ -1,4 +1,4 @@
-//! Wall clocks that are wrong by a year: nothing is deleted, and blocks are written as before.
+//! Tests of wall clocks that are wrong by a year: nothing is deleted, and flushes continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -8,32 +8,32 @@ use model::Clock;
 use server::commands::admin::Action;
 use server::process::clock::SystemClock;
 
-use crate::cluster::{LIVE, Member, Shape, start_by, until};
+use crate::cluster::{LIVE, Member, Shape, start_with_clock, until};
 use crate::damaged::send_one;
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
 const YEAR: i64 = 365 * 24 * HOUR;
 
-/// This machine's clock, wrong by so many nanoseconds.
+/// This machine's clock with an offset in nanoseconds.
 #[derive(Default)]
 struct WrongClock {
-    right: SystemClock,
+    system: SystemClock,
     ahead_nanos: AtomicI64,
 }
 
 impl Clock for WrongClock {
     fn unix_nanos(&self) -> u64 {
         let ahead = self.ahead_nanos.load(Ordering::SeqCst);
-        self.right.unix_nanos().checked_add_signed(ahead).unwrap()
+        self.system.unix_nanos().checked_add_signed(ahead).unwrap()
     }
 
     fn monotonic(&self) -> Duration {
-        self.right.monotonic()
+        self.system.monotonic()
     }
 }
 
-/// How far the ring's time is ahead of the right one.
-fn ring_is_ahead(member: &Member) -> i64 {
+/// How far the ring's time is ahead of the true time, in nanoseconds.
+fn ring_offset_nanos(member: &Member) -> i64 {
     let ring = member.observer.ring().state.clock.unix_nanos;
     ring.checked_signed_diff(SystemClock::new().unix_nanos()).unwrap()
 }
@@ -50,22 +50,25 @@ fn spans_in_blocks(member: &Member) -> u64 {
 /// Traces of one span each, enough for every shard to have some.
 const TRACES: u64 = 24;
 
-/// Sends the traces of this number to a member, until it has taken them.
+/// Sends the traces of batch `number` to a member, retrying until each is accepted.
 async fn send(to: &Member, number: usize) {
     let first = u128::from(number as u64 * TRACES) + 1;
     for trace in first..first + u128::from(TRACES) {
-        until("a span is taken", async || send_one(to.otlp_http, trace).await == "{}").await;
+        until("a span is accepted", async || {
+            send_one(to.otlp_http, trace).await == "{}"
+        })
+        .await;
     }
 }
 
 const SHAPE: Shape = Shape {
     tail_age: "1s",
     shards: 4,
-    forget_every: "1s",
+    retention_interval: "1s",
     ..LIVE
 };
 
-/// One is a year ahead and leads the ring, another a year behind.
+/// The ring's leader is a year ahead, and another node is a year behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_clocks_stop_no_flush_and_delete_nothing() {
     let bucket = tempfile::tempdir().unwrap();
@@ -74,7 +77,7 @@ async fn wrong_clocks_stop_no_flush_and_delete_nothing() {
     for clock in &clocks {
         let seeds: Vec<_> = members.iter().map(|member| Arc::clone(&member.peer)).collect();
         let folder = tempfile::tempdir().unwrap();
-        members.push(start_by(clock.clone(), folder, bucket.path(), &seeds, "127.0.0.1:0", SHAPE).await);
+        members.push(start_with_clock(clock.clone(), folder, bucket.path(), &seeds, "127.0.0.1:0", SHAPE).await);
     }
     let leads = |member: &Member| {
         member
@@ -102,17 +105,17 @@ async fn wrong_clocks_stop_no_flush_and_delete_nothing() {
     }
     let written = members.len() as u64 * TRACES;
     until("everything is in blocks", async || {
-        assert!(ring_is_ahead(&members[0]) < HOUR, "the ring took the wrong time");
+        assert!(ring_offset_nanos(&members[0]) < HOUR, "the ring adopted the wrong time");
         spans_in_blocks(&members[0]) >= written
     })
     .await;
     for wrong in [ahead, (ahead + 1) % 3] {
-        until("whoever has a wrong clock says so", async || {
+        until("each node with a wrong clock reports it", async || {
             members[wrong].status().await.contains("clock: ")
         })
         .await;
     }
-    assert!(spans_in_blocks(&members[0]) >= written, "nothing was forgotten");
+    assert!(spans_in_blocks(&members[0]) >= written, "nothing was deleted");
     assert!(members[0].observer.ring().state.clock.is_trusted());
     for member in members {
         member.stop().await;
@@ -120,21 +123,21 @@ async fn wrong_clocks_stop_no_flush_and_delete_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_of_a_cluster_is_corrected_when_a_person_says_so() {
+async fn reset_clock_corrects_the_clusters_time() {
     let bucket = tempfile::tempdir().unwrap();
-    // Clocks are looked at however seldom blocks are.
+    // The clock check must run even with a long retention interval.
     let shape = Shape {
-        forget_every: LIVE.forget_every,
+        retention_interval: LIVE.retention_interval,
         ..SHAPE
     };
     let wrong = Arc::new(WrongClock::default());
     wrong.ahead_nanos.store(YEAR, Ordering::SeqCst);
     let folder = tempfile::tempdir().unwrap();
-    let founder = start_by(wrong, folder, bucket.path(), &[], "127.0.0.1:0", shape).await;
+    let founder = start_with_clock(wrong, folder, bucket.path(), &[], "127.0.0.1:0", shape).await;
     let (folder, peer) = founder.stop().await;
-    let right = Arc::new(SystemClock::new());
-    let member = start_by(right, folder, bucket.path(), &[], &peer, shape).await;
-    assert!(ring_is_ahead(&member) > YEAR - HOUR);
+    let system = Arc::new(SystemClock::new());
+    let member = start_with_clock(system, folder, bucket.path(), &[], &peer, shape).await;
+    assert!(ring_offset_nanos(&member) > YEAR - HOUR);
 
     let flush = async |number: usize| {
         send(&member, number).await;
@@ -142,14 +145,14 @@ async fn the_time_of_a_cluster_is_corrected_when_a_person_says_so() {
         until("everything is in blocks", async || spans_in_blocks(&member) >= written).await;
     };
     flush(0).await;
-    until("what to do is said", async || {
+    until("the status advises reset-clock", async || {
         member.status().await.contains("vivace admin reset-clock")
     })
     .await;
     assert_eq!(member.admin(Action::ResetClock).await.unwrap(), "done\n");
-    assert!(ring_is_ahead(&member).abs() < HOUR);
+    assert!(ring_offset_nanos(&member).abs() < HOUR);
     flush(1).await;
-    until("nothing is said any more", async || {
+    until("the clock notice is cleared", async || {
         !member.status().await.contains("clock: ")
     })
     .await;

@@ -1,5 +1,5 @@
-//! Several whole nodes in this process, over loopback, with one bucket: they grow into a cluster, any of them takes spans,
-//! one of them may go.
+//! Tests of several real nodes in this process, over loopback and with one bucket: cluster growth, writes to any node,
+//! and node failures.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use crate::strict;
 use crate::test_server::{framed, grpc_call};
 use crate::whole::count_by_trace;
 
-const SOON: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Member {
     folder: TempDir,
@@ -54,11 +54,11 @@ pub(crate) struct Shape {
     pub(crate) tail_age: &'static str,
     pub(crate) replicas: u32,
     pub(crate) shards: u32,
-    /// When queries are shared.
+    /// `query.share_after`: when a query is distributed.
     pub(crate) share_after: &'static str,
-    /// How often blocks past their time are looked for.
-    pub(crate) forget_every: &'static str,
-    /// More limits of tenants, each after a comma.
+    /// `retention.interval`: how often expired blocks are deleted.
+    pub(crate) retention_interval: &'static str,
+    /// Additional default limits as YAML, each preceded by a comma.
     pub(crate) limits: &'static str,
 }
 
@@ -68,16 +68,16 @@ pub(crate) const LIVE: Shape = Shape {
     replicas: 3,
     shards: 2,
     share_after: "0s",
-    forget_every: "10m",
+    retention_interval: "10m",
     limits: "",
 };
 
 pub(crate) async fn start_with(folder: TempDir, bucket: &Path, join: &[Arc<str>], peer: &str, shape: Shape) -> Member {
-    start_by(Arc::new(SystemClock::new()), folder, bucket, join, peer, shape).await
+    start_with_clock(Arc::new(SystemClock::new()), folder, bucket, join, peer, shape).await
 }
 
-/// A node with another clock than this machine's.
-pub(crate) async fn start_by(
+/// Starts a node with the given clock.
+pub(crate) async fn start_with_clock(
     clock: Arc<dyn Clock>,
     folder: TempDir,
     bucket: &Path,
@@ -90,7 +90,7 @@ pub(crate) async fn start_by(
         replicas,
         shards,
         share_after,
-        forget_every,
+        retention_interval,
         limits,
     } = shape;
     let mut settings = settings::parse(&format!(
@@ -100,7 +100,7 @@ listen:
 cluster: {{plaintext: true, replicas: {replicas}}}
 shards: {{count: {shards}}}
 flush: {{tail_age: {tail_age}}}
-retention: {{interval: {forget_every}}}
+retention: {{interval: {retention_interval}}}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}
 query: {{share_after: {share_after}}}
 limits: {{defaults: {{ingest_rate: 1GB, ingest_burst: 1GB{limits}}}}}
@@ -117,7 +117,7 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
     let objects = server::object_store_client::open(&context.settings).unwrap();
     let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
-    let node = tokio::time::timeout(SOON, Node::open(context, objects))
+    let node = tokio::time::timeout(TIMEOUT, Node::open(context, objects))
         .await
         .unwrap()
         .unwrap();
@@ -145,11 +145,15 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
 impl Member {
     pub(crate) async fn stop(self) -> (TempDir, Arc<str>) {
         self.stop.cancel();
-        tokio::time::timeout(SOON, self.task).await.unwrap().unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, self.task)
+            .await
+            .unwrap()
+            .unwrap()
+            .unwrap();
         (self.folder, self.peer)
     }
 
-    /// The page for people.
+    /// The text of `/status`.
     pub(crate) async fn status(&self) -> String {
         let page = strict::get(format!("http://{}/status", self.http)).await.unwrap();
         page.text().await.unwrap()
@@ -164,66 +168,66 @@ impl Member {
             action,
         };
         let mut out = Vec::new();
-        let told = server::commands::admin::command(args, &mut out).await;
-        told.map_err(|error| error.to_string())?;
+        let result = server::commands::admin::command(args, &mut out).await;
+        result.map_err(|error| error.to_string())?;
         Ok(String::from_utf8(out).unwrap())
     }
 
-    /// How many spans of a trace this node finds; `None` when it cannot say, or says that something may be missing.
+    /// The number of spans that this node finds for a trace; `None` if the request fails or the result is partial.
     async fn spans_of(&self, id: TraceId) -> Option<usize> {
-        let (spans, is_whole) = self.spans_so_far(id, "strict").await?;
-        is_whole.then_some(spans)
+        let (spans, is_complete) = self.lookup(id, "strict").await?;
+        is_complete.then_some(spans)
     }
 
-    /// How many spans of a trace this node finds, and whether it says that these are all.
-    async fn spans_so_far(&self, id: TraceId, consistency: &str) -> Option<(usize, bool)> {
+    /// The number of spans that this node finds for a trace, and whether the result is complete.
+    async fn lookup(&self, id: TraceId, consistency: &str) -> Option<(usize, bool)> {
         let url = format!("http://{}/api/traces/{id}", self.http);
         let request = http_client().get(url).header("accept", "application/protobuf");
         let request = request.header("x-vivace-consistency", consistency);
-        // A machine that stood still for seconds loses connections.
-        let answer = strict::send(request).await.ok()?;
-        let is_whole = !answer.headers().contains_key("x-vivace-partial");
-        match answer.status() {
-            reqwest::StatusCode::NOT_FOUND => Some((0, is_whole)),
+        // A connection may be lost if the machine stalls for seconds.
+        let response = strict::send(request).await.ok()?;
+        let is_complete = !response.headers().contains_key("x-vivace-partial");
+        match response.status() {
+            reqwest::StatusCode::NOT_FOUND => Some((0, is_complete)),
             status if status.is_success() => {
-                let counts = count_by_trace(&answer.bytes().await.ok()?);
-                Some((counts.get(&id).copied().unwrap_or(0), is_whole))
+                let counts = count_by_trace(&response.bytes().await.ok()?);
+                Some((counts.get(&id).copied().unwrap_or(0), is_complete))
             }
             _ => None,
         }
     }
 }
 
-/// One for all requests, since making one reads the authorities of the system. Connections end with their test's runtime, so none is
-/// kept.
+/// One client for all requests, because building one reads the system's CA certificates. It keeps no idle connections,
+/// since those end with their test's runtime.
 fn http_client() -> reqwest::Client {
     static CLIENT: LazyLock<reqwest::Client> =
         LazyLock::new(|| reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap());
     CLIENT.clone()
 }
 
-/// How many spans of a trace a search for it finds; `None` when the answer says that something is missing. It looks at the
-/// live spans of every shard, wherever they are.
+/// The number of spans that a search for a trace finds; `None` if the result is partial. A search reads the live spans
+/// of every shard, on whichever node they are.
 async fn search(member: &Member, id: TraceId) -> Option<usize> {
     let url = format!(
         "http://{}/api/search?q=%7Btrace:id=%22{id}%22%7D&limit=1&spss=1",
         member.http
     );
-    let answer = strict::get(url).await.ok()?;
-    if answer.headers().contains_key("x-vivace-partial") {
+    let response = strict::get(url).await.ok()?;
+    if response.headers().contains_key("x-vivace-partial") {
         return None;
     }
-    let (status, text) = (answer.status(), answer.text().await.ok()?);
+    let (status, text) = (response.status(), response.text().await.ok()?);
     if !status.is_success() {
-        println!("a search was not answered: {status} {text}");
+        println!("a search failed: {status} {text}");
         return None;
     }
-    let answer: serde_json::Value = serde_json::from_str(&text).unwrap();
-    let matched = answer["traces"][0]["spanSets"][0]["matched"].as_u64();
+    let response: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let matched = response["traces"][0]["spanSets"][0]["matched"].as_u64();
     Some(usize::try_from(matched.unwrap_or(0)).unwrap())
 }
 
-/// A search through any node finds every one of these spans, once.
+/// Asserts that a search through each node finds every span of a sample of the traces exactly once.
 async fn check_search(members: &[Member], expected: &HashMap<TraceId, usize>) {
     for member in members {
         for (id, spans) in expected.iter().take(8) {
@@ -231,7 +235,7 @@ async fn check_search(members: &[Member], expected: &HashMap<TraceId, usize>) {
                 let Some(found) = search(member, *id).await else {
                     return false;
                 };
-                assert_eq!(found, *spans, "{id} in a search that says it is complete");
+                assert_eq!(found, *spans, "{id} in a search result that is not marked as partial");
                 true
             })
             .await;
@@ -239,10 +243,10 @@ async fn check_search(members: &[Member], expected: &HashMap<TraceId, usize>) {
     }
 }
 
-pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
+pub(crate) async fn until(condition: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
     while !is_true().await {
-        assert!(Instant::now() < deadline, "{what} did not come true");
+        assert!(Instant::now() < deadline, "timed out waiting until {condition}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -276,17 +280,20 @@ fn expected(templates: &Templates) -> HashMap<TraceId, usize> {
     expected
 }
 
-/// A whole answer, from whichever node, has each span once.
+/// Asserts that a complete trace lookup through each node has every span exactly once, for a sample of the traces.
 async fn check(members: &[Member], expected: &HashMap<TraceId, usize>) {
     for (id, spans) in expected.iter().take(60) {
         for member in members {
-            until(&format!("node {} can say where {id} is", member.peer), async || {
-                let Some(found) = member.spans_of(*id).await else {
-                    return false;
-                };
-                assert_eq!(found, *spans, "{id} in an answer that says it is complete");
-                true
-            })
+            until(
+                &format!("node {} returns a complete result for {id}", member.peer),
+                async || {
+                    let Some(found) = member.spans_of(*id).await else {
+                        return false;
+                    };
+                    assert_eq!(found, *spans, "{id} in a response that is not marked as partial");
+                    true
+                },
+            )
             .await;
         }
     }
@@ -312,9 +319,12 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     })
     .await;
     // The join settings for a further node.
-    let told = members[2].admin(Action::Join).await.unwrap();
-    assert!(members.iter().all(|member| told.contains(&*member.peer)), "{told}");
-    // Two of them could not keep three copies.
+    let join_settings = members[2].admin(Action::Join).await.unwrap();
+    assert!(
+        members.iter().all(|member| join_settings.contains(&*member.peer)),
+        "{join_settings}"
+    );
+    // A drain is refused, because two nodes cannot keep three replicas.
     let drain = Action::Drain {
         node: members[1].observer.node().0.to_string(),
         mode: Mode::Remove,
@@ -323,12 +333,13 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     assert!(refused.contains("add a node first"), "{refused}");
     check(&members, &expected(&old)).await;
 
-    // Any node takes spans.
+    // Any node accepts spans.
     let new = Arc::new(Templates::new(8));
     write(&members[1], &new, new.spans()).await;
-    // And any node finds them at once, wherever they are live.
+    // Any node finds them at once, wherever they are live.
     check(&members, &expected(&new)).await;
-    // Also when it has to look at all of them; twice, since a tail read from another node is kept for the next time.
+    // So does a search, which reads all shards. It runs twice, because a tail read from another node is cached as a
+    // mirror.
     check_search(&members, &expected(&new)).await;
     let more = Arc::new(Templates::new(10));
     write(&members[2], &more, more.spans()).await;
@@ -336,9 +347,9 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     check_search(&members, &expected(&more)).await;
     check(&members, &expected(&new)).await;
 
-    // One goes, and not gently for those it led: the others go on.
-    let gone = members.remove(0);
-    let (folder, peer) = gone.stop().await;
+    // One node stops, and the others take over its shards.
+    let stopped = members.remove(0);
+    let (folder, peer) = stopped.stop().await;
     let later = Arc::new(Templates::new(9));
     write(&members[0], &later, later.spans()).await;
     check(&members, &expected(&old)).await;
@@ -346,9 +357,9 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     check(&members, &expected(&later)).await;
     check_search(&members, &expected(&later)).await;
 
-    // And comes back.
-    let back = start(folder, bucket.path(), &[], &peer).await;
-    members.push(back);
+    // The node restarts.
+    let restarted = start(folder, bucket.path(), &[], &peer).await;
+    members.push(restarted);
     check(&members, &expected(&later)).await;
     check(&members, &expected(&old)).await;
     for member in members {
@@ -356,9 +367,9 @@ async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     }
 }
 
-/// A node left without a majority shows the live spans of its own copy, and says that there may be more.
+/// A node without a majority serves the live spans of its own replica, and marks the result as partial.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_shows_its_copy_and_says_so() {
+async fn a_node_without_a_majority_serves_its_replica_as_partial() {
     let bucket = tempfile::tempdir().unwrap();
     let folder = || tempfile::tempdir().unwrap();
     let start = async |seeds: &[Arc<str>]| start_with(folder(), bucket.path(), seeds, "127.0.0.1:0", LIVE).await;
@@ -384,44 +395,50 @@ async fn a_node_without_a_majority_shows_its_copy_and_says_so() {
     })
     .await;
 
-    let left = members.remove(0);
+    let survivor = members.remove(0);
     futures::future::join_all(members.into_iter().map(Member::stop)).await;
     let expected = expected(&templates);
-    // Each answer waits for a majority first, so they wait together.
-    let asking = expected.iter().take(16).map(async |(id, spans)| {
-        until("the last node shows its copy", async || {
-            let found = left.spans_so_far(*id, "strict").await;
+    // Each lookup first waits for a majority, so they run concurrently.
+    let lookups = expected.iter().take(16).map(async |(id, spans)| {
+        until("the last node serves its replica", async || {
+            let found = survivor.lookup(*id, "strict").await;
             assert!(
-                found.is_none_or(|(_, is_whole)| !is_whole),
-                "it says that {id} is whole"
+                found.is_none_or(|(_, is_complete)| !is_complete),
+                "{id} is not marked as partial"
             );
             found == Some((*spans, false))
         })
         .await;
     });
-    futures::future::join_all(asking).await;
+    futures::future::join_all(lookups).await;
     // A stale read is not marked as partial: the client asked for no more than one replica's data.
     for (id, spans) in expected.iter().take(16) {
-        assert_eq!(left.spans_so_far(*id, "stale").await, Some((*spans, true)));
-        assert_eq!(left.spans_so_far(*id, "recent").await, Some((*spans, false)));
+        assert_eq!(survivor.lookup(*id, "stale").await, Some((*spans, true)));
+        assert_eq!(survivor.lookup(*id, "recent").await, Some((*spans, false)));
     }
-    // So do calls, whose messages have no place for it.
+    // gRPC calls report a partial result in metadata, because their messages have no field for it.
     for method in ["Search", "SearchTags", "SearchTagsV2"] {
         let path = format!("/tempopb.StreamingQuerier/{method}");
-        let answer = grpc_call(left.http, &path, &[], framed(false, &[])).await;
-        assert_eq!(answer.code, "0", "{answer:?}");
-        assert!(answer.headers.contains_key("x-vivace-partial"), "{method} {answer:?}");
+        let response = grpc_call(survivor.http, &path, &[], framed(false, &[])).await;
+        assert_eq!(response.code, "0", "{response:?}");
+        assert!(
+            response.headers.contains_key("x-vivace-partial"),
+            "{method} {response:?}"
+        );
         let stale = [("x-vivace-consistency", "stale")];
-        let answer = grpc_call(left.http, &path, &stale, framed(false, &[])).await;
-        assert!(!answer.headers.contains_key("x-vivace-partial"), "{method} {answer:?}");
+        let response = grpc_call(survivor.http, &path, &stale, framed(false, &[])).await;
+        assert!(
+            !response.headers.contains_key("x-vivace-partial"),
+            "{method} {response:?}"
+        );
     }
-    assert_eq!(left.observer.ring().state.catalog.view().block_count(), 0);
-    left.stop().await;
+    assert_eq!(survivor.observer.ring().state.catalog.view().block_count(), 0);
+    survivor.stop().await;
 }
 
-/// With most replicas damaged, each one's intact entries are salvaged, and the cluster goes on without them.
+/// With most replicas damaged, each one's intact entries are salvaged, and the generation is abandoned.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
+async fn a_generation_with_most_replicas_damaged_is_salvaged_and_abandoned() {
     let bucket = tempfile::tempdir().unwrap();
     let folder = || tempfile::tempdir().unwrap();
     let start = async |(folder, peer): (TempDir, Arc<str>), seeds: &[Arc<str>]| {
@@ -463,12 +480,12 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     settled(&members).await;
     let stopped = futures::future::join_all(members.into_iter().map(Member::stop)).await;
     for (folder, _) in &stopped[1..] {
-        // In the head of the record, which hides it.
+        // Damage the record's header, which hides the record.
         let entries = crate::damaged::entries(folder.path());
         crate::damaged::flip(&entries[entries.len() / 2], -60);
     }
     let mut members = futures::future::join_all(stopped.into_iter().map(|place| start(place, &[]))).await;
-    until("the way out is said", async || {
+    until("the status advises salvage", async || {
         members[1].status().await.contains("vivace salvage")
     })
     .await;
@@ -476,12 +493,12 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     let sealed: Vec<_> = ring.state.map.sealed.keys().copied().collect();
     assert_eq!(sealed.len(), 1);
     let abandon = async |member: &Member, key: GroupKey, salvaged: bool| {
-        let what = Action::Abandon {
+        let action = Action::Abandon {
             shard: key.shard.0,
             generation: key.generation.0,
             salvaged,
         };
-        member.admin(what).await
+        member.admin(action).await
     };
     let refused = abandon(&members[0], sealed[0], false).await.unwrap_err();
     assert!(refused.contains("vivace salvage"), "{refused}");
@@ -494,18 +511,18 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
         );
         let words = ["vivace", "salvage", "--data-dir", data, "--to", &to];
         let Command::Salvage(args) = Cli::try_parse_from(words).unwrap().command else {
-            panic!("not what was said");
+            panic!("the arguments parsed as another command");
         };
         server::commands::salvage::command(args, &mut Vec::new()).await.unwrap();
         members.push(start((folder, peer), &[]).await);
     }
-    until("it is given up", async || {
+    until("the generation is abandoned", async || {
         abandon(&members[0], sealed[0], true).await.is_ok()
     })
     .await;
     settled(&members).await;
     check(&members, &expected).await;
-    until("nothing is said any more", async || {
+    until("the notice is cleared", async || {
         !members[1].status().await.contains("vivace salvage")
     })
     .await;
@@ -514,10 +531,10 @@ async fn most_copies_are_damaged_and_a_person_is_told_what_to_do() {
     }
 }
 
-/// Two of three voters of the ring are away, and a shard that has its only copy here goes on: spans are accepted and
-/// found.
+/// Two of the ring's three voters are down, and a shard whose only replica is on the remaining node still accepts and
+/// serves spans.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ring_without_a_majority_stops_neither_writes_nor_questions() {
+async fn a_ring_without_a_majority_stops_neither_writes_nor_queries() {
     let bucket = tempfile::tempdir().unwrap();
     let start = async |seeds: &[Arc<str>]| {
         let folder = tempfile::tempdir().unwrap();
@@ -533,7 +550,7 @@ async fn a_ring_without_a_majority_stops_neither_writes_nor_questions() {
     let first = start(&[]).await;
     let seeds = [Arc::clone(&first.peer)];
     let members = vec![first, start(&seeds).await, start(&seeds).await];
-    until("three voters, and a node without a shard at most", async || {
+    until("three voters, two of which have a shard", async || {
         members.iter().all(|member| {
             let observer = &member.observer;
             observer.is_settled(1) && observer.ring_group().voters.len() == 3 && observer.members().len() == 2
@@ -542,30 +559,30 @@ async fn a_ring_without_a_majority_stops_neither_writes_nor_questions() {
     .await;
     let has_shard = |member: &Member| member.observer.members().contains(&member.observer.node());
     let (mut with, mut rest): (Vec<_>, Vec<_>) = members.into_iter().partition(has_shard);
-    let left = with.remove(0);
+    let survivor = with.remove(0);
     rest.extend(with);
-    let map = Arc::clone(&left.observer.ring().state.map);
+    let map = Arc::clone(&survivor.observer.ring().state.map);
     futures::future::join_all(rest.into_iter().map(Member::stop)).await;
 
     let mut found = 0;
     for number in 1..40_u128 {
         let trace = TraceId(number.to_be_bytes());
         let shard = map.shard_of(TenantId::single().placement_hash(&trace)).unwrap();
-        if shard.members.contains(&left.observer.node()) {
-            assert_eq!(crate::damaged::send_one(left.otlp_http, number).await, "{}");
-            let of_shard = left.spans_so_far(trace, "recent").await;
-            assert_eq!(of_shard, Some((1, true)), "nothing of the ring is needed for that");
+        if shard.members.contains(&survivor.observer.node()) {
+            assert_eq!(crate::damaged::send_one(survivor.otlp_http, number).await, "{}");
+            let of_shard = survivor.lookup(trace, "recent").await;
+            assert_eq!(of_shard, Some((1, true)), "a recent read does not need the ring");
             found += 1;
         }
     }
     assert!(found > 0);
     let trace = TraceId(1_u128.to_be_bytes());
-    let (_, is_whole) = left.spans_so_far(trace, "strict").await.unwrap();
-    assert!(!is_whole, "the map may be another by now");
-    left.stop().await;
+    let (_, is_complete) = survivor.lookup(trace, "strict").await.unwrap();
+    assert!(!is_complete, "the shard map may have changed");
+    survivor.stop().await;
 }
 
-/// Nodes that ask for more shards than there are get them, while spans arrive.
+/// Raising `shards.count` splits shards while spans arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shards_are_split_and_no_span_is_lost_or_counted_twice() {
     let bucket = tempfile::tempdir().unwrap();
@@ -600,7 +617,7 @@ async fn shards_are_split_and_no_span_is_lost_or_counted_twice() {
         let templates = Arc::new(Templates::new(seed));
         write(&members[0], &templates, templates.spans()).await;
         all.extend(expected(&templates));
-        // The last of the three is the third whose settings ask for more.
+        // A rolling restart gives each node the higher shard count.
         let (folder, peer) = members.pop().unwrap().stop().await;
         members.insert(0, start((folder, &peer), &[], 8).await);
     }

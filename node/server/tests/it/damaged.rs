@@ -1,5 +1,5 @@
-//! A log that was damaged while its node was down: intact spans are found, losses are reported, and the node keeps
-//! working.
+//! Tests of a log that was corrupted while its node was down: intact spans are found, losses are reported, and the node
+//! keeps working.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::whole::{Running, start_with};
 
 const SETTINGS: &str = "flush: {tail_age: 1h}\nshards: {count: 1}\nwal: {segment_bytes: 8MiB, quota_bytes: 512MiB}\n";
 
-/// Sends so many traces of one span, each in a request and so in a log entry of its own.
+/// Sends single-span traces, each in its own request and therefore its own log entry.
 async fn send(node: &Running, traces: std::ops::Range<u32>) {
     for trace in traces {
         assert_eq!(send_one(node.otlp_http, u128::from(trace) + 1).await, "{}");
@@ -33,7 +33,7 @@ pub(crate) async fn send_one(otlp_http: SocketAddr, trace: u128) -> String {
     sending.await.unwrap().text().await.unwrap()
 }
 
-/// The log's files, and where in each the entries with spans name their tenant.
+/// The file and offset of the tenant name in each log entry with spans.
 pub(crate) fn entries(data: &Path) -> Vec<(PathBuf, usize)> {
     let tenant = b"single-tenant";
     let mut found = Vec::new();
@@ -63,15 +63,16 @@ pub(crate) fn flip((path, at): &(PathBuf, usize), offset: isize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_node_loses_what_was_damaged_and_nothing_else() {
-    // In the spans, which is noticed when they are read; in the head of the record, which hides it; in both.
+async fn a_standalone_node_loses_only_the_damaged_entries() {
+    // Damage in the spans, detected when they are read; in a record's header, which hides the record; and in both.
     for damage in [&[(5, 60)][..], &[(7, -60)], &[(5, 60), (7, -60), (9, 60)]] {
         let data = tempfile::tempdir().unwrap();
         let node = start_with(data.path(), SETTINGS).await;
         send(&node, 0..12).await;
-        assert_eq!(node.counted().await, 12.0);
+        assert_eq!(node.span_count().await, 12.0);
         node.stop().await;
-        // The ring writes something twice a minute and at each start: by that it is known that the damage is none of its own.
+        // The ring writes at each start and twice a minute. Such a later write proves that the damage is not in the
+        // ring's entries.
         start_with(data.path(), SETTINGS).await.stop().await;
         let entries = entries(data.path());
         assert_eq!(entries.len(), 12);
@@ -81,15 +82,15 @@ async fn a_lone_node_loses_what_was_damaged_and_nothing_else() {
 
         let node = start_with(data.path(), SETTINGS).await;
         let lost = damage.len();
-        node.says("/status", &format!("{lost} entries were damaged on this disk"))
+        node.wait_for_text("/status", &format!("{lost} entries were damaged on this disk"))
             .await;
-        node.is_flushed().await;
-        assert_eq!(node.counted().await, (12 - lost) as f64, "{damage:?}");
+        node.wait_until_flushed().await;
+        assert_eq!(node.span_count().await, (12 - lost) as f64, "{damage:?}");
         send(&node, 12..15).await;
-        assert_eq!(node.counted().await, (15 - lost) as f64);
+        assert_eq!(node.span_count().await, (15 - lost) as f64);
         node.stop().await;
         let node = start_with(data.path(), SETTINGS).await;
-        assert_eq!(node.counted().await, (15 - lost) as f64);
+        assert_eq!(node.span_count().await, (15 - lost) as f64);
         assert!(!node.page("/status").await.contains("damaged"));
         node.stop().await;
     }
@@ -97,7 +98,7 @@ async fn a_lone_node_loses_what_was_damaged_and_nothing_else() {
 
 /// Salvage moves spans from an old disk to another cluster, and may be repeated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_only_a_log_has_is_brought_to_another_cluster() {
+async fn salvage_sends_unflushed_spans_to_another_cluster() {
     let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let node = start_with(old.path(), SETTINGS).await;
     send(&node, 0..12).await;
@@ -110,21 +111,21 @@ async fn what_only_a_log_has_is_brought_to_another_cluster() {
         let (data, to) = (old.path().to_str().unwrap(), format!("http://{}", node.otlp_http));
         let words = ["vivace", "salvage", "--data-dir", data, "--to", &to];
         let Command::Salvage(args) = Cli::try_parse_from(words.iter().chain(more)).unwrap().command else {
-            panic!("not what was said");
+            panic!("the arguments parsed as another command");
         };
         let mut out = Vec::new();
         server::commands::salvage::command(args, &mut out).await.unwrap();
         String::from_utf8(out).unwrap()
     };
-    let said = salvage(&["--dry-run"]).await;
+    let output = salvage(&["--dry-run"]).await;
     assert_eq!(
-        said,
+        output,
         "spans in no block yet: 11\ndamaged entries of the log, whose spans are lost on this disk: 1\n"
     );
-    assert_eq!(node.counted().await, 2.0);
+    assert_eq!(node.span_count().await, 2.0);
     for _ in 0..2 {
-        assert!(salvage(&[]).await.starts_with("spans brought over: 11\n"));
-        assert_eq!(node.counted().await, 13.0);
+        assert!(salvage(&[]).await.starts_with("spans recovered: 11\n"));
+        assert_eq!(node.span_count().await, 13.0);
     }
     node.stop().await;
 }

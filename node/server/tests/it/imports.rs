@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "span_metrics::remote_write",
         &["access", "context", "object_store_client"],
     ),
-    // The node and the listeners meet only in `backend`.
+    // The node and the listeners share only `backend`.
     (
         "node",
         &[

@@ -1,4 +1,4 @@
-//! The load generator against a server that answers as told.
+//! Tests of the load generator against a test server with scripted responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ async fn everything_is_acknowledged_over_both_transports() {
 }
 
 #[tokio::test]
-async fn a_rate_is_kept() {
+async fn the_rate_is_not_exceeded() {
     let server = open("").await;
     let slow = Plan {
         rate: Some(3_000.0),
@@ -71,7 +71,7 @@ async fn throttling_is_waited_out_and_counted() {
     let server = open("").await;
     server.answer(Err(ApiError::throttled("later", Duration::from_millis(50))));
     let (recorder, wanted) = (server.recorder.clone(), 6);
-    // After some refusals it goes on.
+    // Stop throttling after a few refusals.
     tokio::spawn(async move {
         while recorder.taken.lock().len() < wanted {
             tokio::task::yield_now().await;
@@ -88,7 +88,7 @@ async fn throttling_is_waited_out_and_counted() {
 }
 
 #[tokio::test]
-async fn what_can_never_succeed_is_not_retried() {
+async fn permanent_errors_are_not_retried() {
     let server = open("").await;
     server.answer(Err(ApiError::new(Kind::Rejected, "broken")));
     for protocol in [Protocol::Grpc, Protocol::Http] {
@@ -99,7 +99,7 @@ async fn what_can_never_succeed_is_not_retried() {
 }
 
 #[tokio::test]
-async fn spans_refused_by_name_are_not_counted_as_acknowledged() {
+async fn spans_rejected_in_partial_success_are_counted_separately() {
     let server = open("").await;
     server.answer(Ok(IngestOutcome {
         accepted_spans: 290,
@@ -113,19 +113,19 @@ async fn spans_refused_by_name_are_not_counted_as_acknowledged() {
 }
 
 #[tokio::test]
-async fn an_address_where_nobody_listens_is_named_long_before_requests_are_given_up() {
+async fn a_refused_connection_is_reported_at_the_first_retry() {
     let server = open("").await;
-    let nobody = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let closed_port = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let plan = Plan {
-        endpoint: nobody.local_addr().unwrap(),
+        endpoint: closed_port.local_addr().unwrap(),
         retry_for: Duration::from_secs(3600),
         ..plan(&server, Protocol::Grpc, 300)
     };
-    drop(nobody);
+    drop(closed_port);
     let tally = Arc::new(Tally::default());
-    let why = tokio::select! {
-        report = run(&plan, Arc::new(Templates::new(1)), &tally) => panic!("given up: {report}"),
-        why = tally.first_retry() => why,
+    let reason = tokio::select! {
+        report = run(&plan, Arc::new(Templates::new(1)), &tally) => panic!("the run ended first: {report}"),
+        reason = tally.first_retry() => reason,
     };
-    assert!(why.contains("refused"), "{why}");
+    assert!(reason.contains("refused"), "{reason}");
 }

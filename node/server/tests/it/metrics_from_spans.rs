@@ -1,4 +1,4 @@
-//! Metrics from spans, as a scraper reads them from a whole node.
+//! Tests of span metrics, scraped from real nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,12 +15,12 @@ use crate::live_limits::now_unix_nanos;
 use crate::whole::{Running, start_with};
 use crate::{cluster, strict};
 
-/// Calls by service, as a node's page has them now.
+/// The calls counter by service, scraped from a node.
 async fn calls(http: SocketAddr) -> BTreeMap<String, f64> {
-    let answer = strict::get(format!("http://{http}/metrics/spans")).await.unwrap();
-    let kind = answer.headers()["content-type"].to_str().unwrap().to_owned();
+    let response = strict::get(format!("http://{http}/metrics/spans")).await.unwrap();
+    let kind = response.headers()["content-type"].to_str().unwrap().to_owned();
     assert!(kind.starts_with("application/openmetrics-text"), "{kind}");
-    let text = answer.text().await.unwrap();
+    let text = response.text().await.unwrap();
     assert!(text.ends_with("# EOF\n"));
     let mut calls = BTreeMap::new();
     for line in text.lines() {
@@ -35,17 +35,17 @@ async fn calls(http: SocketAddr) -> BTreeMap<String, f64> {
     calls
 }
 
-/// Seconds between the samples of a query. A power of two, so that a rate times it is the count again, to the last bit.
+/// Seconds between the samples of a query. A power of two, so that a rate multiplied by it is exactly the count.
 const STEP: u32 = 64;
 
-/// A TraceQL query's span counts by service: the sum of its rates, each times the step. `extrapolated`: sampled spans
-/// count for those that were left out, too.
-async fn counted(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> {
+/// Span counts by service from a TraceQL query: the sum of its rates, each times the step. With `extrapolated`, spans
+/// are weighted to compensate for sampling.
+async fn queried_counts(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> {
     let hint = if extrapolated { "with(extrapolate=true)" } else { "" };
     let query = format!("%7B%7D%7Crate()by(resource.service.name){hint}");
     let url = format!("http://{http}/api/metrics/query_range?q={query}&since=2h&step={STEP}s");
-    let answer = strict::get(url).await.unwrap();
-    let found: serde_json::Value = serde_json::from_str(&answer.text().await.unwrap()).unwrap();
+    let response = strict::get(url).await.unwrap();
+    let found: serde_json::Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
     let counted = found["series"].as_array().unwrap().iter().map(|series| {
         let service = series["labels"][0]["value"]["stringValue"].as_str().unwrap_or_default();
         let samples = series["samples"].as_array().unwrap().iter();
@@ -60,13 +60,13 @@ async fn counted(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scraper_reads_what_a_query_counts() {
-    for weighs in [true, false] {
-        a_scraper_reads_what_was_sent(weighs).await;
+    for is_weighted in [true, false] {
+        assert_scrape_matches_query(is_weighted).await;
     }
 }
 
-/// `weighs`: whether spans count for those that sampling left out.
-async fn a_scraper_reads_what_was_sent(weighs: bool) {
+/// `is_weighted`: whether spans are weighted to compensate for sampling.
+async fn assert_scrape_matches_query(is_weighted: bool) {
     let folder = tempfile::tempdir().unwrap();
     let settings = format!(
         "
@@ -76,7 +76,7 @@ span_metrics:
   interval: 1s
   defaults:
     processors: [span-metrics, service-graphs]
-    span_metrics: {{enable_tracestate_span_multiplier: {weighs}}}
+    span_metrics: {{enable_tracestate_span_multiplier: {is_weighted}}}
 "
     );
     let node = start_with(&folder.path().join("data"), &settings).await;
@@ -96,12 +96,12 @@ span_metrics:
     };
     run(&plan, Arc::clone(&templates), &Arc::new(Tally::default())).await;
     calls(node.http).await;
-    // Series that are new show 0 for one interval.
+    // New series report 0 for one interval.
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let counted = counted(node.http, weighs).await;
+    let counted = queried_counts(node.http, is_weighted).await;
     assert!(counted.len() > 3, "{counted:?}");
-    let is_whole = counted.values().sum::<f64>() == templates.spans() as f64;
-    assert_ne!(is_whole, weighs, "some of the spans are sampled");
+    let equals_spans_sent = counted.values().sum::<f64>() == templates.spans() as f64;
+    assert_ne!(equals_spans_sent, is_weighted, "some of the spans are sampled");
     assert_eq!(calls(node.http).await, counted);
     node.stop().await;
 }
@@ -134,14 +134,14 @@ async fn every_span_of_a_cluster_is_counted_by_one_node() {
     };
     sum().await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    assert_eq!(sum().await, counted(members[0].http, true).await);
+    assert_eq!(sum().await, queried_counts(members[0].http, true).await);
     // The operator reads how many series each tenant has.
     let mut label_sets = 0;
     for member in &members {
-        let answer = strict::get(format!("http://{}/admin/v1/status", member.admin))
+        let response = strict::get(format!("http://{}/admin/v1/status", member.admin))
             .await
             .unwrap();
-        let status: serde_json::Value = serde_json::from_str(&answer.text().await.unwrap()).unwrap();
+        let status: serde_json::Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
         let tenant = &status["spanMetrics"]["tenants"][TenantId::SINGLE];
         label_sets += tenant["labelSets"].as_u64().unwrap_or_default();
     }
@@ -168,7 +168,7 @@ async fn post(node: &Running, body: &str) {
     assert_eq!(strict::send(post).await.unwrap().status(), 200);
 }
 
-/// A client's span is in a block already when the server's comes, and both come three times.
+/// The client span is already in a block when the server span arrives, and both are sent three times.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_between_services_is_counted_once_across_blocks() {
     let folder = tempfile::tempdir().unwrap();
@@ -182,7 +182,7 @@ span_metrics: {interval: 1s, defaults: {processors: [span-metrics, service-graph
         for _ in 0..3 {
             post(&node, &body).await;
         }
-        node.is_flushed().await;
+        node.wait_until_flushed().await;
     }
     calls(node.http).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
@@ -202,9 +202,9 @@ span_metrics: {interval: 1s, defaults: {processors: [span-metrics, service-graph
     node.stop().await;
 }
 
-/// A new series shows 0 for an interval, and there is no longer one than this: only the last values are others.
+/// A new series reports 0 for one interval, which here outlasts the test, so only the final values can be nonzero.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_is_scraped_once_more() {
+async fn a_stopping_node_serves_a_final_scrape() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "span_metrics: {interval: 5m, defaults: {processors: [span-metrics]}}";
     let node = start_with(&folder.path().join("data"), settings).await;
@@ -215,7 +215,7 @@ async fn a_node_that_stops_is_scraped_once_more() {
     loop {
         // Connections that were open before are closed.
         let page = match strict::get(&url).await {
-            Ok(answer) => answer.text().await.unwrap(),
+            Ok(response) => response.text().await.unwrap(),
             Err(error) => error.to_string(),
         };
         let mut lines = page.lines();
@@ -228,9 +228,9 @@ async fn a_node_that_stops_is_scraped_once_more() {
     stopping.await.unwrap();
 }
 
-/// A scraper that is refused a page loses every series.
+/// A refused scrape would lose every series.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_limit_of_answers_is_none_of_pages_for_scrapers() {
+async fn the_response_size_limit_does_not_apply_to_scrapes() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "query: {response_bytes_max: 64KiB}\nspan_metrics: {defaults: {processors: [span-metrics]}}";
     let node = start_with(&folder.path().join("data"), settings).await;
@@ -246,10 +246,10 @@ async fn the_limit_of_answers_is_none_of_pages_for_scrapers() {
 async fn without_processors_there_is_no_page() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(&folder.path().join("data"), "").await;
-    let answer = strict::get(format!("http://{}/metrics/spans", node.http))
+    let response = strict::get(format!("http://{}/metrics/spans", node.http))
         .await
         .unwrap();
-    let (status, text) = (answer.status(), answer.text().await.unwrap());
+    let (status, text) = (response.status(), response.text().await.unwrap());
     assert!(
         status == 404 && text.contains("span_metrics.defaults"),
         "{status} {text}"

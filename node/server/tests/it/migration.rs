@@ -1,4 +1,4 @@
-//! `vivace import` and `vivace export` against a whole node.
+//! Tests of `vivace import` and `vivace export` against a real node.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -61,11 +61,11 @@ pub(crate) async fn post(node: &Running, path: &str, spans: &[Value]) -> Vec<u8>
     let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]});
     let post = reqwest::Client::new().post(format!("http://{}{path}", node.otlp_http));
     let body = wire::json::export_request(request.to_string().as_bytes()).unwrap();
-    let answer = strict::send(post.header("content-type", "application/x-protobuf").body(body))
+    let response = strict::send(post.header("content-type", "application/x-protobuf").body(body))
         .await
         .unwrap();
-    assert_eq!(answer.status(), 200, "{}", answer.text().await.unwrap());
-    answer.bytes().await.unwrap().to_vec()
+    assert_eq!(response.status(), 200, "{}", response.text().await.unwrap());
+    response.bytes().await.unwrap().to_vec()
 }
 
 #[tokio::test]
@@ -149,7 +149,7 @@ async fn an_import_completes_a_stored_trace_and_counts_every_span() {
         receipt["rejected"].as_object().unwrap().values().collect::<Vec<_>>(),
         [1, 1]
     );
-    assert_eq!(node.counted().await, 3.0);
+    assert_eq!(node.span_count().await, 3.0);
     // Only a query that joins both blocks sees three spans.
     let found = node.json("/api/search?q=%7B%7D%7Ccount()%3D3&since=2h").await;
     assert_eq!(found["traces"].as_array().map(Vec::len), Some(1), "{found}");
@@ -197,7 +197,7 @@ fn exported(folder: &Path, extension: &str) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn an_export_has_every_trace_once_and_whole_across_searches_hours_and_runs() {
+async fn an_export_has_every_trace_once_and_complete_across_searches_hours_and_runs() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(&folder.path().join("data"), "").await;
     let start = (now_unix_nanos() / HOUR - 3) * HOUR;
@@ -299,8 +299,9 @@ async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
     node.stop().await;
 }
 
-/// The answer of a Jaeger without API v1 that holds six traces, a minute apart. Each of two resources has one span of every trace.
-fn jaeger_v3_answer(target: &str, start: u128) -> (u16, Value) {
+/// The response of a mock Jaeger without API v1 that holds six traces, a minute apart. Each of two resources has one
+/// span of every trace.
+fn jaeger_v3_response(target: &str, start: u128) -> (u16, Value) {
     let url = reqwest::Url::parse(&format!("http://jaeger{target}")).unwrap();
     match url.path() {
         "/api/v3/services" => return (200, json!({"services": ["shop"]})),
@@ -347,9 +348,9 @@ async fn jaeger_without_api_v1_is_imported_through_v3() {
             let mut lines = BufReader::new(&mut stream).lines();
             let request = lines.next_line().await.unwrap().unwrap();
             while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
-            let (status, body) = jaeger_v3_answer(request.split(' ').nth(1).unwrap(), start);
-            let answer = format!("HTTP/1.1 {status} \r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let (status, body) = jaeger_v3_response(request.split(' ').nth(1).unwrap(), start);
+            let response = format!("HTTP/1.1 {status} \r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
     let line = format!("import jaeger --to http://{to} --since {since} --limit 4 --retry-for 5s --from http://{from}");

@@ -1,10 +1,11 @@
-//! A cluster that comes back from its object store: right after its first blocks, and beside the one that it comes from.
+//! Tests of recovery from the object store: a rebuild right after the first merge, and a restore beside the running
+//! source cluster.
 
 use std::path::Path;
 
 use crate::whole::start_with;
 
-/// Merges as soon as there is anything to merge; nobody comes to copy the catalog for reasons of retention.
+/// Settings that merge as early as possible. The retention interval is too long to trigger a catalog checkpoint.
 fn settings(store: &Path, more: &str) -> String {
     format!(
         "storage: {{filesystem: {{path: '{}'}}{more}\nflush: {{tail_age: 1s}}\ncompaction: {{interval: 1s, window: 1m}}\n\
@@ -14,7 +15,7 @@ fn settings(store: &Path, more: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_has_just_merged_its_first_blocks_can_be_made_again() {
+async fn a_cluster_can_be_rebuilt_right_after_its_first_merge() {
     let (store, first, second) = (
         tempfile::tempdir().unwrap(),
         tempfile::tempdir().unwrap(),
@@ -28,17 +29,17 @@ async fn a_cluster_that_has_just_merged_its_first_blocks_can_be_made_again() {
         }
         node.load(seed).await;
     }
-    assert!(merged.is_dir(), "so many blocks are merged");
-    let counted = node.counted().await;
+    assert!(merged.is_dir(), "no merge happened");
+    let counted = node.span_count().await;
     node.stop().await;
     assert!(store.path().join("catalog/roots").is_dir());
     let node = start_with(second.path(), &settings(store.path(), "}\ncluster: {rebuild: true}")).await;
-    assert_eq!(node.counted().await, counted);
+    assert_eq!(node.span_count().await, counted);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_cluster_begins_with_the_blocks_of_the_first_and_leaves_them_alone() {
+async fn a_restored_cluster_has_its_own_copies_of_the_sources_blocks() {
     let (store, first, second) = (
         tempfile::tempdir().unwrap(),
         tempfile::tempdir().unwrap(),
@@ -51,20 +52,20 @@ async fn a_second_cluster_begins_with_the_blocks_of_the_first_and_leaves_them_al
     );
     let node = start_with(first.path(), &one).await;
     node.load(1).await;
-    let counted = node.counted().await;
+    let counted = node.span_count().await;
     // The first cluster continues and receives spans that the second never sees.
     let drill = start_with(second.path(), &two).await;
-    assert_eq!(drill.counted().await, counted);
+    assert_eq!(drill.span_count().await, counted);
     node.load(2).await;
-    assert!(node.counted().await > counted);
+    assert!(node.span_count().await > counted);
     drill.load(3).await;
-    let both = drill.counted().await;
+    let both = drill.span_count().await;
     assert!(both > counted);
     drill.stop().await;
     node.stop().await;
     std::fs::remove_dir_all(store.path().join("one")).unwrap();
     // The restored cluster has its own copies of the blocks.
     let drill = start_with(second.path(), &two).await;
-    assert_eq!(drill.counted().await, both);
+    assert_eq!(drill.span_count().await, both);
     drill.stop().await;
 }

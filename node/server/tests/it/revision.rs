@@ -4,31 +4,36 @@ use std::path::Path;
 use std::process::Command;
 
 #[path = "../../build.rs"]
-#[expect(dead_code, reason = "nobody runs the script here")]
+#[expect(dead_code, reason = "the test does not run the build script")]
 mod build;
 
 use build::checked_out;
 
 /// Runs git in `folder`, requires success, and returns its output.
 fn git(folder: &Path, words: &[&str]) -> String {
-    let who = ["-c", "user.name=Nobody", "-c", "user.email=nobody@example.org"];
-    let output = Command::new("git").arg("-C").arg(folder).args(who).args(words).output();
+    let identity = ["-c", "user.name=Nobody", "-c", "user.email=nobody@example.org"];
+    let output = Command::new("git")
+        .arg("-C")
+        .arg(folder)
+        .args(identity)
+        .args(words)
+        .output();
     let output = output.unwrap();
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-fn is_git_here() -> bool {
-    let is_here = Command::new("git").arg("--version").output().is_ok();
-    if !is_here {
+fn has_git() -> bool {
+    let is_installed = Command::new("git").arg("--version").output().is_ok();
+    if !is_installed {
         eprintln!("skipped: no git on this machine");
     }
-    is_here
+    is_installed
 }
 
 #[test]
-fn a_working_copy_says_its_commit_and_what_to_watch() {
-    if !is_git_here() {
+fn a_working_copy_yields_its_commit_and_the_files_to_watch() {
+    if !has_git() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -48,7 +53,7 @@ fn a_working_copy_says_its_commit_and_what_to_watch() {
     assert_eq!(checked_out(at, "git").unwrap().revision, source.revision);
     std::fs::write(at.join("edited"), "not committed").unwrap();
     git(at, &["add", "edited"]);
-    assert_eq!(contents(), before, "what is not a revision is not watched");
+    assert_eq!(contents(), before, "uncommitted changes are not watched");
     commit("two");
     assert_ne!(contents(), before, "cargo would not run the script again");
     assert_ne!(checked_out(at, "git").unwrap().revision, source.revision);
@@ -57,7 +62,7 @@ fn a_working_copy_says_its_commit_and_what_to_watch() {
     assert_ne!(contents(), before);
     assert_eq!(checked_out(at, "git").unwrap().revision, source.revision);
 
-    // A copy of the source that was unpacked inside somebody else's repository is not at their commit.
+    // Source that was unpacked inside an unrelated repository does not get that repository's commit.
     std::fs::create_dir(at.join("vivace")).unwrap();
     assert!(checked_out(&at.join("vivace"), "git").is_none());
 
@@ -74,7 +79,7 @@ fn a_working_copy_says_its_commit_and_what_to_watch() {
 }
 
 #[test]
-fn without_git_or_a_repository_nothing_is_said() {
+fn without_git_or_a_repository_there_is_no_revision() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     assert!(checked_out(&root, "no-program-of-this-name").is_none());
     let unpacked = tempfile::tempdir().unwrap();
@@ -83,10 +88,10 @@ fn without_git_or_a_repository_nothing_is_said() {
 }
 
 #[test]
-fn the_program_says_it_too() {
+fn the_revision_is_compiled_into_the_program() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     assert!(!server::REVISION.is_empty() && !server::REVISION.contains(char::is_whitespace));
-    // Which commit it is may have changed since the build.
+    // The commit may have changed since the build, so it is not compared.
     if checked_out(&root, "git").is_some() {
         assert_ne!(server::REVISION, "unknown");
     }

@@ -1,4 +1,4 @@
-//! Distributed queries must give the same answer as a single node.
+//! Tests that distributed queries return the same results as a single node.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,14 +11,14 @@ use crate::strict;
 
 /// Spans in each of three rounds: enough for some spans in every shard.
 const SPANS: u64 = 10_000;
-/// Each of these looks at every block.
+/// Each of these searches scans every block.
 const SEARCHES: [&str; 4] = [
     "{}",
     "{ status = error } | count() > 1",
     "{ kind = server } >> { duration > 1ms } | select(name, span.http.response.status_code)",
     "{} | by(resource.service.name) | count() > 2",
 ];
-const MEASURES: [&str; 4] = [
+const METRICS_QUERIES: [&str; 4] = [
     "{} | count_over_time() by (resource.service.name)",
     "{ kind = server } | quantile_over_time(duration, .5, .99) by (name)",
     "{} | histogram_over_time(duration)",
@@ -26,20 +26,20 @@ const MEASURES: [&str; 4] = [
 ];
 
 impl Member {
-    /// An answer without its statistics; `None` while it is partial.
-    async fn says(&self, path: &str, query: &str, more: &str) -> Option<Value> {
+    /// A query's response without its statistics; `None` if it is partial.
+    async fn query_result(&self, path: &str, query: &str, more: &str) -> Option<Value> {
         let url = reqwest::Url::parse_with_params(&format!("http://{}{path}?{more}", self.http), [("q", query)]);
-        let answer = strict::get(url.unwrap()).await.unwrap();
-        let is_whole = !answer.headers().contains_key("x-vivace-partial");
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let response = strict::get(url.unwrap()).await.unwrap();
+        let is_complete = !response.headers().contains_key("x-vivace-partial");
+        let (status, text) = (response.status(), response.text().await.unwrap());
         assert!(status.is_success(), "{query}: {text}");
-        let mut answer: Value = serde_json::from_str(&text).unwrap();
-        answer.as_object_mut().unwrap().remove("metrics");
-        is_whole.then_some(answer)
+        let mut response: Value = serde_json::from_str(&text).unwrap();
+        response.as_object_mut().unwrap().remove("metrics");
+        is_complete.then_some(response)
     }
 
-    /// Row groups it has looked at for others.
-    async fn looked_for_others(&self) -> u64 {
+    /// The number of row groups that this node has scanned for other nodes.
+    async fn row_groups_for_others(&self) -> u64 {
         let page = strict::get(format!("http://{}/metrics", self.http)).await.unwrap();
         let page = page.text().await.unwrap();
         let line = page
@@ -50,7 +50,7 @@ impl Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_answer_together_what_one_answers_alone() {
+async fn distributed_and_local_queries_return_the_same_results() {
     let bucket = tempfile::tempdir().unwrap();
     let start = async |seeds: &[Arc<str>], share_after| {
         let shape = Shape {
@@ -81,7 +81,7 @@ async fn three_nodes_answer_together_what_one_answers_alone() {
     };
     let mut written = 0;
     for seed in 0..3 {
-        // The last of them are live.
+        // The spans of the last round stay live.
         until("all spans are in blocks", async || in_blocks() >= written).await;
         write(&members[1], &Arc::new(Templates::new(seed)), SPANS).await;
         written += SPANS;
@@ -90,24 +90,25 @@ async fn three_nodes_answer_together_what_one_answers_alone() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let window = format!("start={}&end={}", now - 3_600, now + 3_600);
     let searches = SEARCHES.map(|query| ("/api/search", query, format!("{window}&limit=50")));
-    let measures = MEASURES.map(|query| ("/api/metrics/query_range", query, format!("{window}&step=60s")));
-    for (path, query, more) in searches.into_iter().chain(measures) {
-        let mut answers = Vec::new();
+    let metrics_queries =
+        METRICS_QUERIES.map(|query| ("/api/metrics/query_range", query, format!("{window}&step=60s")));
+    for (path, query, more) in searches.into_iter().chain(metrics_queries) {
+        let mut results = Vec::new();
         for member in &members {
-            until(&format!("{query} has a whole answer"), async || {
-                let answer = member.says(path, query, &more).await;
-                answers.extend(answer.clone());
-                answer.is_some()
+            until(&format!("{query} has a complete result"), async || {
+                let response = member.query_result(path, query, &more).await;
+                results.extend(response.clone());
+                response.is_some()
             })
             .await;
         }
-        assert_ne!(answers[0], Value::Object(serde_json::Map::new()));
+        assert_ne!(results[0], Value::Object(serde_json::Map::new()));
         assert!(
-            answers.iter().all(|answer| *answer == answers[0]),
-            "{query}: {answers:#?}"
+            results.iter().all(|response| *response == results[0]),
+            "{query}: {results:#?}"
         );
     }
-    assert!(members[0].looked_for_others().await > 0);
+    assert!(members[0].row_groups_for_others().await > 0);
     for member in members {
         member.stop().await;
     }

@@ -1,4 +1,4 @@
-//! A whole node in this process: acknowledged spans are found, live, flushed, and after a restart.
+//! Tests of one real node in this process: acknowledged spans are found while live, after a flush, and after a restart.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -38,7 +38,7 @@ async fn start(dir: &Path) -> Running {
     start_with(dir, settings).await
 }
 
-/// A node with these settings; its ports and its log are set here.
+/// Starts a node with these settings, on free ports and by default with a small log.
 pub(crate) async fn start_with(dir: &Path, settings: &str) -> Running {
     let ports = "
 listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0', shutdown_grace: 5s}
@@ -81,34 +81,34 @@ impl Running {
     }
 
     pub(crate) async fn json(&self, path: &str) -> Value {
-        let answer = strict::get(format!("http://{}{path}", self.http)).await.unwrap();
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let response = strict::get(format!("http://{}{path}", self.http)).await.unwrap();
+        let (status, text) = (response.status(), response.text().await.unwrap());
         assert!(status.is_success(), "{path}: {status} {text}");
         serde_json::from_str(&text).unwrap()
     }
 
-    /// Spans of a trace, as its protobuf has them.
+    /// The number of spans in a trace's protobuf response.
     async fn spans_of(&self, id: model::TraceId) -> usize {
         let url = format!("http://{}/api/traces/{id}", self.http);
         let request = reqwest::Client::new().get(url).header("accept", "application/protobuf");
-        let answer = strict::send(request).await.unwrap();
-        if answer.status() == 404 {
+        let response = strict::send(request).await.unwrap();
+        if response.status() == 404 {
             return 0;
         }
-        assert_eq!(answer.status(), 200, "{}", answer.text().await.unwrap());
+        assert_eq!(response.status(), 200, "{}", response.text().await.unwrap());
         assert!(
-            !answer.headers().contains_key("x-vivace-partial"),
+            !response.headers().contains_key("x-vivace-partial"),
             "{:?}",
-            answer.headers()
+            response.headers()
         );
-        count_by_trace(&answer.bytes().await.unwrap())
+        count_by_trace(&response.bytes().await.unwrap())
             .get(&id)
             .copied()
             .unwrap_or(0)
     }
 
-    /// Spans of the last hour, as a metrics query counts them.
-    pub(crate) async fn counted(&self) -> f64 {
+    /// The number of spans of the last two hours, according to a metrics query.
+    pub(crate) async fn span_count(&self) -> f64 {
         let path = "/api/metrics/query_range?q=%7B%7D%7Ccount_over_time()by(resource.service.name)&since=2h";
         let found = self.json(path).await;
         assert_eq!(found.get("status"), None, "{found}");
@@ -119,7 +119,7 @@ impl Running {
 
     async fn check(&self, expected: &HashMap<model::TraceId, usize>) {
         let spans: usize = expected.values().sum();
-        assert_eq!(self.counted().await, spans as f64);
+        assert_eq!(self.span_count().await, spans as f64);
         for (id, spans) in expected.iter().take(100) {
             assert_eq!(self.spans_of(*id).await, *spans, "{id}");
         }
@@ -137,25 +137,25 @@ pub(crate) fn count_by_trace(body: &[u8]) -> HashMap<model::TraceId, usize> {
     counts
 }
 
-/// Everything below the folder that is for its owner alone, which is everything but the contents of the local object
-/// store.
-fn owner_only(folder: &Path) -> Vec<PathBuf> {
-    let mut seen = vec![folder.to_owned()];
+/// Asserts that only the owner may access the files below `folder`, except the local object store's contents. Returns
+/// the checked paths.
+fn assert_owner_only(folder: &Path) -> Vec<PathBuf> {
+    let mut paths = vec![folder.to_owned()];
     let mut next = 0;
-    while next < seen.len() {
-        let path = seen[next].clone();
+    while next < paths.len() {
+        let path = paths[next].clone();
         let mode = path.metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{}: {mode:o}", path.display());
         if path.is_dir() && !path.ends_with("objects") {
-            seen.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
         }
         next += 1;
     }
-    seen
+    paths
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_acknowledged_is_found_live_flushed_and_after_a_restart() {
+async fn acknowledged_spans_are_found_live_flushed_and_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let templates = Arc::new(Templates::new(7));
@@ -215,9 +215,9 @@ async fn what_is_acknowledged_is_found_live_flushed_and_after_a_restart() {
         ["listening otlp-grpc", "listening otlp-http", "listening http", "ready"]
     );
 
-    let seen = owner_only(&data);
+    let paths = assert_owner_only(&data);
     for name in ["wal/LOCK", "node-id", "cluster-id", "spool", "snapshots", "objects"] {
-        assert!(seen.iter().any(|path| path.ends_with(name)), "{name}: {seen:?}");
+        assert!(paths.iter().any(|path| path.ends_with(name)), "{name}: {paths:?}");
     }
 
     let node = start(&data).await;
@@ -228,7 +228,7 @@ async fn what_is_acknowledged_is_found_live_flushed_and_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_page_names_the_tenants_that_have_spans_live_or_in_blocks() {
+async fn status_lists_the_tenants_with_live_or_flushed_spans() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "tenancy: {multitenancy_enabled: true}\nflush: {tail_age: 1s}\n";
     let node = start_with(folder.path(), settings).await;
@@ -243,14 +243,14 @@ async fn a_page_names_the_tenants_that_have_spans_live_or_in_blocks() {
         assert_eq!(strict::send(sent).await.unwrap().status(), 200);
     }
     assert_eq!(node.page("/status/tenants").await, "bank\nshop\n");
-    node.is_flushed().await;
+    node.wait_until_flushed().await;
     assert_eq!(node.page("/status/tenants").await, "bank\nshop\n");
     assert_eq!(node.page("/status/tenants?after=bank").await, "shop\n");
     assert_eq!(node.page("/status/tenants?after=shop").await, "");
     node.stop().await;
 }
 
-/// As after a pod was deleted by force.
+/// The former process is still terminating, as after a forced pod deletion.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_as_soon_as_the_former_one_has_ended() {
     let dir = tempfile::tempdir().unwrap();
@@ -264,29 +264,29 @@ async fn a_node_starts_as_soon_as_the_former_one_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_first_does_not_wait_for_blocks_to_be_read() {
+async fn warm_up_spares_the_first_query_any_block_reads() {
     let folder = tempfile::tempdir().unwrap();
     let node = start(folder.path()).await;
     node.load(7).await;
     node.stop().await;
-    // A machine that has much else to do may not be done in time before one start, but not before each.
+    // On a busy machine the warm-up may time out at one start, but not at all five.
     for _ in 0..5 {
         let node = start(folder.path()).await;
-        node.says("/ready", "ready\n").await;
+        node.wait_for_text("/ready", "ready\n").await;
         let reads = async || {
             let page = node.page("/metrics").await;
             let line = page.lines().find(|line| line.starts_with("vivace_store_reads_total "));
             line.map(str::to_owned).expect("reads are counted")
         };
         let before = reads().await;
-        assert!(node.counted().await > 0.0);
+        assert!(node.span_count().await > 0.0);
         let after = reads().await;
         node.stop().await;
         if before == after {
             return;
         }
     }
-    panic!("the first query had to read");
+    panic!("the first query had to read from the object store");
 }
 
 fn copy_folder(from: &Path, to: &Path) {
@@ -304,27 +304,27 @@ fn copy_folder(from: &Path, to: &Path) {
 
 impl Running {
     pub(crate) async fn page(&self, path: &str) -> String {
-        let answer = strict::get(format!("http://{}{path}", self.http)).await.unwrap();
-        answer.text().await.unwrap()
+        let response = strict::get(format!("http://{}{path}", self.http)).await.unwrap();
+        response.text().await.unwrap()
     }
 
-    /// Waits until a page says so.
-    pub(crate) async fn says(&self, path: &str, what: &str) -> String {
-        self.page_where(path, &format!("says {what}"), |page| page.contains(what))
+    /// Waits until the page at `path` contains `text`.
+    pub(crate) async fn wait_for_text(&self, path: &str, text: &str) -> String {
+        self.wait_for_page(path, &format!("contains {text}"), |page| page.contains(text))
             .await
     }
 
-    /// Waits until a page no longer says so.
-    async fn stops_saying(&self, path: &str, what: &str) {
-        self.page_where(path, &format!("no longer says {what}"), |page| !page.contains(what))
+    /// Waits until the page at `path` no longer contains `text`.
+    async fn wait_for_text_to_clear(&self, path: &str, text: &str) {
+        self.wait_for_page(path, &format!("stops containing {text}"), |page| !page.contains(text))
             .await;
     }
 
-    async fn page_where(&self, path: &str, wanted: &str, is_so: impl Fn(&str) -> bool) -> String {
+    async fn wait_for_page(&self, path: &str, wanted: &str, is_match: impl Fn(&str) -> bool) -> String {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let page = self.page(path).await;
-            if is_so(&page) {
+            if is_match(&page) {
                 return page;
             }
             assert!(Instant::now() < deadline, "{path} never {wanted}: {page}");
@@ -334,16 +334,16 @@ impl Running {
 
     /// Sends spans and waits until they are in blocks.
     pub(crate) async fn load(&self, seed: u64) {
-        self.load_only(seed).await;
-        self.is_flushed().await;
+        self.send_spans(seed).await;
+        self.wait_until_flushed().await;
     }
 
-    pub(crate) async fn is_flushed(&self) {
-        self.says("/metrics", "vivace_live_spans 0\n").await;
-        self.says("/metrics", "vivace_spooled_blocks 0\n").await;
+    pub(crate) async fn wait_until_flushed(&self) {
+        self.wait_for_text("/metrics", "vivace_live_spans 0\n").await;
+        self.wait_for_text("/metrics", "vivace_spooled_blocks 0\n").await;
     }
 
-    async fn load_only(&self, seed: u64) {
+    async fn send_spans(&self, seed: u64) {
         let templates = Arc::new(Templates::new(seed));
         let plan = Plan {
             endpoint: self.otlp_grpc,
@@ -363,7 +363,7 @@ impl Running {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_data_directory_restored_from_an_older_copy_is_told_from_one_that_was_not() {
+async fn a_data_directory_restored_from_an_older_copy_is_detected() {
     let (store, data, copy) = (
         tempfile::tempdir().unwrap(),
         tempfile::tempdir().unwrap(),
@@ -378,27 +378,27 @@ async fn a_data_directory_restored_from_an_older_copy_is_told_from_one_that_was_
     node.load(1).await;
     node.stop().await;
     copy_folder(data.path(), copy.path());
-    // A restart is no reason to worry, and life goes on.
+    // A normal restart raises no warning.
     let node = start_with(data.path(), &settings).await;
     node.load(2).await;
-    node.says("/metrics", "vivace_unknown_objects 0\n").await;
+    node.wait_for_text("/metrics", "vivace_unknown_objects 0\n").await;
     assert!(!node.page("/status").await.contains("object store:"));
     node.stop().await;
     let objects = |dir: &Path| files_below(dir).len();
     let before = objects(store.path());
-    // The disk was lost, and this was the last copy of it.
+    // The disk is lost and restored from the older copy.
     let node = start_with(copy.path(), &settings).await;
-    let said = node.says("/status", "were never announced").await;
+    let status = node.wait_for_text("/status", "were never announced").await;
     assert!(
-        said.contains("start them on the newest") && said.contains("instance l0/"),
-        "{said}"
+        status.contains("start them on the newest") && status.contains("instance l0/"),
+        "{status}"
     );
     assert!(!node.page("/metrics").await.contains("vivace_unknown_objects 0\n"));
     assert_eq!(objects(store.path()), before);
     node.stop().await;
-    // The newest copy was found again: it has everything, and only the older one's additions would be new to it.
+    // The newest copy is found again. It knows every object, because the older copy added none.
     let node = start_with(data.path(), &settings).await;
-    node.says("/metrics", "vivace_unknown_objects 0\n").await;
+    node.wait_for_text("/metrics", "vivace_unknown_objects 0\n").await;
     node.stop().await;
 }
 
@@ -417,7 +417,7 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_data_directory_does_not_take_over_what_another_has_in_the_object_store() {
+async fn a_new_data_directory_does_not_take_over_an_owned_prefix() {
     let (store, first, second) = (
         tempfile::tempdir().unwrap(),
         tempfile::tempdir().unwrap(),
@@ -432,24 +432,24 @@ async fn a_new_data_directory_does_not_take_over_what_another_has_in_the_object_
         let objects = server::object_store_client::open(&context.settings).unwrap();
         Node::open(context, objects).await.map(drop).unwrap_err().to_string()
     };
-    // Nothing was flushed yet, and still.
+    // The prefix is owned even before the first flush.
     let refused = open(second.path()).await;
     assert!(refused.contains("belongs to cluster"), "{refused}");
     node.stop().await;
-    // A prefix whose owner was forgotten has one again as soon as its cluster comes back.
+    // If the owner file is deleted, the cluster claims the prefix again at its next start.
     std::fs::remove_file(store.path().join("owner.json")).unwrap();
     start_with(first.path(), &settings).await.stop().await;
     let refused = open(second.path()).await;
     assert!(refused.contains("belongs to cluster"), "{refused}");
-    // The settings name the prefix of somebody else.
+    // The prefix belongs to another cluster.
     std::fs::write(store.path().join("owner.json"), r#"{"cluster": "other"}"#).unwrap();
     let refused = open(first.path()).await;
     assert!(refused.contains("belongs to cluster other"), "{refused}");
 }
 
-/// As of a volume that is unmounted while the node runs: its mount point is an empty folder.
+/// Simulates a volume that is unmounted while the node runs: its mount point is an empty directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_folder_of_objects_that_is_gone_is_not_made_anew() {
+async fn an_unmounted_object_directory_is_not_written_to() {
     let (volume, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mounted, elsewhere) = (volume.path().join("objects"), volume.path().join("elsewhere"));
     let settings = format!(
@@ -462,26 +462,26 @@ async fn a_folder_of_objects_that_is_gone_is_not_made_anew() {
     let before = files_below(&mounted);
     std::fs::rename(&mounted, &elsewhere).unwrap();
     std::fs::create_dir(&mounted).unwrap();
-    node.load_only(2).await;
-    let said = node.says("/status", "owner.json is gone").await;
-    assert!(said.contains("is the volume not mounted"), "{said}");
+    node.send_spans(2).await;
+    let status = node.wait_for_text("/status", "owner.json is gone").await;
+    assert!(status.contains("is the volume not mounted"), "{status}");
     assert!(!node.page("/metrics").await.contains("vivace_failed_flushes_total 0\n"));
     node.stop().await;
-    // The same when it starts.
+    // A restart does not claim the empty directory either.
     let node = start_with(data.path(), &settings).await;
-    node.says("/status", "owner.json is gone").await;
+    node.wait_for_text("/status", "owner.json is gone").await;
     assert_eq!(files_below(&mounted), Vec::<PathBuf>::new());
     // The volume is mounted again.
     std::fs::remove_dir(&mounted).unwrap();
     std::fs::rename(&elsewhere, &mounted).unwrap();
-    node.is_flushed().await;
-    // The last spans are in a block a moment before the round that brought them there is over.
-    node.stops_saying("/status", "owner.json is gone").await;
+    node.wait_until_flushed().await;
+    // The last spans are in a block shortly before the flush round ends and clears the notice.
+    node.wait_for_text_to_clear("/status", "owner.json is gone").await;
     assert!(files_below(&mounted).len() > before.len());
     node.stop().await;
 }
 
-/// A bit of the log rots while its spans are in memory only.
+/// A bit of the log is flipped while its spans are still unflushed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
     let data = tempfile::tempdir().unwrap();
@@ -504,15 +504,15 @@ async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
                 json!({"traceId": text(32), "spanId": text(16), "name": "x", "startTimeUnixNano": now, "attributes": [note]})
             })
             .collect();
-        let answer = reqwest::Client::new()
+        let response = reqwest::Client::new()
             .post(format!("http://{}/v1/traces", node.otlp_http))
             .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}))
             .send()
             .await
             .unwrap();
-        assert_eq!(answer.text().await.unwrap(), "{}");
+        assert_eq!(response.text().await.unwrap(), "{}");
     }
-    node.says("/metrics", "vivace_spooled_blocks 0\n").await;
+    node.wait_for_text("/metrics", "vivace_spooled_blocks 0\n").await;
     assert!(
         node.page("/metrics").await.contains("vivace_blocks 0\n"),
         "nothing was cut yet"
@@ -529,11 +529,11 @@ async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
     let (mut byte, at) = ([0], 1 << 20);
     std::os::unix::fs::FileExt::read_exact_at(&file, &mut byte, at).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[byte[0] ^ 4], at).unwrap();
-    node.says("/status", "log: damaged on disk at 1 places, the first in segment 1")
+    node.wait_for_text("/status", "log: damaged on disk at 1 places, the first in segment 1")
         .await;
-    // Everything is made into blocks, the segment is freed, and with it the damage.
-    node.is_flushed().await;
-    node.says("/metrics", "vivace_wal_damaged_places 0\n").await;
+    // All spans are flushed, and the damaged segment is freed.
+    node.wait_until_flushed().await;
+    node.wait_for_text("/metrics", "vivace_wal_damaged_places 0\n").await;
     assert!(!node.page("/status").await.contains("damaged on disk"));
     node.stop().await;
 }

@@ -34,16 +34,16 @@ pub struct Tally {
 /// The result of a run; durations in milliseconds in JSON.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// Spans in requests that were acknowledged, without those that were refused by name.
+    /// Spans in acknowledged requests, excluding the rejected ones.
     pub spans_acknowledged: u64,
-    /// Spans that `partial_success` named as refused.
+    /// Spans that `partial_success` reported as rejected.
     pub spans_rejected: u64,
     /// Spans in requests that were never acknowledged.
     pub spans_failed: u64,
     pub requests: u64,
-    /// Requests sent again.
+    /// Retried requests.
     pub retries: u64,
-    /// Of those, after an answer that asked to slow down.
+    /// The retries that were caused by throttling.
     pub throttled: u64,
     /// Bytes of acknowledged messages, uncompressed.
     pub bytes: u64,
@@ -54,9 +54,9 @@ pub struct Report {
     pub ack_p90_ms: f64,
     pub ack_p99_ms: f64,
     pub ack_max_ms: f64,
-    /// CPU time of this process per acknowledged span. `None` where the system does not tell.
+    /// CPU time of this process per acknowledged span. `None` if the system does not report it.
     pub generator_ns_per_span: Option<f64>,
-    /// The last reason why a request failed for good.
+    /// The reason for the last permanent failure of a request.
     pub last_failure: Option<String>,
 }
 
@@ -119,12 +119,12 @@ impl Tally {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Requests sent again so far.
+    /// Retried requests so far.
     pub fn retries(&self) -> u64 {
         self.retries.load(Ordering::Relaxed)
     }
 
-    /// Latency that this share of requests did not exceed.
+    /// The latency that the fraction `share` of requests did not exceed.
     pub fn quantile(&self, share: f64) -> Duration {
         let counts: Vec<u64> = self
             .latencies
@@ -144,7 +144,7 @@ impl Tally {
         Duration::ZERO
     }
 
-    /// Everything, after `elapsed` and `cpu` time of this process.
+    /// The report of a run that took `elapsed` wall time and `cpu` time of this process.
     pub fn report(&self, elapsed: Duration, cpu: Option<Duration>) -> Report {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let spans = self.acknowledged();
@@ -227,7 +227,7 @@ fn bucket_end(bucket: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    //! Buckets and quantiles.
+    //! Tests of the latency histogram.
 
     use super::*;
 
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_of_a_known_row() {
+    fn the_report_has_the_counts_and_quantiles_of_known_latencies() {
         let tally = Tally::default();
         for millis in 1..=100 {
             tally.count_acknowledged(10, 1, 100, Duration::from_millis(millis));

@@ -1,4 +1,4 @@
-//! `vivace load --rollout`: sends the past of a rollout at once, and with `--duration` goes on in real time.
+//! `vivace load --rollout`: sends the history of a rollout at once, and with `--duration` continues in real time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub struct RolloutArgs {
     /// Traces per second that reach the service of --rollout [default: 50]
     #[arg(long, requires = "rollout", value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub requests: Option<u32>,
-    /// How long ago the new pods started; --duration goes on from now, in real time
+    /// How long ago the new pods started; --duration continues from now, in real time
     #[arg(long, requires = "rollout", default_value = "330s")]
     pub elapsed: Period,
     /// Pod-template hashes in the names of the old and the new pods
@@ -32,7 +32,7 @@ pub struct RolloutArgs {
     pub hashes: Vec<String>,
 }
 
-/// Ends early at the first slice that is not acknowledged.
+/// Sends the scenario slice by slice, and stops at the first slice that is not acknowledged.
 pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
     let begun = Instant::now();
     let nanos = |period: Period| u64::try_from(period.duration().as_nanos()).unwrap_or(u64::MAX);

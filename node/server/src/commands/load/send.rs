@@ -1,7 +1,7 @@
 //! Schedules, sends and retries the requests of `vivace load`.
 //!
-//! Owns [`Schedule`], shared by all connections, and [`connection`], one of them with its requests in flight. A request
-//! keeps its bytes through all retries, so that the receiver can recognise it.
+//! Owns [`Schedule`], which all connections share, and [`connection`], which drives one connection. Retries send
+//! identical bytes, so that the receiver can deduplicate them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,13 +28,13 @@ use crate::commands::connect::Encryption;
 use crate::net::rpc_status::{ExportResponse, RetryInfo, Status};
 
 const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
-/// First pause when the receiver names none; doubles each time.
+/// The initial backoff if the receiver suggests no delay; it doubles with each retry.
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// A receiver that does not answer for this long is treated as gone.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of one attempt.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Hands out requests in order, each once.
+/// Issues the requests in order, each once.
 pub(crate) struct Schedule {
     templates: Arc<Templates>,
     begun: Instant,
@@ -42,9 +42,11 @@ pub(crate) struct Schedule {
     /// Spans per nanosecond.
     rate: Option<f64>,
     until: LoadEnd,
-    /// Requests and spans handed out. Both at once: a request out of turn would end the plan one request early.
-    handed_out: Mutex<(usize, u64)>,
-    /// Base times of the copies that are being sent. All requests of a copy share one, or its traces would tear apart.
+    /// Counts of requests and spans issued so far. One lock covers both, because a request counted out of order would
+    /// end the plan one request early.
+    issued: Mutex<(usize, u64)>,
+    /// Base times of the copies that are being sent. All requests of a copy share one, so that the spans of a trace
+    /// keep their relative times.
     bases: Mutex<VecDeque<(u64, u64)>>,
 }
 
@@ -63,18 +65,18 @@ impl Schedule {
             begun_unix_nanos: unix_nanos(),
             rate: plan.rate.map(|rate| rate / 1e9),
             until: plan.until,
-            handed_out: Mutex::default(),
+            issued: Mutex::default(),
             bases: Mutex::default(),
         }
     }
 
-    /// The next request when it is due; `None` when the plan is fulfilled.
+    /// Waits until the next request is due and returns it; `None` when the plan is complete.
     async fn next(&self) -> Option<Job> {
         let (number, before, spans) = {
-            let mut handed_out = self.handed_out.lock();
-            let (number, before) = *handed_out;
+            let mut issued = self.issued.lock();
+            let (number, before) = *issued;
             let spans = u64::from(self.templates.spans_of(number));
-            *handed_out = (number + 1, before + spans);
+            *issued = (number + 1, before + spans);
             (number, before, spans)
         };
         let request = number % self.templates.len();
@@ -98,7 +100,7 @@ impl Schedule {
         Some(Job { body, spans, due })
     }
 
-    /// When the last span of a copy ends.
+    /// The base time of a copy: the time at which its last span ends.
     fn base_of(&self, copy: u64) -> u64 {
         if let Some(rate) = self.rate {
             let first_due = (copy as f64 * self.templates.spans() as f64 / rate) as u64;
@@ -113,7 +115,7 @@ impl Schedule {
             return *base;
         }
         let base = unix_nanos();
-        // Requests are handed out in order, so only the last copies can still be asked for.
+        // Requests are issued in order, so only the most recent copies are still needed.
         if bases.len() == 8 {
             bases.pop_front();
         }
@@ -127,61 +129,61 @@ pub(super) fn unix_nanos() -> u64 {
     u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The receiver's response.
-enum Answer {
+/// The outcome of one attempt.
+enum Outcome {
     Acknowledged {
         rejected: u64,
     },
-    Again {
+    Retryable {
         after: Option<Duration>,
         is_throttled: bool,
-        why: String,
+        reason: String,
     },
-    Never {
-        why: String,
+    Permanent {
+        reason: String,
     },
 }
 
-/// One connection with its requests in flight, until the schedule ends.
+/// Sends requests over one connection, several at a time, until the schedule ends.
 pub(crate) async fn connection(plan: Plan, schedule: Arc<Schedule>, tally: Arc<Tally>) {
     let link = Arc::new(Link {
         plan,
         channel: tokio::sync::Mutex::new(None),
     });
-    let mut lanes = tokio::task::JoinSet::new();
+    let mut senders = tokio::task::JoinSet::new();
     for _ in 0..link.plan.in_flight {
         let (link, schedule, tally) = (Arc::clone(&link), Arc::clone(&schedule), Arc::clone(&tally));
-        lanes.spawn(async move {
+        senders.spawn(async move {
             while let Some(job) = schedule.next().await {
                 deliver(&link, job, &tally).await;
             }
         });
     }
-    while lanes.join_next().await.is_some() {}
+    while senders.join_next().await.is_some() {}
 }
 
 async fn deliver(link: &Link, job: Job, tally: &Tally) {
     let begun = Instant::now();
     let mut backoff = BACKOFF_FIRST;
     loop {
-        let attempt = tokio::time::timeout(ANSWER_TIMEOUT, link.send(job.body.clone())).await;
-        let answer = attempt.unwrap_or_else(|_| Answer::again(format!("no answer within {ANSWER_TIMEOUT:?}")));
-        match answer {
-            Answer::Acknowledged { rejected } => {
+        let attempt = tokio::time::timeout(RESPONSE_TIMEOUT, link.send(job.body.clone())).await;
+        let outcome = attempt.unwrap_or_else(|_| Outcome::retryable(format!("no answer within {RESPONSE_TIMEOUT:?}")));
+        match outcome {
+            Outcome::Acknowledged { rejected } => {
                 tally.count_acknowledged(job.spans, rejected, job.body.len() - PREFIX_BYTES, job.due.elapsed());
                 return;
             }
-            Answer::Never { why } => return tally.count_failed(job.spans, why),
-            Answer::Again {
+            Outcome::Permanent { reason } => return tally.count_failed(job.spans, reason),
+            Outcome::Retryable {
                 after,
                 is_throttled,
-                why,
+                reason,
             } => {
                 let pause = after.unwrap_or(backoff);
                 if begun.elapsed() + pause > link.plan.retry_for {
-                    return tally.count_failed(job.spans, why);
+                    return tally.count_failed(job.spans, reason);
                 }
-                tally.count_retry(is_throttled, &why);
+                tally.count_retry(is_throttled, &reason);
                 tokio::time::sleep(pause).await;
                 backoff = (backoff * 2).min(BACKOFF_MAX);
             }
@@ -189,17 +191,17 @@ async fn deliver(link: &Link, job: Job, tally: &Tally) {
     }
 }
 
-impl Answer {
-    fn again(why: impl ToString) -> Self {
-        Self::Again {
+impl Outcome {
+    fn retryable(reason: impl ToString) -> Self {
+        Self::Retryable {
             after: None,
             is_throttled: false,
-            why: why.to_string(),
+            reason: reason.to_string(),
         }
     }
 }
 
-/// A connection that is opened when needed and again when it broke.
+/// A connection that is opened on demand and reopened after it breaks.
 struct Link {
     plan: Plan,
     channel: tokio::sync::Mutex<Option<Channel>>,
@@ -211,10 +213,14 @@ enum Channel {
 }
 
 impl Link {
-    async fn send(&self, body: Bytes) -> Answer {
+    async fn send(&self, body: Bytes) -> Outcome {
         let request = match self.request(body) {
             Ok(request) => request,
-            Err(error) => return Answer::Never { why: error.to_string() },
+            Err(error) => {
+                return Outcome::Permanent {
+                    reason: error.to_string(),
+                };
+            }
         };
         let sent = async {
             let mut channel = self.channel.lock().await;
@@ -223,7 +229,7 @@ impl Link {
                 None => self.open().await?,
             };
             match channel.insert(open) {
-                // HTTP/1.1 has one request in flight: the lock is held until its answer is here.
+                // HTTP/1.1 has one request in flight, so the lock is held until the response is read.
                 Channel::Http1(sender) => {
                     sender.ready().await?;
                     let response = sender.send_request(request).await?;
@@ -238,7 +244,8 @@ impl Link {
                 }
             }
         };
-        sent.await.unwrap_or_else(|error| Answer::again(format!("{error:#}")))
+        sent.await
+            .unwrap_or_else(|error| Outcome::retryable(format!("{error:#}")))
     }
 
     fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
@@ -305,7 +312,7 @@ impl Channel {
     }
 }
 
-async fn read_http(response: Response<Incoming>) -> anyhow::Result<Answer> {
+async fn read_http(response: Response<Incoming>) -> anyhow::Result<Outcome> {
     let status = response.status();
     let after = response
         .headers()
@@ -314,24 +321,24 @@ async fn read_http(response: Response<Incoming>) -> anyhow::Result<Answer> {
     let after = after.map(Duration::from_secs);
     let body = response.into_body().collect().await?.to_bytes();
     if status == StatusCode::OK {
-        return Ok(Answer::Acknowledged {
+        return Ok(Outcome::Acknowledged {
             rejected: rejected(&body),
         });
     }
-    let why = Status::decode(body).map(|status| status.message).unwrap_or_default();
-    let why = format!("HTTP {status}: {why}");
+    let reason = Status::decode(body).map(|status| status.message).unwrap_or_default();
+    let reason = format!("HTTP {status}: {reason}");
     // The statuses that the OTLP specification names as retryable.
     Ok(match status.as_u16() {
-        429 | 502 | 503 | 504 => Answer::Again {
+        429 | 502 | 503 | 504 => Outcome::Retryable {
             after,
             is_throttled: status == StatusCode::TOO_MANY_REQUESTS,
-            why,
+            reason,
         },
-        _ => Answer::Never { why },
+        _ => Outcome::Permanent { reason },
     })
 }
 
-async fn read_grpc(response: Response<Incoming>) -> anyhow::Result<Answer> {
+async fn read_grpc(response: Response<Incoming>) -> anyhow::Result<Outcome> {
     let mut headers = response.headers().clone();
     let collected = response.into_body().collect().await?;
     if let Some(trailers) = collected.trailers() {
@@ -342,23 +349,23 @@ async fn read_grpc(response: Response<Incoming>) -> anyhow::Result<Answer> {
     let body = collected.to_bytes();
     if code == 0 {
         let message = body.get(PREFIX_BYTES..).unwrap_or_default();
-        return Ok(Answer::Acknowledged {
+        return Ok(Outcome::Acknowledged {
             rejected: rejected(message),
         });
     }
-    let why = format!("gRPC {code}: {}", text("grpc-message").unwrap_or_default());
+    let reason = format!("gRPC {code}: {}", text("grpc-message").unwrap_or_default());
     let retry_info = text("grpc-status-details-bin")
         .and_then(|details| retry_delay(&STANDARD_PAD_INDIFFERENT.decode(details).ok()?));
-    // The codes that the OTLP specification names as retryable; RESOURCE_EXHAUSTED only when it says when.
+    // The codes that the OTLP specification names as retryable; RESOURCE_EXHAUSTED only with `RetryInfo`.
     let is_throttled = code == 8 && retry_info.is_some();
     if is_throttled || matches!(code, 1 | 4 | 10 | 11 | 14 | 15) {
-        return Ok(Answer::Again {
+        return Ok(Outcome::Retryable {
             after: retry_info,
             is_throttled,
-            why,
+            reason,
         });
     }
-    Ok(Answer::Never { why })
+    Ok(Outcome::Permanent { reason })
 }
 
 fn rejected(message: &[u8]) -> u64 {

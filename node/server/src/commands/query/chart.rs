@@ -1,4 +1,4 @@
-//! Series as a line each: labels, the curve, and its numbers.
+//! Renders metrics series, one line each: labels, a sparkline, and the minimum, maximum and last value.
 
 use std::fmt::Write as _;
 
@@ -83,7 +83,8 @@ fn name(labels: &[KeyValue]) -> String {
     pairs(labels).trim_start_matches("__name__=").to_owned()
 }
 
-/// Each column the largest of its samples, on a scale from zero (or the smallest, if that is below) to the largest.
+/// A sparkline in which each column shows the largest of its samples. The scale runs from zero, or from the minimum if
+/// that is negative, to the maximum.
 fn curve(series: &TimeSeries, first: i64, last: i64, columns: usize) -> String {
     const STEPS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let span = (last - first).max(1) as f64;
@@ -97,7 +98,7 @@ fn curve(series: &TimeSeries, first: i64, last: i64, columns: usize) -> String {
     let values = || largest.iter().flatten().copied();
     let low = values().fold(0.0, f64::min);
     let range = (values().fold(f64::MIN, f64::max) - low).max(f64::MIN_POSITIVE);
-    // Fewer samples than columns leave gaps between them, which a curve does not have.
+    // With fewer samples than columns, a column without a sample repeats the previous value.
     let mut before = None;
     let step = |value: f64| STEPS[(((value - low) / range * 7.0).round() as usize).min(7)];
     let draw = |value: &Option<f64>| {
@@ -107,7 +108,7 @@ fn curve(series: &TimeSeries, first: i64, last: i64, columns: usize) -> String {
     largest.iter().map(draw).collect()
 }
 
-/// Four digits or so.
+/// Formats a value with about four significant digits.
 fn number(value: f64) -> String {
     if !value.is_finite() {
         return "-".to_owned();

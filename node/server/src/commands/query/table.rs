@@ -1,4 +1,4 @@
-//! Tables: traces of a search, names, values.
+//! Renders search results, tag names and tag values as tables.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Respo
 use super::tree::{clip, fit, widest};
 use super::{Screen, counted, time};
 
-/// Columns of one cell at most, but for the last.
+/// Maximum width of a cell, except in the last column.
 const CELL_MAX: usize = 36;
 
 /// Rows under a heading, each column as wide as its widest cell; the last column takes the rest of the line.
@@ -43,7 +43,7 @@ fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
     out
 }
 
-/// One line per trace, and below it its found spans.
+/// One line per trace, followed by its matching spans.
 pub(super) fn print_search(found: &SearchResponse, screen: Screen) -> String {
     if found.traces.is_empty() {
         return "nothing found\n".to_owned();
@@ -102,7 +102,7 @@ fn span_row(span: &Span) -> Vec<String> {
     ]
 }
 
-/// `key=value key=value`
+/// Formats attributes as `key=value key=value`.
 pub(super) fn pairs(attributes: &[KeyValue]) -> String {
     let pairs: Vec<String> = attributes
         .iter()

@@ -1,4 +1,4 @@
-//! Words in, requests out; answers in, text out.
+//! Tests of `vivace query`: the requests built from arguments, and the text printed for responses.
 
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue, Resource};
@@ -22,12 +22,12 @@ fn args(words: &str) -> QueryArgs {
     <Line as clap::Parser>::try_parse_from(words).unwrap().args
 }
 
-fn asked(words: &str) -> String {
+fn request_line(words: &str) -> String {
     let args = args(words);
     match Operation::of(&args.words, args.instant) {
         Err(error) => error.to_string(),
-        Ok(ask) => {
-            let (path, parameters) = request(&ask, &args);
+        Ok(operation) => {
+            let (path, parameters) = request(&operation, &args);
             let parameters: Vec<String> = parameters
                 .iter()
                 .map(|(name, value)| format!("{name}={value}"))
@@ -38,7 +38,7 @@ fn asked(words: &str) -> String {
 }
 
 #[test]
-fn words_become_requests() {
+fn arguments_become_requests() {
     for (words, expected) in [
         ("0af7", "/api/v2/traces/00000000000000000000000000000af7?"),
         (
@@ -70,9 +70,9 @@ fn words_become_requests() {
         ("values", "usage: explain QUERY, tags [SCOPE] or values TAG"),
         ("explain", "usage: explain QUERY, tags [SCOPE] or values TAG"),
     ] {
-        assert_eq!(asked(words), expected, "{words}");
+        assert_eq!(request_line(words), expected, "{words}");
     }
-    // A pipe separates the words of that table, so it cannot hold metrics queries.
+    // The table above separates arguments with a pipe, so it cannot hold metrics queries.
     let metrics = |instant| Operation::of(&["{ }".to_owned(), "| rate()".to_owned()], instant).unwrap();
     assert_eq!(metrics(false), Operation::Range("{ } | rate()".to_owned()));
     assert_eq!(metrics(true), Operation::Instant("{ } | rate()".to_owned()));
@@ -281,7 +281,7 @@ fn series_are_curves_with_numbers() {
         chart::print_instant(&instant, PLAIN),
         "SERIES         VALUE\nrate        0.123457\n"
     );
-    // There is no curve beside them, so labels have the line to themselves.
+    // Instant results have no sparkline, so labels may use the whole line.
     let long = "x".repeat(70);
     let instant = tempopb::QueryInstantResponse {
         series: vec![InstantSeries {

@@ -1,4 +1,4 @@
-//! Times as people read them.
+//! Human-readable formats of timestamps and durations.
 
 /// Nanoseconds since the epoch as `2023-11-14T22:13:20.123Z`.
 pub(crate) fn instant(unix_nanos: u64) -> String {
@@ -6,7 +6,7 @@ pub(crate) fn instant(unix_nanos: u64) -> String {
     format!("{time:.3}")
 }
 
-/// A duration with three digits or so: `1.5s`, `230ms`, `12.3µs`.
+/// A duration with about three significant digits: `1.5s`, `230ms`, `12.3µs`.
 pub(super) fn duration(nanos: u64) -> String {
     let shown = |value: f64, unit: &str| {
         let digits = if value < 10.0 {

@@ -1,6 +1,7 @@
 //! Renders a trace as a call tree with durations and a timeline.
 //!
-//! Parents before children, siblings by start. Spans whose parent is not there stand at the left like roots, marked.
+//! Parents precede their children, and siblings are sorted by start time. Spans with a missing parent are marked and
+//! drawn as roots.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Write as _;
@@ -11,22 +12,21 @@ use wire::tempopb::trace::v1::{ResourceSpans, Span};
 
 use super::{Screen, counted, time};
 
-/// Columns of the timeline bar, at least and at most.
+/// Minimum and maximum width of the timeline bar, in columns.
 const BAR_MIN: usize = 20;
 const BAR_MAX: usize = 60;
-/// Deeper spans are drawn at this depth: beyond, the tree leaves no room for names.
+/// Deeper spans are drawn at this depth, so that the indentation leaves space for names.
 const DEPTH_MAX: usize = 20;
 const NAME_MAX: usize = 44;
 
 struct Line<'a> {
     service: &'a str,
-    /// The lines of the tree before the name.
+    /// The box-drawing prefix before the name.
     branch: String,
     span: &'a Span,
     is_orphan: bool,
 }
 
-/// The trace as text.
 pub(super) fn print(trace: &Trace, screen: Screen) -> String {
     let spans: Vec<(&str, &Span)> = trace
         .resource_spans
@@ -151,7 +151,7 @@ fn name(line: &Line<'_>) -> String {
     format!("{}{name}", line.branch)
 }
 
-/// The span's part of the trace, in eighths of a column; never invisible.
+/// The span's timeline bar, with a resolution of an eighth of a column and at least that wide.
 fn bar(span: &Span, start: u64, end: u64, columns: usize) -> String {
     const LEFT: [char; 8] = ['█', '▉', '▊', '▋', '▌', '▍', '▎', '▏'];
     let whole = (end - start).max(1) as f64;
@@ -179,7 +179,7 @@ pub(super) fn widest(texts: impl IntoIterator<Item = impl AsRef<str>>) -> usize 
     texts.into_iter().map(|text| width(text.as_ref())).max().unwrap_or(0)
 }
 
-/// At most `columns` characters of one line, with an ellipsis where something was cut.
+/// Truncates text to `columns` characters with an ellipsis, and replaces control characters with spaces.
 pub(super) fn clip(text: &str, columns: usize) -> String {
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     if width(&text) <= columns {
@@ -190,7 +190,7 @@ pub(super) fn clip(text: &str, columns: usize) -> String {
     cut
 }
 
-/// Exactly `columns` characters.
+/// Truncates or pads text to exactly `columns` characters.
 pub(super) fn fit(text: &str, columns: usize) -> String {
     format!("{:columns$}", clip(text, columns))
 }

@@ -12,15 +12,15 @@ use serde::Deserialize;
 use settings::LimitSettings;
 use shard::catalog_client::CatalogClient as _;
 
-use super::status::SILENT_MAX;
+use super::status::UNREACHABLE_AFTER;
 use super::{Admin, CommandError};
 use crate::node::membership::clocks::are_close;
 use crate::node::membership::members::{RESTART_NANOS, restart_lease, restarting_nodes};
 use crate::node::membership::ring::RingError;
 use crate::node::read::live_tails::SALVAGE_ADVICE;
 
-const TRANSFER_WITHIN: Duration = Duration::from_secs(5);
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Explains why a single node cannot force a quorum, and how to recover the cluster.
 const RECOVER_ADVICE: &str = "a single node cannot continue alone without losing entries that only the others have: \
@@ -50,15 +50,15 @@ pub enum AdminCommand {
     Finalize { format: u32 },
     /// Replace the tenants' limits and retention on this node.
     SetLimits { limits: Box<LimitSettings> },
-    /// Give up the unflushed spans of a sealed generation: all nodes that had copies of it are lost, or their copies
-    /// are damaged and the intact part was `salvaged`.
+    /// Give up the unflushed spans of a sealed generation, either because all nodes with a replica are lost, or because
+    /// the replicas are damaged and their intact entries were `salvaged`.
     Abandon {
         shard: u32,
         generation: u64,
         #[serde(default)]
         salvaged: bool,
     },
-    /// Take a snapshot of the ring and of the shards here, and purge the log they cover.
+    /// Snapshot the ring and the local shards, and purge the log entries that the snapshots cover.
     Snapshot,
     /// Reset the cluster's time to the clocks of the ring's voters.
     ResetClock,
@@ -166,14 +166,14 @@ impl Admin {
             return Err(CommandError::refused(format!(
                 "the node still answers, or did less than {} s ago, and may hold the only copy of some spans: drain \
                  it with mode \"remove\" instead; if it is permanently lost, try again",
-                SILENT_MAX.as_secs()
+                UNREACHABLE_AFTER.as_secs()
             )));
         }
-        let alone = held().filter(|(_, members)| members.len() == 1).count();
-        if alone > 0 {
+        let sole_copies = held().filter(|(_, members)| members.len() == 1).count();
+        if sole_copies > 0 {
             tracing::warn!(
                 node = node.0,
-                shards = alone,
+                shards = sole_copies,
                 "the lost node had the only copy of some shards"
             );
         }
@@ -193,7 +193,7 @@ impl Admin {
                 "the node does not vote in the ring, so it cannot lead",
             ));
         }
-        Ok(group.transfer_leader(to, TRANSFER_WITHIN).await?)
+        Ok(group.transfer_leader(to, TRANSFER_TIMEOUT).await?)
     }
 
     async fn drain(&self, node: NodeId, mode: DrainMode) -> Result<(), CommandError> {
@@ -231,20 +231,20 @@ impl Admin {
     /// Checks that the remaining nodes can keep the replication factor.
     fn check_copies_without(&self, node: NodeId) -> Result<(), CommandError> {
         let view = self.ring.ring_view();
-        let stays = |other: &&NodeRecord| other.id != node && other.state == NodeState::Active;
-        let stay = view.state.nodes.values().filter(stays).count();
-        if stay == 0 {
+        let is_remaining = |other: &&NodeRecord| other.id != node && other.state == NodeState::Active;
+        let remaining = view.state.nodes.values().filter(is_remaining).count();
+        if remaining == 0 {
             return Err(CommandError::refused(
                 "no other active member can take the node's shards: add a node first",
             ));
         }
         let shards = view.state.map.shards.values();
-        let there = shards.map(|record| record.members.len()).max().unwrap_or(0);
-        let copies = there.min(self.context.settings.cluster.replicas as usize);
-        if stay < copies {
+        let current_copies = shards.map(|record| record.members.len()).max().unwrap_or(0);
+        let copies = current_copies.min(self.context.settings.cluster.replicas as usize);
+        if remaining < copies {
             return Err(CommandError::refused(format!(
-                "{stay} active members would be left for {copies} copies of every shard: add a node first, or lower \
-                 `cluster.replicas` on every node if fewer copies are enough"
+                "{remaining} active members would be left for {copies} copies of every shard: add a node first, or \
+                 lower `cluster.replicas` on every node if fewer copies are enough"
             )));
         }
         Ok(())
@@ -284,11 +284,11 @@ impl Admin {
                 _ => Ok(()),
             };
         };
-        let is_left = |node: &NodeId| {
+        let is_not_lost = |node: &NodeId| {
             let known = view.state.nodes.get(node);
             known.is_some_and(|node| node.state != NodeState::Lost)
         };
-        if let Some(left) = sealed.members.iter().find(|node| is_left(node)) {
+        if let Some(left) = sealed.members.iter().find(|node| is_not_lost(node)) {
             if !is_salvaged {
                 return Err(CommandError::refused(format!(
                     "node {left} has a copy: start it and wait until its spans are in blocks; {SALVAGE_ADVICE}"
@@ -311,7 +311,7 @@ impl Admin {
             let why = "the clocks of most of the ring's voters are not known yet; voters report them twice a minute";
             return Err(CommandError::Unknown(why.to_owned()));
         };
-        // Avoid needless resets: the ring's time is distrusted for an hour after each.
+        // Avoid needless resets: the ring's time is distrusted for an hour after each reset.
         if are_close(unix_nanos, self.ring.now().unix_nanos) {
             return Ok(());
         }
@@ -321,11 +321,11 @@ impl Admin {
     async fn snapshot(&self) -> Result<(), CommandError> {
         let group = self.ring.group();
         let applied = group.status().applied;
-        group.snapshot_and_purge(applied, SNAPSHOT_WITHIN).await?;
+        group.snapshot_and_purge(applied, SNAPSHOT_TIMEOUT).await?;
         for replica in self.shards.all() {
             // Only entries covered by blocks may be purged from a shard's log.
             let flushed = replica.shard.flushed();
-            replica.group.snapshot_and_purge(flushed, SNAPSHOT_WITHIN).await?;
+            replica.group.snapshot_and_purge(flushed, SNAPSHOT_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -54,10 +54,10 @@ impl Collector for Gauges {
                 "Blocks built and waiting for their upload",
                 sum(&mut heads().map(|head| head.spooled_blocks())),
             ),
-            ("blocks", "Blocks the catalog names", view.block_count() as u64),
+            ("blocks", "Blocks in the catalog", view.block_count() as u64),
             (
                 "trace_indexes",
-                "Merged trace-id indexes the catalog names",
+                "Merged trace-id indexes in the catalog",
                 view.trace_index_count() as u64,
             ),
             (
@@ -130,7 +130,7 @@ impl Collector for Gauges {
             ),
             (
                 "catalog_copied_timestamp_seconds",
-                "When the catalog checkpoint in the object store was last known to be complete; 0 on nodes that keep \
+                "When the catalog checkpoint in the object store was last known to be complete; 0 on nodes that write \
                  none",
                 load(&housekeeping.catalog_copied_unix),
             ),
@@ -229,7 +229,7 @@ impl Collector for Gauges {
             ),
             (
                 "blocks_unlistable",
-                "Times a flush took a damaged block for one that may hold any trace",
+                "Times a flush had to assume that a damaged block may hold any trace",
                 stored.blocks.unlistable(),
             ),
             (
@@ -274,7 +274,7 @@ impl Collector for Gauges {
             ),
             (
                 "block_reads_again",
-                "Reads of blocks made again because bytes did not match their checksums",
+                "Reads of blocks retried after a checksum mismatch",
                 stored.reads.rereads(),
             ),
             (

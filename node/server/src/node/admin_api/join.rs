@@ -13,7 +13,7 @@ const PREAMBLE: &str = "\
 ";
 
 impl Admin {
-    /// Settings, as YAML.
+    /// The settings for a joining node, as YAML.
     ///
     /// Errors: no node can join; the message gives the remedy.
     pub(super) fn join_settings(&self) -> Result<String, &'static str> {

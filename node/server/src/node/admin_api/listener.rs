@@ -1,7 +1,8 @@
 //! The admin port's HTTP server.
 //!
-//! With `cluster.tls` a caller must present a node's certificate: signed by one of the cluster's authorities, for the
-//! name `cluster.tls.peer_name`. Without it the port is for loopback addresses alone.
+//! With `cluster.tls` a caller must present a node's certificate, signed by one of the cluster's authorities for the
+//! name `cluster.tls.peer_name`. Without TLS callers are not authenticated, so the port should be bound only to a
+//! loopback address.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Longest text in an error response or log line about a command; both may echo client input.
 const ECHO_CHARS_MAX: usize = 400;
 
-/// Serves until stopped. Requests under way then are dropped: every command may be repeated.
+/// Serves until stopped. Requests in flight are then dropped, which is safe because commands are idempotent.
 pub(super) async fn serve(
     admin: Arc<Admin>,
     listener: TcpListener,
@@ -66,7 +67,7 @@ pub(super) async fn serve(
 async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTls>>) {
     let service = service_fn(move |request| {
         let admin = Arc::clone(&admin);
-        async move { Ok::<_, Infallible>(answer(&admin, request).await) }
+        async move { Ok::<_, Infallible>(handle(&admin, request).await) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
@@ -83,7 +84,7 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
     }
 }
 
-async fn answer(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
         ("/admin/v1/status", &Method::GET) => response(StatusCode::OK, JSON, admin.status().await.to_string()),
@@ -97,8 +98,8 @@ async fn answer(admin: &Admin, request: Request<Incoming>) -> Response<Full<Byte
                 Err(refusal) => return text_response(refusal.kind.http_status(), refusal.message.into_owned()),
             };
             match serde_json::from_slice::<AdminCommand>(&body) {
-                Ok(command) => outcome(admin, command).await,
-                Err(error) => text_response(StatusCode::BAD_REQUEST, clipped(&error.to_string())),
+                Ok(command) => run_command(admin, command).await,
+                Err(error) => text_response(StatusCode::BAD_REQUEST, truncated(&error.to_string())),
             }
         }
         ("/admin/v1/status" | "/admin/v1/command", _) => {
@@ -108,8 +109,8 @@ async fn answer(admin: &Admin, request: Request<Incoming>) -> Response<Full<Byte
     }
 }
 
-async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> {
-    let description = clipped(&format!("{command:?}"));
+async fn run_command(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> {
+    let description = truncated(&format!("{command:?}"));
     let outcome = admin.execute(command).await;
     match &outcome {
         Ok(()) => tracing::info!(command = description, "executed an admin command"),
@@ -127,6 +128,6 @@ async fn outcome(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> 
     }
 }
 
-fn clipped(text: &str) -> String {
+fn truncated(text: &str) -> String {
     text.chars().take(ECHO_CHARS_MAX).collect()
 }

@@ -69,13 +69,13 @@ impl LoadSamples {
 
 impl Admin {
     pub(super) fn signals(&self) -> Value {
-        let counted = &self.context.metrics;
+        let metrics = &self.context.metrics;
         let now = Sample {
             at: self.context.clock.monotonic(),
-            bytes: counted.acknowledged.bytes.load(Ordering::Relaxed),
-            requests: counted.acknowledged.requests.load(Ordering::Relaxed),
-            spans: counted.acknowledged.spans.load(Ordering::Relaxed),
-            shed_requests: counted.shed_requests.load(Ordering::Relaxed),
+            bytes: metrics.acknowledged.bytes.load(Ordering::Relaxed),
+            requests: metrics.acknowledged.requests.load(Ordering::Relaxed),
+            spans: metrics.acknowledged.spans.load(Ordering::Relaxed),
+            shed_requests: metrics.shed_requests.load(Ordering::Relaxed),
             cpu: crate::process::cpu_time().unwrap_or_default(),
         };
         let from = self.load_samples.lock().advance(now);
@@ -94,7 +94,7 @@ impl Admin {
     }
 }
 
-/// Memory of this process that is in RAM: the second field of proc(5) statm, in pages of 4 KiB.
+/// The resident set size of this process: the second field of proc(5) statm, in pages of 4 KiB.
 fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;

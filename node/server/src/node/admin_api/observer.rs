@@ -1,4 +1,4 @@
-//! The cluster as this node sees it, for people, the admin API and tests.
+//! A read-only view of the cluster from this node, for the admin API and tests.
 
 use std::collections::BTreeSet;
 use std::hash::Hasher as _;
@@ -28,17 +28,17 @@ impl std::fmt::Debug for Observer {
     }
 }
 
-/// One generation on this node.
+/// The status of one generation's local replica.
 #[derive(Debug, Clone)]
 pub struct ReplicaStatus {
     pub key: GroupKey,
     pub group: GroupStatus,
-    /// Whether live spans are here.
+    /// Whether the replica has its live spans in memory.
     pub is_live: bool,
 }
 
 impl Observer {
-    /// This node.
+    /// This node's id.
     pub fn node(&self) -> NodeId {
         self.ring.node()
     }
@@ -53,7 +53,7 @@ impl Observer {
         self.ring.group().status()
     }
 
-    /// The generations on this node.
+    /// The status of all local replicas.
     pub fn replicas(&self) -> Vec<ReplicaStatus> {
         let replicas = self.shards.all();
         let status = replicas.iter().map(|replica| ReplicaStatus {
@@ -64,8 +64,8 @@ impl Observer {
         status.collect()
     }
 
-    /// A digest of the committed entries of a generation above `after` and up to `upto`, which must have been applied here;
-    /// `None` where the log does not have them all.
+    /// A digest of a generation's committed entries in `(after, upto]`. The entries must have been applied on this
+    /// node; `None` if the local log lacks any of them.
     pub fn entries_digest(&self, key: GroupKey, after: LogIndex, upto: LogIndex) -> Option<u64> {
         let replica = self.shards.get(key)?;
         let (entries, reached) = replica.group.committed_entries(after, upto, usize::MAX).ok()?;

@@ -19,10 +19,10 @@ use crate::node::membership::members::restarting_nodes;
 use crate::node::membership::replica_lag;
 use crate::peer::PeerTransport;
 
-const CONFIRM_WITHIN: Duration = Duration::from_millis(800);
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(800);
 /// A member that is silent for this long counts as unreachable.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(3);
-/// Most unhealthy shards to list.
+pub(super) const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+/// Maximum number of unhealthy shards to list.
 const WORST_MAX: usize = 10;
 
 /// The node id in hex, which identifies a disk to administrators and the operator.
@@ -95,7 +95,7 @@ impl Admin {
     async fn ring_view(&self, view: &RingView, group: &GroupStatus) -> Value {
         let is_leader = group.leadership.is_leader;
         let confirmed = async { is_leader && self.ring.group().read_index().await.is_ok() };
-        let has_quorum = tokio::time::timeout(CONFIRM_WITHIN, confirmed).await.unwrap_or(false);
+        let has_quorum = tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await.unwrap_or(false);
         let (nodes, map) = (&view.state.nodes, &view.state.map);
         let is_reachable = |node: &NodeId| self.is_reachable_member(*node);
         let reachable: BTreeSet<NodeId> = nodes.keys().copied().filter(is_reachable).collect();
@@ -118,12 +118,12 @@ impl Admin {
             "format": view.state.feature_level,
             "members": nodes.values().map(member).collect::<Vec<_>>(),
             "tenants": self.stored_tenants(is_leader),
-            "shards": shards(view, self.copies_wanted(), |node| reachable.contains(&node)),
+            "shards": shards(view, self.replication_factor(), |node| reachable.contains(&node)),
         })
     }
 
-    /// Tenants that have spans. Those in blocks are named by the ring's leader alone, so that not every node sends the same long
-    /// list; the others are live here.
+    /// Tenants that have spans. Each node lists the tenants that have only live spans on it. Only the ring's leader
+    /// lists the tenants with blocks, so that not every node sends the same long list.
     fn stored_tenants(&self, is_leader: bool) -> Value {
         // Read live spans first: spans flushed in between are then in the catalog.
         let live = self.shards.live_tenants();
@@ -131,19 +131,19 @@ impl Admin {
         let catalog = view.state.catalog.view();
         let in_blocks = catalog.tenants().filter(|_| is_leader).map(|(tenant, _)| tenant);
         let only_live = live.iter().filter(|tenant| catalog.blocks_of(tenant).next().is_none());
-        let named = in_blocks.chain(only_live);
-        Value::Object(named.map(|tenant| (tenant.to_string(), json!({}))).collect())
+        let listed = in_blocks.chain(only_live);
+        Value::Object(listed.map(|tenant| (tenant.to_string(), json!({}))).collect())
     }
 
     /// The replication factor; 1 on a standalone node.
-    fn copies_wanted(&self) -> usize {
+    fn replication_factor(&self) -> usize {
         match self.peers {
             Some(_) => self.context.settings.cluster.replicas as usize,
             None => 1,
         }
     }
 
-    /// `copies` is the number of the member's replicas; `behind` of them lag.
+    /// One member's status. `copies` is the number of its replicas, of which `behind` lag.
     fn member(&self, node: &NodeRecord, group: &GroupStatus, is_reachable: bool, copies: u32, behind: u32) -> Value {
         let is_me = node.id == self.me();
         let matched = group.matched.get(&node.id).copied().unwrap_or_default();
@@ -176,13 +176,16 @@ impl Admin {
         })
     }
 
-    /// Whether the member answers, as the ring's leader knows it.
+    /// Whether the member has responded recently. Only the ring's leader knows this.
     pub(super) fn is_reachable_member(&self, node: NodeId) -> bool {
         if node == self.me() {
             return true;
         }
         let status = self.ring.group().status();
-        status.silent.get(&node).is_some_and(|silent| *silent < SILENT_MAX)
+        status
+            .silent
+            .get(&node)
+            .is_some_and(|silent| *silent < UNREACHABLE_AFTER)
     }
 }
 

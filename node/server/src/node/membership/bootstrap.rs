@@ -1,9 +1,9 @@
-//! Cluster bootstrap: a disk that knows its cluster finds it again, an empty one joins the cluster that the settings
-//! name, or founds one.
+//! Cluster bootstrap: a node whose disk has a cluster id rejoins that cluster; a node with an empty disk joins the
+//! configured cluster or founds a new one.
 //!
-//! Invariants: a disk belongs to one cluster for good, written down ([`identity`]) before anything is acknowledged. A
-//! cluster whose disks are all lost is founded again under its id ([`rebuild_from_store`]): its catalog first, so that
-//! an interrupted rebuild has founded nothing.
+//! Invariants: a disk belongs to one cluster permanently, and the cluster id is persisted ([`identity`]) before
+//! anything is acknowledged. A cluster that has lost all its disks is founded again under the same id
+//! ([`rebuild_from_store`]). Its catalog is restored first, so an interrupted rebuild leaves no founded cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::peer_service::PeerServiceParts;
 use super::peers::Peers;
 use super::ring::{self, RingClient};
 use crate::context::NodeContext;
-use crate::node::{Background, FEATURE_LEVEL, RECOVERY_MAX};
+use crate::node::{Background, FEATURE_LEVEL, RECOVERY_TIMEOUT};
 
 /// The address recorded for a node without `listen.peer`; it is replaced when the node starts with peers.
 const STANDALONE_ADDRESS: &str = "alone";
@@ -32,9 +32,10 @@ pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged 
     this node with an empty data directory. If it was the only node: make a new data directory from the object store \
     with `vivace catalog rebuild`, start a node on it, then recover the unflushed spans with `vivace salvage`";
 /// Bytes of catalog in one entry of the ring's log.
-const RESTORED_AT_ONCE_BYTES: usize = 512 << 10;
+const RESTORE_ENTRY_BYTES: usize = 512 << 10;
 
-/// Opens the ring. A disk that belongs to no cluster founds the one of `founding`, or joins the one that the settings name.
+/// Opens the ring. If the disk belongs to no cluster yet, founds the cluster `founding`, or joins the configured one if
+/// that is `None`.
 pub(crate) async fn open_ring(
     context: &NodeContext,
     groups: &Groups,
@@ -77,7 +78,7 @@ pub(crate) async fn open_ring(
         }
         (_, Some(founding)) if is_new => {
             group.found(&BTreeSet::from([id])).await?;
-            group.wait_recovered(RECOVERY_MAX).await?;
+            group.wait_recovered(RECOVERY_TIMEOUT).await?;
             if !ring.ring_view().state.is_founded() {
                 let address = match &transport {
                     Some(transport) => Arc::clone(&transport.identity().address),
@@ -101,26 +102,26 @@ pub(crate) async fn open_ring(
         }
         _ => {}
     }
-    let finding = transport.as_ref().map(|transport| {
+    let discovery = transport.as_ref().map(|transport| {
         for node in ring.ring_view().state.nodes.values() {
             transport.address_book().record(node.id, &node.address);
         }
         background.spawn(|stop| members::discover(Arc::clone(&ring), transport.clone(), seeds, stop))
     });
     let mut views = ring.views();
-    let founded = tokio::time::timeout(RECOVERY_MAX, views.wait_for(|view| view.state.is_founded())).await;
+    let founded = tokio::time::timeout(RECOVERY_TIMEOUT, views.wait_for(|view| view.state.is_founded())).await;
     founded.context("cannot recover the ring: a majority of its voters is unreachable")??;
     drop(views);
-    if let Some(finding) = finding {
-        finding.abort();
+    if let Some(discovery) = discovery {
+        discovery.abort();
     }
-    let known = ring.ring_view().state.cluster;
+    let logged_cluster = ring.ring_view().state.cluster;
     anyhow::ensure!(
-        known == identity::cluster(data_dir)?,
+        logged_cluster == identity::cluster(data_dir)?,
         "the log belongs to another cluster than its data directory"
     );
     if transport.is_none() {
-        group.wait_recovered(RECOVERY_MAX).await?;
+        group.wait_recovered(RECOVERY_TIMEOUT).await?;
     }
     background.spawn(|stop| ring::tick_clock(Arc::clone(&ring), stop));
     background.spawn(|stop| ring::forward_views(Arc::clone(&ring), stop));
@@ -152,7 +153,7 @@ pub(crate) async fn rebuild_from_store(
     let clock = Arc::clone(&context.clock);
     let ring = RingClient::new(group.clone(), view, answers, clock, None);
     group.found(&BTreeSet::from([group.node()])).await?;
-    group.wait_recovered(RECOVERY_MAX).await?;
+    group.wait_recovered(RECOVERY_TIMEOUT).await?;
     if !ring.ring_view().state.is_founded() {
         let info = NodeInfo::of(settings, group.node());
         found_cluster(context, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
@@ -160,7 +161,7 @@ pub(crate) async fn rebuild_from_store(
     identity::store_cluster_id(&settings.node.data_dir, cluster)
 }
 
-/// Founds a cluster of this node alone, with all shards here and with the rebuilt catalog, if any.
+/// Founds a single-node cluster that holds all shards, with the rebuilt catalog if there is one.
 async fn found_cluster(
     context: &NodeContext,
     ring: &RingClient,
@@ -171,7 +172,7 @@ async fn found_cluster(
 ) -> anyhow::Result<()> {
     for part in rebuilt
         .iter()
-        .flat_map(|rebuilt| rebuilt.catalog.view().parts(RESTORED_AT_ONCE_BYTES))
+        .flat_map(|rebuilt| rebuilt.catalog.view().parts(RESTORE_ENTRY_BYTES))
     {
         ring.propose(Body::Restore(Catalog::of(part))).await?;
     }

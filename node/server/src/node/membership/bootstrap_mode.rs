@@ -1,11 +1,11 @@
-//! The bootstrap mode of a node with an empty disk: the founder of a cluster, one that joins, or the founder of a
-//! cluster that has lost all its disks.
+//! The bootstrap mode of a node with an empty disk: found a new cluster, join one, or rebuild a cluster that has lost
+//! all its disks.
 //!
 //! Invariants:
-//! - The last mode needs an explicit setting (`cluster.rebuild`), a prefix that has an owner, and no node of that owner
-//!   at any of the addresses to join. Nothing is written to the object store for it.
-//! - A new cluster may begin with the blocks of another one (`cluster.restore_from`). It becomes the owner of its own prefix
-//!   first, and only then copies; below the other prefix it writes nothing.
+//! - A rebuild requires an explicit setting (`cluster.rebuild`), a prefix that has an owner, and that no node of that
+//!   owner responds at any join address. It writes nothing to the object store.
+//! - A new cluster may start with another cluster's blocks (`cluster.restore_from`). It claims its own prefix before it
+//!   copies, and writes nothing below the source prefix.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use crate::node::Node;
 use crate::node::storage::prefix_owner;
 use crate::peer::PeerTransport;
 
-/// How long to wait for a node of the prefix's owner before the owner counts as lost: all its nodes may be starting.
-const DISCOVER_FOR: Duration = Duration::from_secs(30);
+/// How long to wait for a node of the owning cluster before that cluster counts as lost: all its nodes may be starting.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The cluster that a node founds.
@@ -41,9 +41,9 @@ impl NewCluster {
     }
 }
 
-/// The cluster to found; `None`: the node joins one.
+/// The cluster to found; `None` if the node is to join one.
 ///
-/// Errors: in one sentence, why the node can neither found nor join.
+/// Errors: the node can neither found nor join a cluster; the message gives the reason.
 pub(crate) async fn for_empty_disk(
     context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
@@ -69,7 +69,7 @@ pub(crate) async fn for_empty_disk(
                     if !prefix_owner::take(objects, prefix, id, name).await? {
                         prefix_owner::ensure_vacant(&**objects, prefix).await?;
                     }
-                    return restored(context, objects, prefix, source, id).await.map(Some);
+                    return restore_cluster(context, objects, prefix, source, id).await.map(Some);
                 }
             }
         }
@@ -83,12 +83,12 @@ pub(crate) async fn for_empty_disk(
             let id = identity::founding(&settings.node.data_dir)?;
             if prefix_owner::take(objects, prefix, id, name).await? {
                 return Ok(Some(match &cluster.restore_from {
-                    Some(source) => restored(context, objects, prefix, source, id).await?,
+                    Some(source) => restore_cluster(context, objects, prefix, source, id).await?,
                     None => NewCluster::new(id),
                 }));
             }
             let owner = prefix_owner::of(&**objects, prefix, name).await?;
-            if any_member_answers(peers, &cluster.join, owner).await {
+            if any_member_responds(peers, &cluster.join, owner).await {
                 return Ok(None);
             }
             if !cluster.rebuild {
@@ -110,10 +110,10 @@ pub(crate) async fn for_empty_disk(
     if let Some(source) = &cluster.restore_from
         && !has_root(&store).await?
     {
-        return restored(context, objects, prefix, source, lost).await.map(Some);
+        return restore_cluster(context, objects, prefix, source, lost).await.map(Some);
     }
-    let names = Node::block_ids(Arc::clone(&context.clock));
-    let rebuilt = rebuild(&store, lost, options(context), &*names).await;
+    let new_block_id = Node::block_ids(Arc::clone(&context.clock));
+    let rebuilt = rebuild(&store, lost, options(context), &*new_block_id).await;
     let rebuilt = rebuilt.map_err(|error| {
         let advice = match &error {
             shard::Error::Checkpoint { .. } => {
@@ -137,10 +137,10 @@ fn options(context: &NodeContext) -> RebuildOptions {
     }
 }
 
-/// A new cluster, or one whose founding was interrupted, with copies of the blocks below `source`.
+/// Copies the blocks below `source` for a new cluster, or for one whose founding was interrupted.
 ///
-/// Errors: one sentence with the cause. A retry resumes the restore.
-async fn restored(
+/// Errors: the blocks cannot be copied. A retry resumes the restore.
+async fn restore_cluster(
     context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
@@ -151,19 +151,19 @@ async fn restored(
     if from == *prefix {
         bail!("cluster.restore_from and storage.prefix are both \"{prefix}\": a new cluster needs a prefix of its own");
     }
-    let cannot = || format!("cluster.restore_from: the blocks below \"{source}\" cannot be copied");
+    let failure = || format!("cluster.restore_from: the blocks below \"{source}\" cannot be copied");
     let owner = prefix_owner::of_any_name(&**objects, &from)
         .await
-        .with_context(cannot)?;
+        .with_context(failure)?;
     tracing::info!(
         source,
         owner = format!("{owner:032x}"),
         "copying the blocks of another cluster"
     );
     let [from, to] = [&from, prefix].map(|prefix| Store::new(Arc::clone(objects), prefix.clone()));
-    let names = Node::block_ids(Arc::clone(&context.clock));
-    let rebuilt = restore(&from, &to, owner, options(context), &*names).await;
-    let rebuilt = rebuilt.with_context(cannot)?;
+    let new_block_id = Node::block_ids(Arc::clone(&context.clock));
+    let rebuilt = restore(&from, &to, owner, options(context), &*new_block_id).await;
+    let rebuilt = rebuilt.with_context(failure)?;
     tracing::info!(report = ?rebuilt.report, "the blocks were copied");
     Ok(NewCluster {
         cluster,
@@ -171,14 +171,14 @@ async fn restored(
     })
 }
 
-/// Whether a node of that cluster answers at one of the addresses.
-async fn any_member_answers(peers: &PeerTransport, addresses: &[String], cluster: u128) -> bool {
+/// Whether a node of `cluster` responds at one of the addresses.
+async fn any_member_responds(peers: &PeerTransport, addresses: &[String], cluster: u128) -> bool {
     let addresses: Vec<Arc<str>> = addresses.iter().map(|address| address.as_str().into()).collect();
-    let looking = async {
+    let polling = async {
         loop {
             for address in &addresses {
-                if let Ok(them) = peers.identify(address).await
-                    && them.cluster == cluster
+                if let Ok(responder) = peers.identify(address).await
+                    && responder.cluster == cluster
                 {
                     return;
                 }
@@ -186,5 +186,5 @@ async fn any_member_answers(peers: &PeerTransport, addresses: &[String], cluster
             tokio::time::sleep(POLL).await;
         }
     };
-    tokio::time::timeout(DISCOVER_FOR, looking).await.is_ok()
+    tokio::time::timeout(DISCOVERY_TIMEOUT, polling).await.is_ok()
 }

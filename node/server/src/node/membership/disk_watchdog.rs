@@ -1,9 +1,9 @@
 //! Disk stall detection: a node whose disk hangs gives up all leaderships.
 //!
-//! Such a node answers, and its leaderships look healthy: followers sync its proposals, but it acknowledges nothing
-//! before its own log has it. So it transfers all leaderships, and holds the lease `ailing/<id>` by which the others
-//! know that they should hand it nothing back until its disk has been healthy for a while. A transfer needs no write here;
-//! if the successor does not take over, the group misses its leader's heartbeats and holds an election.
+//! Such a node still responds and its groups look healthy: followers sync its proposals, but it acknowledges nothing
+//! until its own log has them. So it transfers all leaderships and holds the lease `ailing/<id>`, which keeps other
+//! nodes from transferring any back until the disk has been healthy for a while. A transfer needs no local write; if
+//! the successor does not take over, the group misses its leader's heartbeats and holds an election.
 //!
 //! Invariants: leadership goes only to a member that keeps up with the log, so that nothing moves when all disks stall.
 
@@ -17,21 +17,21 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wal::Wal;
 
-use super::members::{self, KEPT_UP_ENTRIES};
+use super::members::{self, CAUGHT_UP_ENTRIES};
 use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
 use crate::process::sleep_unless_stopped;
 
 const POLL: Duration = Duration::from_millis(500);
-/// Longer than a disk that is merely slow takes: the p99 of shared virtual disks is 10 to 60 ms, and bursts of others' writes
-/// hold a sync up for a second or two.
+/// Well above the latency of a disk that is merely slow: the p99 of shared virtual disks is 10 to 60 ms, and other
+/// tenants' write bursts delay a sync by a second or two.
 const STALL_MAX: Duration = Duration::from_secs(5);
 /// How long a disk must have been healthy before the node leads again.
 const HEALTHY_NANOS: u64 = 60 * 1_000_000_000;
 /// The lease is renewed well before it ends.
 const RENEW_EVERY: Duration = Duration::from_secs(15);
-/// The ring's answer arrives through the log, which may be stalled.
-const RENEW_WITHIN: Duration = Duration::from_secs(2);
+/// Timeout for renewing the lease: the result arrives through the local log, which may be stalled.
+const RENEW_TIMEOUT: Duration = Duration::from_secs(2);
 const STALLED_LEASE_PREFIX: &str = "ailing/";
 
 /// Nodes whose disk stalled recently; they are given no leaderships.
@@ -47,7 +47,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, st
         if stalled < STALL_MAX {
             continue;
         }
-        members::transfer_all_leaderships(&ring, &shards, KEPT_UP_ENTRIES).await;
+        members::transfer_all_leaderships(&ring, &shards, CAUGHT_UP_ENTRIES).await;
         if renewed.is_some_and(|renewed| renewed.elapsed() < RENEW_EVERY) {
             continue;
         }
@@ -59,7 +59,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, st
             holder: ring.node(),
             duration_nanos: HEALTHY_NANOS,
         });
-        // A node that misses the lease may hand a leadership back, which is then transferred again.
-        let _ = tokio::time::timeout(RENEW_WITHIN, renewing).await;
+        // If the renewal fails, another node may transfer a leadership back, which is then transferred away again.
+        let _ = tokio::time::timeout(RENEW_TIMEOUT, renewing).await;
     }
 }

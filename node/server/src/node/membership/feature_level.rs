@@ -27,11 +27,11 @@ impl RingClient {
             })
         });
         for body in update.into_iter().chain([Body::RaiseFeatureLevel(level)]) {
-            let answer = self
+            let result = self
                 .command(body)
                 .await
                 .map_err(|error| ApiError::new(Kind::Unavailable, error.to_string()))?;
-            answer.map_err(|error| ApiError::new(Kind::Rejected, format!("upgrade all nodes first: {error}")))?;
+            result.map_err(|error| ApiError::new(Kind::Rejected, format!("upgrade all nodes first: {error}")))?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The persistent node id and cluster id of this data directory.
 //!
-//! A disk that comes back empty is another node: the id is made when the data directory is first used and lives in it.
+//! The node id is generated when the data directory is first used and is stored in it, so a node that restarts with an
+//! empty disk is a new node.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -15,18 +16,18 @@ const FOUNDING_FILE: &str = "founding-id";
 
 /// The cluster this disk belongs to; 0 while it belongs to none.
 pub(crate) fn cluster(data_dir: &Path) -> anyhow::Result<u128> {
-    cluster_in(&data_dir.join(CLUSTER_FILE))
+    read_cluster_id(&data_dir.join(CLUSTER_FILE))
 }
 
-/// An id for a new cluster.
 pub(crate) fn new_cluster() -> u128 {
     rand::random::<u128>() | 1
 }
 
-/// The id of the cluster that this disk is to found: that of an interrupted attempt, or a new one, stored durably.
+/// The id of the cluster that this node is about to found: the id of an interrupted attempt, or a new one, which is
+/// persisted first.
 pub(crate) fn founding(data_dir: &Path) -> anyhow::Result<u128> {
     let path = data_dir.join(FOUNDING_FILE);
-    match cluster_in(&path)? {
+    match read_cluster_id(&path)? {
         0 => {
             let id = new_cluster();
             write_durably(data_dir, &path, &format!("{id:032x}\n"))?;
@@ -36,7 +37,7 @@ pub(crate) fn founding(data_dir: &Path) -> anyhow::Result<u128> {
     }
 }
 
-fn cluster_in(path: &Path) -> anyhow::Result<u128> {
+fn read_cluster_id(path: &Path) -> anyhow::Result<u128> {
     match fs::read_to_string(path) {
         Ok(text) => match u128::from_str_radix(text.trim(), 16) {
             Ok(id) if id != 0 => Ok(id),
@@ -60,7 +61,7 @@ pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> 
 }
 
 /// Reads the node id, or generates one, which is durable before it is used.
-pub(crate) fn load_or_make(data_dir: &Path) -> anyhow::Result<NodeId> {
+pub(crate) fn load_or_create(data_dir: &Path) -> anyhow::Result<NodeId> {
     let path = data_dir.join(FILE);
     match fs::read_to_string(&path) {
         Ok(text) => match u64::from_str_radix(text.trim(), 16) {
@@ -103,11 +104,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_made_once_and_kept() {
+    fn the_node_id_is_generated_once_and_persisted() {
         let folder = tempfile::tempdir().unwrap();
-        let id = load_or_make(folder.path()).unwrap();
+        let id = load_or_create(folder.path()).unwrap();
         assert_ne!(id.0, 0);
-        assert_eq!(load_or_make(folder.path()).unwrap(), id);
+        assert_eq!(load_or_create(folder.path()).unwrap(), id);
     }
 
     #[test]
@@ -132,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_is_damaged_or_gone_is_not_replaced() {
+    fn a_damaged_or_missing_node_id_is_not_replaced() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join(FILE), "nonsense").unwrap();
-        assert!(load_or_make(folder.path()).is_err());
+        assert!(load_or_create(folder.path()).is_err());
         fs::remove_file(folder.path().join(FILE)).unwrap();
         fs::create_dir(folder.path().join("wal")).unwrap();
-        assert!(load_or_make(folder.path()).is_err());
+        assert!(load_or_create(folder.path()).is_err());
     }
 }

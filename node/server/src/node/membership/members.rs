@@ -1,10 +1,10 @@
 //! Joining the cluster, and the duties of the ring's leader: members, voters, the shard map.
 //!
-//! The ring's leader takes one step per round, each step a command that the ring may refuse or a change of its members.
-//! A leader that is deposed half-way leaves a state from which the next one goes on.
+//! The ring's leader takes one step per round. Each step is either a command that the ring may refuse or a Raft
+//! membership change. A leader that is deposed half-way leaves a state from which its successor continues.
 //!
-//! Invariants: nothing is done from a view that was not confirmed by the step itself (`SetShardMap` names the epoch
-//! it is from); a node is removed from the ring's members only after its record is gone.
+//! Invariants: no step takes effect on a stale view (`SetShardMap` carries the epoch that it was planned from); a node
+//! leaves the ring's Raft membership only after its record is deleted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,24 +28,24 @@ use crate::process::sleep_unless_stopped;
 const POLL: Duration = Duration::from_millis(500);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
-const ASK_WITHIN: Duration = Duration::from_secs(10);
-const LEARN_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const ADD_LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member whose log lacks at most this many entries of the ring may vote.
 const READY_ENTRIES: u64 = 100;
 /// How long a leader waits before it transfers leadership to the preferred node.
-const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
-const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
-pub(crate) const KEPT_UP_ENTRIES: u64 = 16;
+const TRANSFER_DELAY: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const CAUGHT_UP_ENTRIES: u64 = 16;
 /// How long the disk may be full before leaderships move away: a flush or a merge may free space sooner.
-const FULL_FOR: Duration = Duration::from_secs(2);
+const DISK_FULL_GRACE: Duration = Duration::from_secs(2);
 
-/// How long a node may be away for a restart before it is given leaderships again.
+/// How long a node may be down for a restart before it is given leaderships again.
 pub(crate) const RESTART_NANOS: u64 = 600 * 1_000_000_000;
 const RESTART_LEASE_PREFIX: &str = "restart/";
 /// A node that is about to be restarted transfers its leaderships as fast as others accept them.
 const TRANSFER_EVERY: Duration = Duration::from_millis(500);
 
-/// The lease by which a node is known to be about to be restarted.
+/// The name of the lease that marks a node as about to restart.
 pub(crate) fn restart_lease(node: NodeId) -> LeaseName {
     format!("{RESTART_LEASE_PREFIX}{:016x}", node.0).into()
 }
@@ -83,7 +83,7 @@ impl NodeInfo {
     }
 }
 
-/// Asks the nodes at `addresses` in turn until one of them, or the leader they name, admits this node.
+/// Contacts the nodes at `addresses` in turn until one of them, or the leader that it names, admits this node.
 ///
 /// Errors: the join was refused permanently.
 pub(crate) async fn join(
@@ -95,7 +95,7 @@ pub(crate) async fn join(
     let mut last_problem = vec![String::new(); addresses.len()];
     loop {
         for (address, last_problem) in addresses.iter().zip(&mut last_problem) {
-            let outcome = ask_to_join(peers, address, info).await;
+            let outcome = request_join(peers, address, info).await;
             let problem = match outcome {
                 Ok(PeerResponse::Done) => return Ok(()),
                 Ok(PeerResponse::Refused(refusal)) if refusal.kind == crate::api_error::Kind::Rejected => {
@@ -113,11 +113,11 @@ pub(crate) async fn join(
     }
 }
 
-async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<PeerResponse> {
-    let them = peers.identify(address).await?;
-    let mut at = them.node;
+async fn request_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<PeerResponse> {
+    let responder = peers.identify(address).await?;
+    let mut at = responder.node;
     anyhow::ensure!(at != peers.identity().node, "the address is this node's own");
-    peers.set_cluster(them.cluster);
+    peers.set_cluster(responder.cluster);
     let identity = peers.identity();
     let request = PeerRequest::Join {
         name: Arc::clone(&info.name),
@@ -125,9 +125,9 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo)
         address: Arc::clone(&identity.address),
         feature_level: identity.feature_level,
     };
-    // Two attempts: the node that answers, then the leader that it names.
+    // Two attempts: the contacted node, then the leader that it names.
     for _ in 0..2 {
-        let reply = PeerResponse::decode(peers.ask(at, request.encode(), ASK_WITHIN).await?)?;
+        let reply = PeerResponse::decode(peers.ask(at, request.encode(), REQUEST_TIMEOUT).await?)?;
         let PeerResponse::NotLeader {
             leader: Some(leader),
             address: Some(address),
@@ -135,7 +135,7 @@ async fn ask_to_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo)
         else {
             return Ok(reply);
         };
-        peers.address_book().hear(*leader, address);
+        peers.address_book().observe(*leader, address);
         at = *leader;
     }
     anyhow::bail!("the ring's leader is changing")
@@ -151,7 +151,7 @@ pub(crate) async fn discover(
 ) {
     while !ring.ring_view().state.is_founded() {
         for address in &addresses {
-            // A node that answers is recorded; the other addresses are retried.
+            // `identify` records a node that responds; the other addresses are retried.
             let _ = peers.identify(address).await;
         }
         if !sleep_unless_stopped(JOIN_PAUSE, &stop).await {
@@ -160,7 +160,7 @@ pub(crate) async fn discover(
     }
 }
 
-/// Updates this node's record in the ring if it is out of date: names, zones and addresses change between two starts.
+/// Updates this node's record in the ring if it is out of date: name, zone and address can change across restarts.
 pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: NodeInfo, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
@@ -190,15 +190,16 @@ pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: 
 /// The configured targets that the ring's leader works toward.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DesiredSettings {
-    /// Copies of every shard.
+    /// The replication factor.
     pub(crate) replicas: u32,
-    /// Members that vote; `None`: by the number of nodes.
+    /// The number of ring voters; `None` derives it from the number of nodes.
     pub(crate) voters: Option<u32>,
     /// The minimum number of shards.
     pub(crate) shards: u32,
 }
 
-/// Keeps peer addresses as the ring records them, and does the leader's duties while this node leads the ring.
+/// Copies peer addresses from the ring to the address book, and runs the leader's duties while this node leads the
+/// ring.
 pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: DesiredSettings, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
@@ -230,13 +231,13 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
     let view = ring.ring_view();
     let status = ring.group().status();
     if !status.voters.contains(&ring.node()) {
-        // This node is no voter any more and is about to lose leadership.
+        // This node is no longer a voter and is about to lose leadership.
         return Ok(());
     }
     let nodes: BTreeSet<NodeId> = view.state.nodes.keys().copied().collect();
     let members: BTreeSet<NodeId> = status.voters.union(&status.learners).copied().collect();
     if let Some(new) = nodes.difference(&members).next() {
-        ring.group().add_learner(*new, LEARN_WITHIN).await?;
+        ring.group().add_learner(*new, ADD_LEARNER_TIMEOUT).await?;
         tracing::info!(node = %new, "added a learner to the ring");
         return Ok(());
     }
@@ -250,12 +251,12 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
         let step = placement::voters_step(&status.voters, &voters, ring.node());
         let voters = match step {
             placement::VotersStep::Set(voters) => voters,
-            placement::VotersStep::HandOverTo(successors) => {
+            placement::VotersStep::TransferTo(successors) => {
                 let successor = successors
                     .into_iter()
                     .max_by_key(|node| status.matched.get(node).copied());
                 if let Some(successor) = successor {
-                    ring.group().transfer_leader(successor, HAND_OVER_WITHIN).await?;
+                    ring.group().transfer_leader(successor, TRANSFER_TIMEOUT).await?;
                     tracing::info!(to = %successor, "transferred the ring's leadership before losing the vote");
                 }
                 return Ok(());
@@ -266,12 +267,12 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
         tracing::info!(?voters, ?former, "changed the ring's voters");
         return Ok(());
     }
-    if let Some(gone) = status.learners.difference(&nodes).next() {
-        ring.group().remove_learner(*gone).await?;
+    if let Some(removed) = status.learners.difference(&nodes).next() {
+        ring.group().remove_learner(*removed).await?;
         return Ok(());
     }
-    let is_over = |node: &&NodeRecord| node.state == NodeState::Lost && !view.state.map.uses(node.id);
-    if let Some(lost) = view.state.nodes.values().find(is_over) {
+    let is_removable = |node: &&NodeRecord| node.state == NodeState::Lost && !view.state.map.uses(node.id);
+    if let Some(lost) = view.state.nodes.values().find(is_removable) {
         ring.propose(Body::RemoveNode(lost.id)).await?;
         tracing::info!(node = %lost.id, "removed a lost node that no shard refers to");
         return Ok(());
@@ -291,7 +292,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
 /// Transfers leaderships to their preferred nodes once those have caught up, one at a time. A node whose disk is full
 /// transfers all of them, because it can neither accept nor flush spans.
 pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
-    let (mut idle_rounds, mut full) = (0, 0);
+    let (mut idle_rounds, mut full_rounds) = (0, 0);
     while sleep_unless_stopped(TRANSFER_EVERY, &stop).await {
         let view = ring.ring_view();
         let me = ring.node();
@@ -301,24 +302,24 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             continue;
         }
         let usage = wal.usage();
-        full = if usage.disk_full && usage.level >= Level::RejectWrites {
-            full + 1
+        full_rounds = if usage.disk_full && usage.level >= Level::RejectWrites {
+            full_rounds + 1
         } else {
             0
         };
-        if TRANSFER_EVERY * full >= FULL_FOR {
+        if TRANSFER_EVERY * full_rounds >= DISK_FULL_GRACE {
             tracing::warn!("the disk is full; transferring this node's leaderships");
             transfer_all_leaderships(&ring, &shards, u64::MAX).await;
-            // The others' disks may be full too; the pause limits how fast leaderships circulate.
-            full = 0;
+            // Other nodes' disks may be full too; the pause limits how fast leaderships circulate.
+            full_rounds = 0;
             idle_rounds = 0;
-            if !sleep_unless_stopped(HAND_OVER_AFTER, &stop).await {
+            if !sleep_unless_stopped(TRANSFER_DELAY, &stop).await {
                 return;
             }
             continue;
         }
         idle_rounds += 1;
-        if TRANSFER_EVERY * idle_rounds < HAND_OVER_AFTER {
+        if TRANSFER_EVERY * idle_rounds < TRANSFER_DELAY {
             continue;
         }
         idle_rounds = 0;
@@ -331,10 +332,10 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
             let is_wanted = record.key() == replica.key && record.preferred != me && status.leadership.is_leader;
             let matched = status.matched.get(&record.preferred).map_or(0, |matched| matched.0);
             let is_excluded = restarts.contains(&record.preferred) || stalled_disks.contains(&record.preferred);
-            if !is_wanted || is_excluded || matched == 0 || matched + KEPT_UP_ENTRIES < status.last.0 {
+            if !is_wanted || is_excluded || matched == 0 || matched + CAUGHT_UP_ENTRIES < status.last.0 {
                 continue;
             }
-            match replica.group.transfer_leader(record.preferred, HAND_OVER_WITHIN).await {
+            match replica.group.transfer_leader(record.preferred, TRANSFER_TIMEOUT).await {
                 Ok(()) => tracing::info!(shard = %replica.key, to = %record.preferred, "transferred leadership"),
                 Err(error) => tracing::warn!(shard = %replica.key, %error, "cannot transfer leadership"),
             }
@@ -347,11 +348,11 @@ pub(crate) async fn balance_leaderships(ring: Arc<RingClient>, shards: Arc<Shard
 pub(crate) async fn transfer_all_leaderships(ring: &RingClient, shards: &Shards, lag_max: u64) {
     let stalled_disks = stalled_nodes(&ring.ring_view());
     let replicas = shards.all();
-    let giving = replicas
+    let transfers = replicas
         .iter()
         .map(|replica| transfer_leadership(&replica.group, &stalled_disks, lag_max));
     // Concurrently, because each transfer may take its full timeout.
-    futures::future::join_all(giving).await;
+    futures::future::join_all(transfers).await;
     transfer_leadership(ring.group(), &stalled_disks, lag_max).await;
 }
 
@@ -360,18 +361,18 @@ async fn transfer_leadership<M: Machine>(group: &Group<M>, stalled_disks: &BTree
     if !status.leadership.is_leader {
         return;
     }
-    let is_fit = |node: NodeId, matched: LogIndex| {
+    let is_eligible = |node: NodeId, matched: LogIndex| {
         let is_other_voter = status.voters.contains(&node) && node != group.node();
         is_other_voter && !stalled_disks.contains(&node) && status.last.0.saturating_sub(matched.0) <= lag_max
     };
     let successors = status
         .matched
         .iter()
-        .filter(|(node, matched)| is_fit(**node, **matched));
+        .filter(|(node, matched)| is_eligible(**node, **matched));
     let Some((successor, _)) = successors.max_by_key(|(_, matched)| **matched) else {
         return;
     };
-    if let Err(error) = group.transfer_leader(*successor, HAND_OVER_WITHIN).await {
+    if let Err(error) = group.transfer_leader(*successor, TRANSFER_TIMEOUT).await {
         tracing::warn!(group = %group.id(), %successor, %error, "cannot transfer leadership");
     }
 }

@@ -112,7 +112,7 @@ impl PeerServiceParts {
             // All other requests are for shards.
             (_, None) => self.not_leader(None),
             (PeerRequest::Trace(request), Some(shards)) => {
-                let answer = shards.reader.trace_here(request).await;
+                let answer = shards.reader.find_trace_locally(request).await;
                 answer.map_or_else(PeerResponse::Refused, PeerResponse::Trace)
             }
             (PeerRequest::Tail { group, after, upto }, Some(shards)) => {
@@ -177,7 +177,7 @@ impl PeerServiceParts {
 
 #[cfg(test)]
 mod tests {
-    //! The service, asked as another node asks it.
+    //! Tests of the peer service through its request interface.
 
     use std::time::Duration;
 
@@ -195,9 +195,9 @@ mod tests {
     use crate::peer::hello::ConnectionKind;
     use crate::process::clock::SystemClock;
 
-    const SOON: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// Spans of one request, all of them of one shard, and how many they are.
+    /// A sub-batch with all spans of one generated request, and their number.
     fn sub_batch(seed: u64) -> (SubBatch, usize) {
         // A gRPC frame has five bytes before its message.
         let body = &Templates::new(seed).copy(0, 0, SystemClock::new().unix_nanos())[5..];
@@ -209,18 +209,18 @@ mod tests {
         (routed.remove(0).sub_batch, spans)
     }
 
-    async fn until(mut is_true: impl AsyncFnMut() -> bool) {
+    async fn wait_until(mut is_true: impl AsyncFnMut() -> bool) {
         let waiting = async {
             while !is_true().await {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(SOON, waiting).await.unwrap();
+        tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
     }
 
     /// A node with a stale map writes to a sealed generation; the write is refused and not stored.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_is_sent_to_a_sealed_generation_lands_once_in_the_next() {
+    async fn a_write_to_a_sealed_generation_is_refused_and_stored_once_in_the_next() {
         let folder = tempfile::tempdir().unwrap();
         let bucket = folder.path().join("bucket");
         let text = "{listen: {peer: '127.0.0.1:0'}, cluster: {plaintext: true}, shards: {count: 1}, wal: {quota_bytes: 512MiB}}";
@@ -259,9 +259,10 @@ mod tests {
         };
         let map = || Arc::clone(&node.membership.ring.ring_view().state.map);
         let former = map().shards[&ShardId(0)].key();
-        until(async || matches!(store(former, &sub_batch(1).0).await, PeerResponse::Done)).await;
+        wait_until(async || matches!(store(former, &sub_batch(1).0).await, PeerResponse::Done)).await;
 
-        // A generation is sealed until its spans are in a block, and a file where there should be a folder prevents that.
+        // A generation stays sealed until its spans are in a block. A file in place of the `l0` directory blocks the
+        // flush.
         std::fs::create_dir_all(flushed.parent().unwrap()).unwrap();
         std::fs::write(&flushed, "").unwrap();
         let (epoch, shards) = (map().epoch, placement::reopened(&map(), &[former].into()).unwrap());
@@ -270,24 +271,24 @@ mod tests {
             .propose(Body::SetShardMap { epoch, shards })
             .await
             .unwrap();
-        until(async || map().sealed[&former].last.is_some()).await;
+        wait_until(async || map().sealed[&former].last.is_some()).await;
 
         let (sub_batch, spans) = sub_batch(2);
         let is_sealed = |reply| matches!(reply, PeerResponse::Sealed { epoch: now } if now == epoch + 1);
         assert!(is_sealed(store(former, &sub_batch).await));
         let next = map().shards[&ShardId(0)].key();
         assert_ne!(next, former);
-        until(async || matches!(store(next, &sub_batch).await, PeerResponse::Done)).await;
+        wait_until(async || matches!(store(next, &sub_batch).await, PeerResponse::Done)).await;
         // A retry, as after a lost response.
         assert!(matches!(store(next, &sub_batch).await, PeerResponse::Done));
         assert!(is_sealed(store(former, &sub_batch).await));
         let replica = node.storage.shards.get(next).unwrap();
-        until(async || replica.shard.is_live()).await;
+        wait_until(async || replica.shard.is_live()).await;
         assert_eq!(replica.shard.head().spans(), spans);
 
-        // And once nothing is left of the former one.
+        // The write is still refused after the former generation is retired and deleted.
         std::fs::remove_file(&flushed).unwrap();
-        until(async || map().sealed.is_empty() && node.storage.shards.get(former).is_none()).await;
+        wait_until(async || map().sealed.is_empty() && node.storage.shards.get(former).is_none()).await;
         assert!(matches!(store(former, &sub_batch).await, PeerResponse::Sealed { .. }));
         assert_eq!(replica.shard.head().spans(), spans);
         drop((replica, parts));

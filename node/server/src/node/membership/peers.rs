@@ -1,7 +1,7 @@
-//! Peer networking: the listener that other nodes connect to, and the connections to theirs.
+//! Peer networking: the listener for other nodes, and the outgoing connections to them.
 //!
-//! Bound before the ring is opened, because a majority of the ring may need this node's vote; it serves more request
-//! types as components open ([`super::peer_service`]).
+//! The listener is bound before the ring is opened, because a majority of the ring may need this node's vote. It serves
+//! more request types as components open ([`super::peer_service`]).
 
 use std::sync::Arc;
 

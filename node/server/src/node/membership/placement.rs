@@ -1,17 +1,16 @@
 //! Shard placement, rebalancing and the choice of ring voters: pure functions of the ring's state.
 //!
 //! Invariants:
-//! - the same state gives the same plan, so a new leader of the ring goes on where the old one stopped;
+//! - the same state gives the same plan, so a new leader of the ring continues where the old one stopped;
 //! - once a plan is carried out the next one is empty, so replicas never oscillate;
-//! - a node that is draining, lost or gone gets nothing, and its replicas move elsewhere;
-//! - copies of a shard are in as many zones as there are;
-//! - where there are too few nodes for as many copies as are asked for, a group that has lost a member is left alone
-//!   for as long as it has a majority, unless fewer copies would tolerate more losses: two that are both needed are safer than
-//!   one;
+//! - a node that is draining, lost or removed gets no replicas, and its replicas move elsewhere;
+//! - the replicas of a shard are spread over as many zones as possible;
+//! - with too few nodes for the replication factor, a group that has lost a member is left unchanged while it has a
+//!   majority, unless fewer replicas would tolerate more losses: two replicas that are both needed are safer than one;
 //! - at most [`MOVES_MAX`] generations are being retired at once, not counting those that have permanently lost their
 //!   majority.
 //!
-//! Out of scope: carrying it out ([`super::members`]).
+//! Out of scope: executing a plan ([`super::members`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +18,13 @@ use catalog::GroupKey;
 use consensus::ring::{HashRange, NodeRecord, NodeState, RingState, ShardMap, ShardRecord};
 use model::{Generation, NodeId, ShardId};
 
-/// Generations that may wait for their last flush before another shard is moved: each flushes a tail early.
+/// No further shard is moved while this many generations wait for their last flush: each move forces an early flush.
 const MOVES_MAX: usize = 2;
-/// From this many nodes on the ring has five voters.
+/// The ring has five voters if there are at least this many nodes.
 const FIVE_VOTERS_FROM: usize = 9;
 
-/// How many copies `nodes` nodes can sensibly hold: an even number survives no more losses than one fewer.
+/// The largest odd replica count that exceeds neither `wanted` nor `nodes`: an even count tolerates no more losses than
+/// the odd one below it.
 fn odd_replica_count(wanted: usize, nodes: usize) -> usize {
     [7, 5, 3, 1]
         .into_iter()
@@ -42,19 +42,19 @@ fn is_safer_to_keep(members: usize, left: usize, count: usize) -> bool {
             .is_some_and(|tolerated| tolerated >= count.saturating_sub(1) / 2)
 }
 
-/// The voters the ring should have, as many as are `asked` for, or by the number of nodes. `ready` are members whose copy of the
-/// log is close to the leader's.
+/// The voters that the ring should have: `configured` many, or a number derived from the cluster's size. `ready` are
+/// the members whose log is close to the leader's.
 pub(crate) fn ring_voters(
     state: &RingState,
     voters: &BTreeSet<NodeId>,
     ready: &BTreeSet<NodeId>,
-    asked: Option<u32>,
+    configured: Option<u32>,
 ) -> BTreeSet<NodeId> {
-    let may =
+    let is_candidate =
         |node: &&NodeRecord| node.state == NodeState::Active && (voters.contains(&node.id) || ready.contains(&node.id));
-    let candidates: Vec<&NodeRecord> = state.nodes.values().filter(may).collect();
+    let candidates: Vec<&NodeRecord> = state.nodes.values().filter(is_candidate).collect();
     let by_size = if candidates.len() >= FIVE_VOTERS_FROM { 5 } else { 3 };
-    let wanted = asked.map_or(by_size, |asked| asked as usize);
+    let wanted = configured.map_or(by_size, |configured| configured as usize);
     let count = odd_replica_count(wanted, candidates.len());
     let has_left = |node: &&NodeId| state.nodes.get(*node).is_none_or(|node| node.state == NodeState::Lost);
     let lost = voters.iter().filter(has_left).count();
@@ -75,7 +75,7 @@ pub(crate) enum VotersStep {
     /// Make these nodes the voters.
     Set(BTreeSet<NodeId>),
     /// The leader is to lose its vote: transfer leadership to one of these nodes, which continues the change.
-    HandOverTo(BTreeSet<NodeId>),
+    TransferTo(BTreeSet<NodeId>),
 }
 
 /// The next step from the current voters to the `wanted` ones. A leader never demotes itself.
@@ -87,7 +87,7 @@ pub(crate) fn voters_step(now: &BTreeSet<NodeId>, wanted: &BTreeSet<NodeId>, lea
     if successors.is_empty() {
         return VotersStep::Set(now.union(wanted).copied().collect());
     }
-    VotersStep::HandOverTo(successors)
+    VotersStep::TransferTo(successors)
 }
 
 /// The next shard map; `None` if no change is needed or enough shards are already moving.
@@ -100,10 +100,11 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
     let count = odd_replica_count(replicas as usize, active.len());
     let are_too_few = count < odd_replica_count(replicas as usize, usize::MAX);
     let left = |members: &BTreeSet<NodeId>| {
-        let is_left = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
-        members.iter().filter(is_left).count()
+        let is_not_lost = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
+        members.iter().filter(is_not_lost).count()
     };
-    // A generation that only an operator can end would otherwise keep all others from getting new replicas.
+    // Generations without a majority do not count as moving: only an operator can end them, and they would block all
+    // other moves.
     let has_majority = |members: &BTreeSet<NodeId>| 2 * left(members) > members.len();
     let sealed = state.map.sealed.values();
     let moving = sealed.filter(|sealed| has_majority(&sealed.members)).count();
@@ -115,13 +116,13 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
     let mut load = Load::of(state, &active);
     let mut next: BTreeMap<ShardId, ShardRecord> = state.map.shards.clone();
     let mut has_changed = false;
-    // First under-replicated shards, then those that unbalance the load.
+    // Repair under-replicated shards first, then rebalance the load.
     for record in state.map.shards.values() {
         let kept = record.members.iter().filter(|member| is_active(member)).count();
-        // Fewer copies than before only where nodes left; a replica count that was lowered waits for the next move.
-        let lacks = kept < record.members.len() || kept < count;
+        // A shard loses replicas only when nodes have left; a lowered replication factor takes effect at its next move.
+        let is_under_replicated = kept < record.members.len() || kept < count;
         let waits = are_too_few && is_safer_to_keep(record.members.len(), left(&record.members), count);
-        if lacks && !waits && moves > 0 {
+        if is_under_replicated && !waits && moves > 0 {
             let members = place(record, &active, count, &load);
             if members != record.members {
                 load.moved(&record.members, &members);
@@ -139,8 +140,8 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
     has_changed.then(|| next.into_values().collect())
 }
 
-/// The map after one split, while there are fewer than `count` shards: the widest range is halved, and both halves
-/// begin generations with its members. `None` if there are enough shards or another one is moving.
+/// The map after one split, if there are fewer than `count` shards: the widest range is halved, and both halves start
+/// new generations with the same members. `None` if there are enough shards or a shard is moving.
 pub(crate) fn split(state: &RingState, count: u32) -> Option<Vec<ShardRecord>> {
     let (map, width) = (&state.map, |range: HashRange| range.last - range.first);
     if map.shards.len() >= count as usize || !map.sealed.is_empty() {
@@ -168,8 +169,8 @@ pub(crate) fn split(state: &RingState, count: u32) -> Option<Vec<ShardRecord>> {
     Some(next.into_values().collect())
 }
 
-/// The map with the next generation, by the same members, of every shard that is in use and whose log is `damaged` at one of
-/// them; `None` when there is none.
+/// The map in which every shard whose current generation is `damaged` has a new generation with the same members;
+/// `None` if there is no such shard.
 pub(crate) fn reopened(map: &ShardMap, damaged: &BTreeSet<GroupKey>) -> Option<Vec<ShardRecord>> {
     if !map.shards.values().any(|record| damaged.contains(&record.key())) {
         return None;
@@ -189,7 +190,7 @@ pub(crate) fn reopened(map: &ShardMap, damaged: &BTreeSet<GroupKey>) -> Option<V
     Some(next.collect())
 }
 
-/// Copies per node.
+/// The number of replicas on each node.
 #[derive(Debug, Clone)]
 struct Load {
     copies: BTreeMap<NodeId, usize>,
@@ -231,23 +232,23 @@ fn place(record: &ShardRecord, active: &[&NodeRecord], count: usize, load: &Load
 /// Takes `count` nodes in the order of `rank`, preferring the zones with the fewest chosen nodes.
 fn spread<K: Ord>(nodes: &[&NodeRecord], count: usize, rank: impl Fn(&NodeRecord) -> K) -> BTreeSet<NodeId> {
     let mut left: Vec<&NodeRecord> = nodes.to_vec();
-    let mut given: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut chosen_by_zone: BTreeMap<&str, usize> = BTreeMap::new();
     let mut chosen = BTreeSet::new();
     while chosen.len() < count {
         let best = left.iter().enumerate().min_by_key(|(_, node)| {
-            let zone = given.get(&*node.zone).copied().unwrap_or_default();
+            let zone = chosen_by_zone.get(&*node.zone).copied().unwrap_or_default();
             (zone, rank(node))
         });
         let Some((at, _)) = best else { break };
         let node = left.swap_remove(at);
-        *given.entry(&*node.zone).or_default() += 1;
+        *chosen_by_zone.entry(&*node.zone).or_default() += 1;
         chosen.insert(node.id);
     }
     chosen
 }
 
-/// One move from the node with the most copies to the one with the fewest, when they differ by two or more and the zones
-/// of the shard get no fewer.
+/// Moves one replica from the most loaded node to the least loaded one, if their loads differ by two or more and the
+/// shard stays in as many zones.
 fn rebalance_one<'a>(
     state: &'a RingState,
     active: &[&NodeRecord],
@@ -266,14 +267,13 @@ fn rebalance_one<'a>(
             .collect::<BTreeSet<_>>()
             .len()
     };
-    let is_whole = |record: &ShardRecord| {
+    let is_fully_active = |record: &ShardRecord| {
         let is_active = |node: &NodeId| active.iter().any(|active| active.id == *node);
         record.members.iter().all(is_active)
     };
-    let movable =
-        state.map.shards.values().filter(|record| {
-            record.members.contains(&most.id) && !record.members.contains(&fewest.id) && is_whole(record)
-        });
+    let movable = state.map.shards.values().filter(|record| {
+        record.members.contains(&most.id) && !record.members.contains(&fewest.id) && is_fully_active(record)
+    });
     movable
         .map(|record| {
             let mut members = record.members.clone();
@@ -300,34 +300,34 @@ fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members:
     next.insert(old.id, record);
 }
 
-/// Spreads leaders: moves a preference from the node that has most to the one that has fewest, where that helps. Costs a
-/// transfer of leadership and no new generation.
+/// Balances preferred leaders: a shard's preference moves to its member with the fewest, if that evens them out. This
+/// costs a leadership transfer but no new generation.
 fn balance_preferred_leaders(next: &mut BTreeMap<ShardId, ShardRecord>, is_active: &impl Fn(&NodeId) -> bool) -> bool {
-    let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut leader_counts: BTreeMap<NodeId, usize> = BTreeMap::new();
     for record in next.values() {
         for member in &record.members {
-            led.entry(*member).or_default();
+            leader_counts.entry(*member).or_default();
         }
-        *led.entry(record.preferred).or_default() += 1;
+        *leader_counts.entry(record.preferred).or_default() += 1;
     }
     let mut has_changed = false;
     for record in next.values_mut() {
-        let now = led.get(&record.preferred).copied().unwrap_or_default();
+        let now = leader_counts.get(&record.preferred).copied().unwrap_or_default();
         let best = record
             .members
             .iter()
             .filter(|member| is_active(member))
             .min_by_key(|member| {
                 (
-                    led.get(member).copied().unwrap_or_default(),
+                    leader_counts.get(member).copied().unwrap_or_default(),
                     rendezvous(record.id, **member),
                 )
             });
         let Some(best) = best.copied() else { continue };
-        let least = led.get(&best).copied().unwrap_or_default();
+        let least = leader_counts.get(&best).copied().unwrap_or_default();
         if !is_active(&record.preferred) || now > least + 1 {
-            *led.entry(record.preferred).or_default() -= 1;
-            *led.entry(best).or_default() += 1;
+            *leader_counts.entry(record.preferred).or_default() -= 1;
+            *leader_counts.entry(best).or_default() += 1;
             record.preferred = best;
             has_changed = true;
         }
@@ -400,17 +400,17 @@ mod tests {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         let step = |now: &[u64], wanted: &[u64]| voters_step(&ids(now), &ids(wanted), NodeId(1));
         assert_eq!(step(&[1], &[1, 2, 3]), VotersStep::Set(ids(&[1, 2, 3])));
-        assert_eq!(step(&[1, 2, 3], &[2, 3, 4]), VotersStep::HandOverTo(ids(&[2, 3])));
+        assert_eq!(step(&[1, 2, 3], &[2, 3, 4]), VotersStep::TransferTo(ids(&[2, 3])));
         // No remaining node votes yet, so the new one is added first.
         assert_eq!(step(&[1], &[2]), VotersStep::Set(ids(&[1, 2])));
-        assert_eq!(step(&[1, 2], &[2]), VotersStep::HandOverTo(ids(&[2])));
+        assert_eq!(step(&[1, 2], &[2]), VotersStep::TransferTo(ids(&[2])));
     }
 
     fn put(state: &mut RingState, record: NodeRecord) {
         state.apply(RingCommand::new(1, Body::PutNode(record))).unwrap();
     }
 
-    /// Carries plans out until there is none, with every sealed generation flushed at once; returns how many it took.
+    /// Applies plans until none is left, retiring every sealed generation at once; returns the number of plans.
     fn settle(state: &mut RingState, replicas: u32) -> usize {
         for round in 0..200 {
             let Some(shards) = shard_map(state, replicas) else {
@@ -426,7 +426,7 @@ mod tests {
                 state.apply(RingCommand::new(1, Body::Abandon(key))).unwrap();
             }
         }
-        panic!("plans never end");
+        panic!("placement does not converge");
     }
 
     fn copies(state: &RingState) -> BTreeMap<u64, usize> {
@@ -438,15 +438,15 @@ mod tests {
     }
 
     fn leaders(state: &RingState) -> Vec<usize> {
-        let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut leader_counts: BTreeMap<NodeId, usize> = BTreeMap::new();
         for record in state.map.shards.values() {
-            *led.entry(record.preferred).or_default() += 1;
+            *leader_counts.entry(record.preferred).or_default() += 1;
         }
-        led.into_values().collect()
+        leader_counts.into_values().collect()
     }
 
     #[test]
-    fn a_cluster_grows_and_shrinks_evenly_and_comes_to_rest() {
+    fn placement_converges_evenly_as_a_cluster_grows_and_shrinks() {
         let mut state = founded(16);
         assert_eq!(settle(&mut state, 3), 0, "one node has nothing to plan");
         put(&mut state, node(2, "b", NodeState::Active));
@@ -454,13 +454,15 @@ mod tests {
         assert_eq!(
             copies(&state),
             BTreeMap::from([(1, 8), (2, 8)]),
-            "two nodes share, without copies"
+            "two nodes split the shards, without replication"
         );
         put(&mut state, node(3, "c", NodeState::Active));
         settle(&mut state, 3);
         assert_eq!(copies(&state), BTreeMap::from([(1, 16), (2, 16), (3, 16)]));
         assert!(
-            leaders(&state).iter().all(|led| (5..=6).contains(led)),
+            leaders(&state)
+                .iter()
+                .all(|leader_counts| (5..=6).contains(leader_counts)),
             "{:?}",
             leaders(&state)
         );
@@ -513,11 +515,11 @@ mod tests {
         ranges.sort_unstable_by_key(|range| range.first);
         let equal: Vec<_> = (0..8).map(|index| HashRange::of_shard(index, 8)).collect();
         assert_eq!(ranges, equal);
-        assert!(split(&state, 4).is_none(), "there are never fewer");
+        assert!(split(&state, 4).is_none(), "shards are never merged");
     }
 
     #[test]
-    fn copies_are_in_different_zones_where_there_are_any() {
+    fn replicas_are_spread_over_zones() {
         let mut state = founded(8);
         for (id, zone) in [(2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "c")] {
             put(&mut state, node(id, zone, NodeState::Active));
@@ -535,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_node_is_replaced_and_one_that_is_merely_away_is_not() {
+    fn a_node_is_replaced_only_once_it_is_marked_lost() {
         let mut state = spread(4, 4);
         assert!(shard_map(&state, 3).is_none());
         put(&mut state, node(2, "", NodeState::Lost));
@@ -547,19 +549,19 @@ mod tests {
     #[test]
     fn two_copies_that_are_both_needed_are_better_than_one() {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
-        for gone in [NodeState::Lost, NodeState::Draining] {
+        for leaving in [NodeState::Lost, NodeState::Draining] {
             let mut state = spread(8, 3);
-            put(&mut state, node(3, "", gone));
+            put(&mut state, node(3, "", leaving));
             settle(&mut state, 3);
-            assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (3, 8)]), "{gone:?}");
+            assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (3, 8)]), "{leaving:?}");
             assert!(state.map.shards.values().all(|record| record.preferred != NodeId(3)));
             // A lower replica count is honoured, and a joining node fills the vacancy.
             let mut fewer = state.clone();
             settle(&mut fewer, 1);
-            assert!(!fewer.map.uses(NodeId(3)), "{gone:?}");
+            assert!(!fewer.map.uses(NodeId(3)), "{leaving:?}");
             put(&mut state, node(4, "", NodeState::Active));
             settle(&mut state, 3);
-            assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (4, 8)]), "{gone:?}");
+            assert_eq!(copies(&state), BTreeMap::from([(1, 8), (2, 8), (4, 8)]), "{leaving:?}");
         }
         // A lost voter keeps its seat; a draining voter gives it up.
         let mut state = spread(1, 3);
@@ -575,12 +577,12 @@ mod tests {
     #[test]
     fn three_nodes_become_one_when_one_copy_is_enough() {
         let mut state = spread(8, 3);
-        assert_eq!(settle(&mut state, 1), 0, "copies that are there stay");
+        assert_eq!(settle(&mut state, 1), 0, "existing replicas are kept");
         let mut voters = BTreeSet::from([1, 2, 3].map(NodeId));
-        for gone in [1, 2] {
-            put(&mut state, node(gone, "", NodeState::Draining));
+        for drained in [1, 2] {
+            put(&mut state, node(drained, "", NodeState::Draining));
             settle(&mut state, 1);
-            assert!(!state.map.uses(NodeId(gone)));
+            assert!(!state.map.uses(NodeId(drained)));
             let ready = state.nodes.keys().copied().collect();
             voters = ring_voters(&state, &voters, &ready, None);
         }
@@ -588,7 +590,7 @@ mod tests {
         assert_eq!(voters, BTreeSet::from([NodeId(3)]));
     }
 
-    /// Three of five copies are all needed; three new ones could lose one.
+    /// With three of five replicas left, all three are needed; a new group of three tolerates one loss.
     #[test]
     fn fewer_copies_are_chosen_if_they_tolerate_more_losses() {
         let mut state = founded(4);
@@ -640,8 +642,12 @@ mod tests {
             assert_eq!(record.members, before[id].members);
             assert_eq!(record.key() == before[id].key(), record.key() == keys[1]);
         }
-        assert_eq!(reopened(&state.map, &BTreeSet::from([keys[0]])), None, "once");
-        assert!(shard_map(&state, 3).is_none(), "and nothing moves to and fro");
+        assert_eq!(
+            reopened(&state.map, &BTreeSet::from([keys[0]])),
+            None,
+            "a generation is replaced only once"
+        );
+        assert!(shard_map(&state, 3).is_none(), "no replica moves afterwards");
     }
 
     #[test]
@@ -663,7 +669,7 @@ mod tests {
         assert_eq!(
             ring_voters(&state, &three, &ids(1..=9), None),
             three,
-            "it comes to rest"
+            "the voters are stable"
         );
         // A node that is not ready gets no vote yet.
         assert_eq!(ring_voters(&state, &voters, &ids(1..=2), None), voters);
@@ -671,8 +677,8 @@ mod tests {
             put(&mut state, node(id, "c", NodeState::Active));
         }
         assert_eq!(ring_voters(&state, &three, &ids(1..=9), None).len(), 5);
-        for (asked, wanted) in [(1, 1), (3, 3), (7, 7)] {
-            assert_eq!(ring_voters(&state, &three, &ids(1..=9), Some(asked)).len(), wanted);
+        for (configured, wanted) in [(1, 1), (3, 3), (7, 7)] {
+            assert_eq!(ring_voters(&state, &three, &ids(1..=9), Some(configured)).len(), wanted);
         }
         put(&mut state, node(3, "b", NodeState::Draining));
         assert!(!ring_voters(&state, &three, &ids(1..=9), None).contains(&NodeId(3)));

@@ -1,9 +1,10 @@
 //! The client of the ring: the newest local view, proposals that are forwarded to the leader, and the catalog
 //! ([`CatalogClient`]).
 //!
-//! Invariants: when a proposal returns, the local view includes it, even if it was forwarded. A change whose fate is
-//! unknown is an error; the caller checks the view before retrying. The ring's time is set by its leader alone
-//! ([`super::clocks`]); as a [`Clock`] the client gives the node's wall time, or the ring's if the two are far apart.
+//! Invariants: when a proposal returns, the local view includes it, even if it was forwarded. A change with an unknown
+//! outcome is an error; the caller checks the view before retrying. Only the leader sets the ring's time
+//! ([`super::clocks`]). As a [`Clock`] the client returns the node's wall time, or the ring's time if the two are far
+//! apart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,16 +28,17 @@ use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 use crate::process::sleep_unless_stopped;
 
-/// The ring's time must move at least once a minute, or it is not trusted to delete by age. Every voter reports its own
+/// The ring's time must advance at least once a minute, or retention does not trust it. Every voter reports its own
 /// clock at the same interval.
 const TICK: Duration = Duration::from_secs(30);
-/// Entries of the ring's log after which its state is kept as a snapshot instead: a few megabytes to read at a start.
+/// The ring's log is compacted into a snapshot after this many entries, which take a few megabytes to replay at
+/// startup.
 const LOG_ENTRIES_MAX: u64 = 10_000;
-const SHORTEN_WITHIN: Duration = Duration::from_secs(30);
+const COMPACT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a command to be committed and applied locally; it allows for an election.
-const CHANGE_WITHIN: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one attempt.
-const ASK_WITHIN: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 const DAMAGE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -46,7 +48,7 @@ pub(crate) struct RingClient {
     answers: RingAnswers,
     catalog: watch::Sender<Arc<CatalogView>>,
     clocks: Clocks,
-    /// `None`: this node is alone.
+    /// `None` on a standalone node.
     peers: Option<PeerTransport>,
 }
 
@@ -82,7 +84,7 @@ impl RingClient {
         }
     }
 
-    /// This node.
+    /// This node's id.
     pub(crate) fn node(&self) -> NodeId {
         self.group.node()
     }
@@ -100,12 +102,12 @@ impl RingClient {
         self.view.clone()
     }
 
-    /// Up to where blocks cover a generation, as far as this node knows.
+    /// The log index up to which blocks cover a generation, according to the local view.
     pub(crate) fn watermark(&self, key: GroupKey) -> LogIndex {
         self.view().watermark(key).unwrap_or_default()
     }
 
-    /// Changes the ring. On return, [`RingClient::ring_view`] shows the change.
+    /// Proposes a change to the ring. On return, [`RingClient::ring_view`] includes it.
     pub(crate) async fn propose(&self, body: Body) -> anyhow::Result<RingChange> {
         Ok(self.command(body).await??)
     }
@@ -125,36 +127,36 @@ impl RingClient {
                     // The leader records this as our clock's reading and restamps the command.
                     command.stamp_unix_nanos = self.clocks.own().unix_nanos();
                     let request = PeerRequest::Propose(command.encode().into());
-                    match self.ask_leader(hint.take(), request).await? {
-                        LeaderAnswer::At(index) => return self.answer_at(index).await,
-                        LeaderAnswer::Elsewhere(leader) => hint = leader,
+                    match self.send_to_leader(hint.take(), request).await? {
+                        LeaderResponse::At(index) => return self.result_at(index).await,
+                        LeaderResponse::Redirect(leader) => hint = leader,
                     }
                 }
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        let changed = tokio::time::timeout(CHANGE_WITHIN, changing).await;
+        let changed = tokio::time::timeout(COMMAND_TIMEOUT, changing).await;
         changed.map_err(|_| RingError::Unknown)?
     }
 
     /// Sends the request to the last known leader.
-    async fn ask_leader(&self, hint: Option<NodeId>, request: PeerRequest) -> Result<LeaderAnswer, RingError> {
+    async fn send_to_leader(&self, hint: Option<NodeId>, request: PeerRequest) -> Result<LeaderResponse, RingError> {
         let peers = self.peers.as_ref().ok_or(RingError::NoLeader)?;
         let leader = hint.or_else(|| self.group.leader());
         let Some(leader) = leader.filter(|leader| *leader != self.node()) else {
-            return Ok(LeaderAnswer::Elsewhere(None));
+            return Ok(LeaderResponse::Redirect(None));
         };
-        match peers.ask(leader, request.encode(), ASK_WITHIN).await {
+        match peers.ask(leader, request.encode(), REQUEST_TIMEOUT).await {
             // The command may have been proposed, so it must not be retried.
             Err(_) if matches!(request, PeerRequest::Propose(_)) => Err(RingError::Unknown),
-            Err(_) => Ok(LeaderAnswer::Elsewhere(None)),
+            Err(_) => Ok(LeaderResponse::Redirect(None)),
             Ok(bytes) => match PeerResponse::decode(bytes) {
-                Ok(PeerResponse::At(index)) => Ok(LeaderAnswer::At(index)),
+                Ok(PeerResponse::At(index)) => Ok(LeaderResponse::At(index)),
                 Ok(PeerResponse::NotLeader { leader, address }) => {
                     if let (Some(leader), Some(address)) = (leader, address) {
-                        peers.address_book().hear(leader, &address);
+                        peers.address_book().observe(leader, &address);
                     }
-                    Ok(LeaderAnswer::Elsewhere(leader))
+                    Ok(LeaderResponse::Redirect(leader))
                 }
                 Ok(PeerResponse::Refused(refusal)) => Err(RingError::Refused(refusal)),
                 Ok(_) | Err(_) => Err(RingError::Unknown),
@@ -162,19 +164,19 @@ impl RingClient {
         }
     }
 
-    async fn answer_at(&self, index: LogIndex) -> Result<Result<RingChange, RingCommandError>, RingError> {
+    async fn result_at(&self, index: LogIndex) -> Result<Result<RingChange, RingCommandError>, RingError> {
         self.wait_applied(index).await?;
         self.answers.at(index).ok_or(RingError::Unknown)
     }
 
     async fn wait_applied(&self, index: LogIndex) -> Result<(), RingError> {
         let mut views = self.view.clone();
-        let seen = views.wait_for(|view| view.applied >= index).await;
-        seen.map(drop).map_err(|_| RingError::Unknown)
+        let applied = views.wait_for(|view| view.applied >= index).await;
+        applied.map(drop).map_err(|_| RingError::Unknown)
     }
 
-    /// Waits until this node's view shows all that was agreed before the call.
-    pub(crate) async fn refresh(&self, within: Duration) -> Result<(), RingError> {
+    /// Waits until the local view includes every change that was committed before the call.
+    pub(crate) async fn refresh(&self, timeout: Duration) -> Result<(), RingError> {
         if self.peers.is_none() {
             return Ok(());
         }
@@ -185,20 +187,20 @@ impl RingClient {
                     let index = self.group.read_index().await?;
                     return self.wait_applied(index).await;
                 }
-                match self.ask_leader(hint.take(), PeerRequest::RingIndex).await? {
-                    LeaderAnswer::At(index) => return self.wait_applied(index).await,
-                    LeaderAnswer::Elsewhere(leader) => hint = leader,
+                match self.send_to_leader(hint.take(), PeerRequest::RingIndex).await? {
+                    LeaderResponse::At(index) => return self.wait_applied(index).await,
+                    LeaderResponse::Redirect(leader) => hint = leader,
                 }
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        let refreshed = tokio::time::timeout(within, refreshing).await;
+        let refreshed = tokio::time::timeout(timeout, refreshing).await;
         refreshed.map_err(|_| RingError::NoLeader)?
     }
 
     /// Proposes a forwarded command. The sender learns the result when it applies the entry.
     pub(crate) async fn propose_for(&self, node: NodeId, mut command: RingCommand) -> Result<LogIndex, ConsensusError> {
-        self.clocks.hear(node, command.stamp_unix_nanos);
+        self.clocks.observe(node, command.stamp_unix_nanos);
         Ok(self.stamp_and_propose(&mut command).await?.0)
     }
 
@@ -208,13 +210,14 @@ impl RingClient {
         self.group.propose(Payload::control(command.encode())).await
     }
 
-    /// The time on the clocks of the ring's voters, as its leader knows it; `None` while it knows too few of them.
+    /// The time that a majority of the voters' clocks have reached; `None` while too few have reported. Only the leader
+    /// receives reports.
     pub(crate) fn agreed_unix_nanos(&self) -> Option<u64> {
         self.clocks.agreed(self.node(), &self.group.status().voters)
     }
 }
 
-/// Wall time for block names; the ring's time replaces a local clock that is far from it.
+/// Wall time for block ids; the ring's time replaces a local clock that is far from it.
 impl Clock for RingClient {
     fn unix_nanos(&self) -> u64 {
         let (own, ring) = (self.clocks.own().unix_nanos(), self.now().unix_nanos);
@@ -226,9 +229,9 @@ impl Clock for RingClient {
     }
 }
 
-enum LeaderAnswer {
+enum LeaderResponse {
     At(LogIndex),
-    Elsewhere(Option<NodeId>),
+    Redirect(Option<NodeId>),
 }
 
 impl CatalogClient for RingClient {
@@ -257,7 +260,8 @@ impl CatalogClient for RingClient {
     }
 }
 
-/// Moves the ring's time while nothing else does, reports this voter's clock to the leader, and keeps its log short.
+/// Advances the ring's time while the ring is idle, reports this voter's clock to the leader, and compacts the ring's
+/// log.
 pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     loop {
@@ -276,16 +280,16 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
                 tracing::warn!(%error, "cannot advance the ring's clock");
             }
         }
-        if let Err(error) = ring.group.shorten_log(LOG_ENTRIES_MAX, SHORTEN_WITHIN).await {
+        if let Err(error) = ring.group.shorten_log(LOG_ENTRIES_MAX, COMPACT_TIMEOUT).await {
             tracing::warn!(%error, "cannot compact the ring's log");
         }
     }
 }
 
 /// Exits the process if damage to the local ring log has stopped the group: without ring updates a node flushes nothing
-/// and answers from a stale view. The next start prints recovery advice. While the group still runs, a damaged copy
+/// and serves from a stale view. The next start prints recovery advice. While the group still runs, a damaged replica
 /// only gives up leadership.
-pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalError) + Send, stop: CancellationToken) {
+pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, abort: impl Fn(&WalError) + Send, stop: CancellationToken) {
     let mut has_stepped_aside = false;
     while sleep_unless_stopped(DAMAGE_CHECK_EVERY, &stop).await {
         let Some(ConsensusError::Log { source, .. }) = ring.group.damage() else {
@@ -293,7 +297,7 @@ pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalErro
         };
         if !ring.group.status().is_running {
             tracing::error!(error = &source as &dyn std::error::Error, "stopping: {RING_IS_DAMAGED}");
-            end(&source);
+            abort(&source);
             return;
         }
         if !has_stepped_aside && ring.peers.is_some() {
@@ -301,7 +305,7 @@ pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, end: impl Fn(&WalErro
                 error = &source as &dyn std::error::Error,
                 "the ring's log is damaged on this node; giving up its leadership"
             );
-            ring.group.step_aside(ASK_WITHIN).await;
+            ring.group.step_aside(REQUEST_TIMEOUT).await;
             has_stepped_aside = true;
         }
     }

@@ -114,8 +114,8 @@ mod tests {
 
     use super::*;
 
-    /// Series that a watcher is shown of a query while two are known.
-    fn shown(query: &str, series_max: usize) -> usize {
+    /// The number of series in the preview of a query that has found two series so far.
+    fn previewed_series(query: &str, series_max: usize) -> usize {
         let request = MetricsRequest {
             intervals: Intervals::range(1000, 2000, 1000).unwrap(),
             exemplars: 0,
@@ -140,12 +140,16 @@ mod tests {
         preview.next().now_or_never().unwrap().series.len()
     }
 
-    /// A series that is found later counts as zero where these do, and takes their place if its label is smaller.
+    /// A series that is found later can tie with these at zero, and displaces one of them if its label is smaller.
     #[test]
     fn ranked_series_are_left_out_of_previews() {
-        assert_eq!(shown("{ } | rate() by(name)", 2), 2);
-        assert_eq!(shown("{ } | rate() by(name)", 1), 0, "a smaller label may come");
-        assert_eq!(shown("{ } | rate() by(name) | topk(1)", 2), 0);
-        assert_eq!(shown("({ } | rate() by(name) | bottomk(1)) * 2", 2), 0);
+        assert_eq!(previewed_series("{ } | rate() by(name)", 2), 2);
+        assert_eq!(
+            previewed_series("{ } | rate() by(name)", 1),
+            0,
+            "a series with a smaller label may still be found"
+        );
+        assert_eq!(previewed_series("{ } | rate() by(name) | topk(1)", 2), 0);
+        assert_eq!(previewed_series("({ } | rate() by(name) | bottomk(1)) * 2", 2), 0);
     }
 }

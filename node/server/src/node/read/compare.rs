@@ -1,6 +1,6 @@
-//! Runs the scans of a comparison, and remembers verdicts for a short time.
+//! Runs the scans of a comparison, and caches verdicts for a short time.
 //!
-//! Invariant: nothing is judged after a scan that could not read everything.
+//! Invariant: no verdict is given after an incomplete scan.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{CompareQuery, Compared, ScanStats};
 
 const VERDICTS_MAX: usize = 64;
-/// Spans that arrive late enter a verdict after this time.
-const VERDICT_NANOS: u64 = 20_000_000_000;
+/// The time to live of a cached verdict, and so the delay before late spans affect it.
+const VERDICT_TTL_NANOS: u64 = 20_000_000_000;
 
-/// Recent verdicts with their times, by everything that they depend on but the spans.
+/// Recent verdicts with their creation times, keyed by all their inputs except the spans.
 pub(super) struct VerdictCache(quick_cache::sync::Cache<String, (u64, Answer)>);
 
 impl Default for VerdictCache {
@@ -33,7 +33,7 @@ impl Default for VerdictCache {
     }
 }
 
-/// Why a comparison ends before anything is judged.
+/// Why a comparison ends without a verdict.
 enum Stop {
     Inconclusive(Box<Answer>),
     Failed(ApiError),
@@ -96,7 +96,7 @@ impl Comparison<'_> {
         let plan = question
             .plan(&self.inventory(question).await?)
             .map_err(Stop::Inconclusive)?;
-        // Thinning keeps traces by rule, such as all errors, so the kept ones are no sample.
+        // Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.
         let is_thinned = |scan: &Scan| {
             self.snapshots
                 .iter()
@@ -106,11 +106,11 @@ impl Comparison<'_> {
             let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
             return Err(ApiError::new(Kind::Rejected, message).into());
         }
-        // Filters may be large, and their verdicts are not cached.
+        // Verdicts of comparisons with filters are not cached, because a filter may be large.
         let is_cached = question.old.filter().is_none() && question.new.filter().is_none();
         let key = is_cached.then(|| format!("{:?}", (tenants, consistency, thresholds, plan.checkpoint, &plan.scans)));
-        if let Some((made, answer)) = key.as_ref().and_then(|key| verdicts.get(key))
-            && question.now_unix_nanos.abs_diff(made) < VERDICT_NANOS
+        if let Some((created, answer)) = key.as_ref().and_then(|key| verdicts.get(key))
+            && question.now_unix_nanos.abs_diff(created) < VERDICT_TTL_NANOS
         {
             return Ok(Answer {
                 versions: plan.heading.versions,
@@ -171,7 +171,7 @@ impl Comparison<'_> {
         Ok(collector.finish())
     }
 
-    /// Runs the statistics on a thread for queries, with one of the tenant's CPU slots.
+    /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.
     async fn compute(&self, work: impl FnOnce() -> Answer + Send + 'static) -> Result<Answer, Stop> {
         let scheduler = &self.context.scheduler;
         let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));

@@ -1,19 +1,18 @@
-//! The live spans a query reads, wherever their generations are led.
+//! Reads the live (unflushed) spans for a query, from local shard leaders and from remote ones.
 //!
 //! Owns [`LiveTails`]. A locally led generation is read in place, once a majority has confirmed the leadership. For a
-//! generation led elsewhere this node keeps a *mirror* for as long as queries come: the leader sends the committed log
-//! entries that the mirror lacks, and the mirror replays them as a new leader replays its own tail. So a query joins
-//! traces across blocks and all tails here, in one place, and a second one costs only the entries added since the
-//! first.
+//! generation led elsewhere this node keeps a *mirror* while queries use it: the leader sends the committed log entries
+//! that the mirror lacks, and the mirror replays them as a new leader replays its own tail. So a query joins traces
+//! across blocks and all tails on one node, and the next query fetches only the entries added since.
 //!
 //! Invariants:
 //! - a mirror has exactly the committed entries above a watermark, up to a position that a majority confirmed after the
 //!   query began;
-//! - where no majority can confirm anything, an answer has the entries that one member knows to be committed, and says
-//!   that there may be more; it stops waiting for a majority after a long outage ([`quorum_loss`]) or when the
-//!   generation has ended ([`ended`]);
-//! - mirrors together stay within a budget of bytes; a tail that does not fit, or cannot be asked for in time, is named
-//!   as missing;
+//! - without a majority, a result has the entries that one member knows to be committed and is marked as partial;
+//!   queries stop waiting for a majority after a long outage ([`quorum_loss`]) or when the generation is retired
+//!   ([`ended`]);
+//! - all mirrors together stay within a memory budget; a tail that does not fit, or cannot be fetched in time, is
+//!   reported as missing;
 //! - a mirror unused for [`IDLE_MAX`] is dropped.
 //!
 //! Out of scope: querying the spans (`search`).
@@ -47,45 +46,45 @@ use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
 /// Timeout for a majority to confirm a leader (ReadIndex).
-const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of one request to a peer.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for reading the tail from any member, unconfirmed.
-const UNCONFIRMED_WITHIN: Duration = Duration::from_secs(3);
+const UNCONFIRMED_READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout per member, short enough that two hanging members leave time for the third.
-const ASK_COPY_WITHIN: Duration = Duration::from_secs(1);
+const UNCONFIRMED_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log bytes in one response.
 const PAGE_BYTES: usize = 2 << 20;
-/// Mirrors are dropped after this long.
+/// A mirror is evicted after being unused for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const EVICT_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) struct LiveTails {
     pub(crate) ring: Arc<RingClient>,
     pub(crate) shards: Arc<Shards>,
-    /// `None`: this node is alone.
+    /// `None` on a standalone node.
     pub(crate) peers: Option<PeerTransport>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Never written to: a mirror makes no blocks.
+    /// Never written to: a mirror builds no blocks.
     pub(crate) spool_dir: PathBuf,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    /// Bytes of all mirrors.
+    /// The memory budget of all mirrors together.
     pub(crate) bytes_max: usize,
     pub(crate) slots: Mutex<HashMap<GroupKey, Arc<Slot>>>,
     pub(crate) losses: QuorumLosses,
     pub(crate) notices: Arc<Notices>,
 }
 
-/// Where the mirror of one generation is kept.
+/// The cache slot for one generation's mirror.
 #[derive(Default)]
 pub(crate) struct Slot {
     mirror: tokio::sync::Mutex<Option<Mirror>>,
     /// The mirror's shard, readable while it is being filled.
     shard: Mutex<Option<Arc<Shard>>>,
     leader: Mutex<Option<NodeId>>,
-    /// On the monotonic clock.
-    used: Mutex<Duration>,
+    /// The time of the last use, on the monotonic clock.
+    last_used: Mutex<Duration>,
 }
 
 struct Mirror {
@@ -104,7 +103,7 @@ pub(crate) struct ReadableShards {
 
 impl ReadableShards {
     /// Whether reads since the confirmation are complete: no shard has dropped its spans meanwhile.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let lives = self.shards.iter().map(|shard| shard.life());
         lives.zip(&self.lives).all(|(now, then)| now == Some(*then))
     }
@@ -113,9 +112,9 @@ impl ReadableShards {
 /// The upper bound of the log entries that a member sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogBound {
-    /// As far as a majority confirms now.
+    /// Up to the index that a majority confirms now.
     Confirmed,
-    /// As far as was confirmed for the first page.
+    /// Up to the index that was confirmed for the first page.
     Known(LogIndex),
     /// Up to the member's own commit index, leader or not.
     Unconfirmed,
@@ -159,19 +158,19 @@ impl LiveTails {
     fn generations(&self, hash: Option<u64>) -> Vec<(GroupKey, BTreeSet<NodeId>)> {
         let view = self.ring.ring_view();
         let map = &view.state.map;
-        let is_asked =
+        let is_selected =
             |key: &GroupKey| hash.is_none_or(|hash| map.range_of(*key).is_some_and(|range| range.contains(hash)));
         map.live_generations()
-            .filter(|(key, _)| is_asked(key))
+            .filter(|(key, _)| is_selected(key))
             .map(|(key, members)| (key, members.clone()))
             .collect()
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_standalone(&self) -> bool {
         self.peers.is_none()
     }
 
-    /// The shard, its life, and a warning if spans may be missing.
+    /// Reads one generation's tail. Returns the shard, its `life()`, and a warning if spans may be missing.
     async fn read(
         &self,
         key: GroupKey,
@@ -188,7 +187,7 @@ impl LiveTails {
         let deadline = begun + QUORUM_WAIT;
         let mut why = "no majority confirms the leader".to_owned();
         for tries in 0.. {
-            if self.losses.is_settled(group) {
+            if self.losses.is_prolonged(group) {
                 break;
             }
             let reading = tokio::time::timeout_at(deadline, self.try_read(key, members, tries));
@@ -205,7 +204,7 @@ impl LiveTails {
                 break;
             }
             if Instant::now() + PAUSE >= deadline {
-                self.losses.note(group, begun);
+                self.losses.record(group, begun);
                 break;
             }
             tokio::time::sleep(PAUSE).await;
@@ -222,7 +221,7 @@ impl LiveTails {
         Ok((shard, life, Some(warning)))
     }
 
-    /// Reads from any member, this node first: stale spans are better than none if the answer is marked.
+    /// Reads from any member, this node first: stale spans are better than none if the result is marked as partial.
     async fn read_unconfirmed(&self, key: GroupKey, members: &BTreeSet<NodeId>) -> Option<(Arc<Shard>, u64, NodeId)> {
         let me = self.ring.node();
         // A current or very recent leader already has the spans in memory.
@@ -233,15 +232,15 @@ impl LiveTails {
         }
         let slot = Arc::clone(self.slots.lock().entry(key).or_default());
         let reading = async {
-            let (here, there): (Vec<_>, Vec<_>) = members.iter().copied().partition(|member| *member == me);
-            for member in here.into_iter().chain(there) {
+            let (local, remote): (Vec<_>, Vec<_>) = members.iter().copied().partition(|member| *member == me);
+            for member in local.into_iter().chain(remote) {
                 if let Ok((shard, life)) = self.read_mirror(key, member, &slot, LogBound::Unconfirmed).await {
                     return Some((shard, life, member));
                 }
             }
             None
         };
-        tokio::time::timeout(UNCONFIRMED_WITHIN, reading).await.ok()?
+        tokio::time::timeout(UNCONFIRMED_READ_TIMEOUT, reading).await.ok()?
     }
 
     async fn try_read(
@@ -254,7 +253,7 @@ impl LiveTails {
         if let Some(replica) = &replica
             && (members.len() == 1 || replica.group.is_leader())
         {
-            return read_here(replica, members.len()).await;
+            return read_local(replica, members.len()).await;
         }
         if self.peers.is_none() {
             return Err(TailError::Transient("they are on another node".to_owned()));
@@ -263,9 +262,9 @@ impl LiveTails {
         let leader = replica
             .and_then(|replica| replica.group.leader())
             .or(*slot.leader.lock());
-        let one_of_them = members.iter().nth(tries % members.len().max(1)).copied();
+        let next_member = members.iter().nth(tries % members.len().max(1)).copied();
         let leader = leader.filter(|_| tries % 3 < 2);
-        let Some(target) = leader.or(one_of_them) else {
+        let Some(target) = leader.or(next_member) else {
             return Err(TailError::Transient("the shard has no members".to_owned()));
         };
         if target == self.ring.node() {
@@ -279,8 +278,8 @@ impl LiveTails {
         }
     }
 
-    /// Asks a member, which may be this one, for a part of its log.
-    async fn ask(
+    /// Requests a page of log entries from a member, which may be this node.
+    async fn fetch(
         &self,
         target: NodeId,
         key: GroupKey,
@@ -295,22 +294,22 @@ impl LiveTails {
             after,
             upto,
         };
-        let query = match upto {
+        let request = match upto {
             LogBound::Confirmed => tail(None),
             LogBound::Known(upto) => tail(Some(upto)),
             LogBound::Unconfirmed => PeerRequest::Copy { group: key, after },
         };
-        let away = || TailError::Transient(format!("node {target} does not answer"));
-        let peers = self.peers.as_ref().ok_or_else(away)?;
-        let within = match upto {
-            LogBound::Unconfirmed => ASK_COPY_WITHIN,
-            LogBound::Confirmed | LogBound::Known(_) => ASK_WITHIN,
+        let unreachable = || TailError::Transient(format!("node {target} does not answer"));
+        let peers = self.peers.as_ref().ok_or_else(unreachable)?;
+        let timeout = match upto {
+            LogBound::Unconfirmed => UNCONFIRMED_REQUEST_TIMEOUT,
+            LogBound::Confirmed | LogBound::Known(_) => REQUEST_TIMEOUT,
         };
-        let answer = peers.ask(target, query.encode(), within).await;
-        PeerResponse::decode(answer.map_err(|_| away())?).map_err(|_| incompatible(target))
+        let response = peers.ask(target, request.encode(), timeout).await;
+        PeerResponse::decode(response.map_err(|_| unreachable())?).map_err(|_| incompatible(target))
     }
 
-    /// Catches the mirror and the catalog up with `target`.
+    /// Catches the mirror up with the log of `target`.
     async fn read_mirror(
         &self,
         key: GroupKey,
@@ -319,14 +318,15 @@ impl LiveTails {
         mut upto: LogBound,
     ) -> Result<(Arc<Shard>, u64), TailError> {
         let mut held = slot.mirror.lock().await;
-        *slot.used.lock() = self.clock.monotonic();
+        *slot.last_used.lock() = self.clock.monotonic();
         let watermark = self.ring.watermark(key);
-        // A flush seldom ends where a page did: in that case the log above the watermark is read again.
+        // A flush seldom ends on a page boundary; if the mirror straddles the watermark, the log above it is fetched
+        // again.
         let is_usable = |mirror: &Mirror| mirror.reached >= watermark && mirror.shard.head().fits(watermark);
         if !held.as_ref().is_some_and(is_usable) {
             *held = None;
         }
-        // A cancelled query leaves the entries read so far to the next one.
+        // If the query is cancelled, the entries read so far stay in the mirror for the next query.
         let mirror = held.get_or_insert_with(|| Mirror {
             shard: Arc::new(Shard::starting_after(key, watermark, self.options())),
             reached: watermark,
@@ -334,11 +334,11 @@ impl LiveTails {
         mirror.shard.head().drop_to(watermark);
         *slot.shard.lock() = Some(Arc::clone(&mirror.shard));
         loop {
-            let (entries, reached, applied) = match self.ask(target, key, mirror.reached, upto).await? {
+            let (entries, reached, applied) = match self.fetch(target, key, mirror.reached, upto).await? {
                 PeerResponse::Tail { entries, reached, upto } => (entries, reached, upto),
                 PeerResponse::NotLeader { leader, address } => {
                     if let (Some(leader), Some(address), Some(peers)) = (leader, address, &self.peers) {
-                        peers.address_book().hear(leader, &address);
+                        peers.address_book().observe(leader, &address);
                     }
                     *slot.leader.lock() = leader;
                     return Err(TailError::Transient("the leader is unknown".to_owned()));
@@ -352,12 +352,12 @@ impl LiveTails {
                 upto = LogBound::Known(applied);
             }
             let shard = Arc::clone(&mirror.shard);
-            let taking = tokio::task::spawn_blocking(move || {
+            let replaying = tokio::task::spawn_blocking(move || {
                 entries
                     .iter()
                     .try_for_each(|entry| shard.read_in(entry.index, &entry.command, &entry.repeats))
             });
-            match taking.await {
+            match replaying.await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return Err(TailError::Permanent(format!("they cannot be read: {error}"))),
                 Err(_) => return Err(TailError::Permanent("the task that reads them failed".to_owned())),
@@ -392,7 +392,7 @@ impl LiveTails {
         }
     }
 
-    /// Bytes of all mirrors.
+    /// The heap bytes of all mirrors.
     pub(crate) fn bytes(&self) -> usize {
         let slots: Vec<_> = self.slots.lock().values().cloned().collect();
         let bytes = slots.iter().map(|slot| {
@@ -407,7 +407,7 @@ impl LiveTails {
         let mut stuck = BTreeSet::new();
         while sleep_unless_stopped(EVICT_EVERY, &stop).await {
             let now = self.clock.monotonic();
-            let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.used.lock()) < IDLE_MAX;
+            let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.last_used.lock()) < IDLE_MAX;
             self.slots.lock().retain(|_, slot| is_used(slot));
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -419,7 +419,7 @@ impl LiveTails {
     /// Serves a peer's request for the committed entries above `after` in a local log. The response has the entries, or
     /// names the actual leader without its address.
     ///
-    /// Errors: why the entries cannot be sent.
+    /// Errors: the entries cannot be sent; the text gives the reason.
     pub(crate) async fn serve_tail(
         &self,
         key: GroupKey,
@@ -437,7 +437,7 @@ impl LiveTails {
             LogBound::Known(upto) => upto,
             LogBound::Unconfirmed => replica.shard.applied(),
             LogBound::Confirmed => {
-                let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
+                let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, replica.group.read_index()).await;
                 match confirmed {
                     Ok(Ok(index)) => index,
                     Ok(Err(ConsensusError::NotLeader { leader, .. })) => return not_leader(leader),
@@ -464,8 +464,8 @@ impl LiveTails {
                 })
                 .collect();
             // The record of duplicate entries is dropped once their log range is flushed.
-            let is_whole = replica.shard.flushed() <= after;
-            Ok::<_, ConsensusError>((entries, reached, is_whole))
+            let is_unflushed = replica.shard.flushed() <= after;
+            Ok::<_, ConsensusError>((entries, reached, is_unflushed))
         });
         let purged = "the log was purged after a flush that this node has not seen yet";
         match reading.await {
@@ -482,13 +482,13 @@ fn incompatible(node: NodeId) -> TailError {
     TailError::Permanent(format!("node {node} runs an incompatible version"))
 }
 
-async fn read_here(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
+async fn read_local(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
     let Some(life) = replica.shard.life() else {
         return Err(TailError::Transient("they are being replayed from the log".to_owned()));
     };
     // A single-member group needs no confirmation of its leader.
     if members > 1 {
-        let confirmed = tokio::time::timeout(CONFIRM_WITHIN, replica.group.read_index()).await;
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, replica.group.read_index()).await;
         if !matches!(confirmed, Ok(Ok(_))) {
             return Err(TailError::Transient("no majority confirmed the leader".to_owned()));
         }

@@ -1,7 +1,7 @@
-//! Answers queries with the shards and blocks that this node reads.
+//! The node's [`Querier`]: runs queries over snapshots of blocks and live spans.
 //!
-//! Each query takes one snapshot per tenant: the catalog first, then the tails above it, so that nothing is missed or
-//! doubled. A dropped query cancels its budget, which stops its threads within a few thousand rows.
+//! Each query takes one snapshot per tenant: the catalog first, then the tails above it, so that no span is missed or
+//! read twice. A dropped query cancels its budget, which stops its threads within a few thousand rows.
 //!
 //! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
 
@@ -44,20 +44,19 @@ use crate::node::write::router::Router;
 use crate::peer::PeerTransport;
 use crate::process::cores;
 
-/// Threads of one query per CPU: most of them wait for the object store, whose answers take tens of milliseconds.
+/// Threads of one query per CPU: most of them wait for the object store, whose responses take tens of milliseconds.
 const THREADS_PER_CPU: usize = 4;
 const THREADS_MAX: usize = 32;
 /// Unused memory pools of tenants are dropped when there are this many.
 const TENANT_POOLS_MAX: usize = 1_000;
 
 /// Retries of a snapshot whose tail was flushed before the local catalog named the block; a flush takes seconds.
-const STALE_MAX: u32 = 40;
+const STALE_RETRIES_MAX: u32 = 40;
 const STALE_PAUSE: Duration = Duration::from_millis(50);
 /// Largest response to a remote scan. Beyond it, the coordinating node scans the row groups itself, within the query's
 /// memory limit.
 const SCAN_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// Answers queries.
 pub(crate) struct Reader {
     pub(crate) ring: Arc<RingClient>,
     pub(super) tails: Arc<LiveTails>,
@@ -71,7 +70,7 @@ pub(crate) struct Reader {
     pub(crate) memory: Arc<SharedMemory>,
     tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
     pub(crate) node_context: NodeContext,
-    /// `None`: this node is alone.
+    /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
     pub(super) verdicts: VerdictCache,
@@ -95,7 +94,7 @@ impl Reader {
         router: Arc<Router>,
         stored: &StoredBlocks,
     ) -> Self {
-        // Threads of all queries that compute at once.
+        // The number of threads, over all queries, that may compute at once.
         let cpu_slots = node_context
             .settings
             .query
@@ -148,7 +147,7 @@ impl Reader {
         Ok(snapshots)
     }
 
-    /// A snapshot for one trace asks its shard alone.
+    /// With `trace`, only the live spans of that trace's shard are read.
     pub(super) async fn snapshot_for(
         &self,
         tenant: &TenantId,
@@ -160,7 +159,7 @@ impl Reader {
         Ok(Arc::new(snapshot))
     }
 
-    /// A snapshot that includes the traces being erased. It must never be used for an answer.
+    /// A snapshot that includes the traces being erased. It must never be used for a response to a client.
     pub(super) async fn snapshot_with_erased(
         &self,
         tenant: &TenantId,
@@ -172,27 +171,27 @@ impl Reader {
         loop {
             let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
             if stale_view.is_some() {
-                // As long as a majority may take to answer.
+                // Stands in for the time that a majority may take to confirm.
                 tokio::time::sleep(10 * STALE_PAUSE).await;
             }
             let readable = self.tails.readable(hash, consistency).await;
-            // Alone, the shards are never behind their catalog, and the catalog catches up by itself.
-            let snapshot = if self.tails.is_alone() {
+            // On a standalone node the shards are never behind the catalog, so it is enough to wait for the catalog.
+            let snapshot = if self.tails.is_standalone() {
                 Ok(Snapshot::take(&*self.ring, &readable.shards, tenant).await?)
             } else {
                 Snapshot::take_now(&*self.ring, &readable.shards, tenant)
             };
             match snapshot {
                 // A shard that has lost leadership has dropped its spans, perhaps before the snapshot was taken.
-                Ok(mut snapshot) if readable.is_whole() => {
+                Ok(mut snapshot) if readable.is_complete() => {
                     if let Some(view) = stale_view {
                         snapshot.view = Arc::clone(view.state.catalog.view());
                     }
                     snapshot.missing = readable.missing;
                     return Ok(snapshot);
                 }
-                Err(stale) if tries == STALE_MAX => return Err(shard::Error::from(stale).into()),
-                Ok(_) if tries == STALE_MAX => {
+                Err(stale) if tries == STALE_RETRIES_MAX => return Err(shard::Error::from(stale).into()),
+                Ok(_) if tries == STALE_RETRIES_MAX => {
                     let message = "live spans keep moving to other nodes";
                     return Err(ApiError::new(Kind::Unavailable, message));
                 }
@@ -250,8 +249,8 @@ impl Reader {
             .row_groups_for_others
             .inc_by(response.stats.jobs_done.into());
         // The response's size is known only after encoding.
-        let writing = self.scheduler.spawn(move || response.encode());
-        let response = writing
+        let encoding = self.scheduler.spawn(move || response.encode());
+        let response = encoding
             .await
             .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes the scan result failed"))?;
         if response.len() > SCAN_RESPONSE_BYTES_MAX {
@@ -270,7 +269,7 @@ impl Reader {
             .of(tenant.as_str())
             .queries_memory_max
             .bytes();
-        // Where tenants share a node with little memory, one of them leaves some of it to the others.
+        // With multitenancy, one tenant may use at most three quarters of the node's query memory.
         let limit = match self.node_context.settings.tenancy.multitenancy_enabled {
             true => limit.min(self.node_context.budgets.queries.bytes() / 4 * 3),
             false => limit,
@@ -289,12 +288,12 @@ impl Reader {
     async fn run_search(
         &self,
         query: SearchQuery,
-        watching: OnProgress<SearchAnswer>,
+        on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let (mut context, _cancel) = self.context(&query.tenants, query.limits);
         context.scanners = self.scanners();
         let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
-        let observer = watching.map(|preview| preview as _);
+        let observer = on_progress.map(|preview| preview as _);
         let page = search::search::search_tenants(&snapshots, &query.plan, &context, observer).await?;
         let mut stats = ScanStats::default();
         stats.add(page.stats);
@@ -310,7 +309,7 @@ impl Reader {
     async fn run_metrics(
         &self,
         query: MetricsQuery,
-        watching: OnProgress<MetricsAnswer>,
+        on_progress: OnProgress<MetricsAnswer>,
     ) -> Result<MetricsAnswer, ApiError> {
         let series_max = query.limits.series_max;
         let limits = Limits {
@@ -321,7 +320,7 @@ impl Reader {
         context.scanners = self.scanners();
         let mut sums = MetricsPartial::new(&query.plan);
         let mut stats = ScanStats::default();
-        let watcher = watching
+        let watcher = on_progress
             .filter(|_| query.tenants.len() == 1)
             .map(|preview| MetricsWatcher {
                 preview,
@@ -377,29 +376,33 @@ impl Querier for Reader {
     fn search(
         &self,
         query: SearchQuery,
-        watching: OnProgress<SearchAnswer>,
+        on_progress: OnProgress<SearchAnswer>,
     ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
-        Box::pin(self.run_search(query, watching))
+        Box::pin(self.run_search(query, on_progress))
     }
 
     fn metrics(
         &self,
         query: MetricsQuery,
-        watching: OnProgress<MetricsAnswer>,
+        on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
-        Box::pin(self.run_metrics(query, watching))
+        Box::pin(self.run_metrics(query, on_progress))
     }
 
-    fn tags(&self, query: TagsQuery, watching: OnProgress<TagsAnswer>) -> BoxFuture<'_, Result<TagsAnswer, ApiError>> {
-        Box::pin(self.read_tags(query, watching))
+    fn tags(
+        &self,
+        query: TagsQuery,
+        on_progress: OnProgress<TagsAnswer>,
+    ) -> BoxFuture<'_, Result<TagsAnswer, ApiError>> {
+        Box::pin(self.read_tags(query, on_progress))
     }
 
     fn tag_values(
         &self,
         query: ValuesQuery,
-        watching: OnProgress<ValuesAnswer>,
+        on_progress: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
-        Box::pin(self.read_values(query, watching))
+        Box::pin(self.read_values(query, on_progress))
     }
 
     fn try_rules(&self, tenant: TenantId, rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {

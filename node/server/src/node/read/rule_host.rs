@@ -36,7 +36,8 @@ impl Reader {
         )
     }
 
-    /// Hidden traces are left out: counts by rule would reveal their values.
+    /// Dry-runs retention rules. Traces that are being erased are excluded, because counts by rule would reveal their
+    /// values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
         let snapshot = self.snapshot(&tenant, Consistency::Strict).await?;
         let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));

@@ -1,10 +1,10 @@
 //! Chooses and calls the peers that scan blocks for a query coordinated here.
 //!
 //! Rendezvous hashing gives each block a home node. The home scans it for every coordinator, so the block is cached on
-//! one node only. When a node comes or goes, only its share moves.
+//! one node only. When a node joins or leaves, only its share moves.
 //!
-//! Invariants: a node that has just failed, was too slow or is of a version that does not know the query is not asked
-//! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
+//! Invariants: a node that has just failed, was too slow, or runs a version that does not support the query gets no
+//! remote scans for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
 /// Timeout of one remote scan, which normally takes under a second.
-const ASK_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout once the query has no other work: scanning locally is then faster than waiting.
-const WAIT_WITHIN: Duration = Duration::from_secs(1);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a failed peer gets no remote scans.
 const BACKOFF: Duration = Duration::from_secs(30);
 
@@ -39,7 +39,7 @@ impl PeerBackoff {
         self.0.lock().insert(node, now + BACKOFF);
     }
 
-    fn now(&self, now: Duration) -> Vec<NodeId> {
+    fn backed_off(&self, now: Duration) -> Vec<NodeId> {
         let mut backoff = self.0.lock();
         backoff.retain(|_, until| *until > now);
         backoff.keys().copied().collect()
@@ -53,7 +53,8 @@ pub(crate) struct ScanPeers {
     nodes: Vec<NodeId>,
     peers: PeerTransport,
     clock: Arc<dyn Clock>,
-    /// A query that finishes within this time stays local: a network hop and parsing it again cost more than they save.
+    /// A query that finishes within this time stays local: a network hop and parsing the query again cost more than
+    /// they save.
     share_delay: Duration,
     backoff: PeerBackoff,
 }
@@ -74,10 +75,10 @@ impl ScanPeers {
         backoff: PeerBackoff,
     ) -> Option<Self> {
         let me = peers.identity().node;
-        let (restarts, backed_off) = (restarting_nodes(view), backoff.now(clock.monotonic()));
-        let may = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
+        let (restarts, backed_off) = (restarting_nodes(view), backoff.backed_off(clock.monotonic()));
+        let is_available = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
         let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
-        let nodes: Vec<NodeId> = active.map(|node| node.id).filter(may).collect();
+        let nodes: Vec<NodeId> = active.map(|node| node.id).filter(is_available).collect();
         (nodes.iter().any(|node| *node != me)).then_some(Self {
             me,
             nodes,
@@ -91,7 +92,7 @@ impl ScanPeers {
 
 /// The block's home among `nodes`, by rendezvous hashing.
 fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
-    // The lower half of a name is random.
+    // The lower 64 bits of a block id are random.
     let block = block.0 as u64;
     let weight = |node: &NodeId| twox_hash::XxHash3_64::oneshot_with_seed(node.0, &block.to_le_bytes());
     nodes.iter().copied().max_by_key(|node| (weight(node), *node))
@@ -113,10 +114,10 @@ impl RemoteScanners for ScanPeers {
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let (peers, clock, backoff) = (self.peers.clone(), Arc::clone(&self.clock), self.backoff.clone());
         async move {
-            let answer = peers
-                .ask(to, PeerRequest::RemoteScan(remote_scan).encode(), ASK_WITHIN)
+            let response = peers
+                .ask(to, PeerRequest::RemoteScan(remote_scan).encode(), REQUEST_TIMEOUT)
                 .await;
-            match answer.map(PeerResponse::decode) {
+            match response.map(PeerResponse::decode) {
                 Ok(Ok(PeerResponse::ScanResult(response))) => Some(response),
                 // The query exceeded a limit there; the node is healthy and gets no backoff.
                 Ok(Ok(PeerResponse::Refused(_))) => None,
@@ -132,7 +133,7 @@ impl RemoteScanners for ScanPeers {
     fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()> {
         let (clock, backoff) = (Arc::clone(&self.clock), self.backoff.clone());
         async move {
-            tokio::time::sleep(WAIT_WITHIN).await;
+            tokio::time::sleep(STRAGGLER_TIMEOUT).await;
             backoff.start(node, clock.monotonic());
         }
         .boxed()
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_have_homes_that_stay_when_others_come_and_go() {
+    fn removing_a_node_moves_only_its_own_blocks() {
         let nodes: Vec<NodeId> = (1..=4).map(NodeId).collect();
         let blocks = |number: u128| BlockId::from_parts(7, number * 0x1234_5678_9abc_def1);
         let homes: Vec<_> = (0..400).map(|number| home(&nodes, blocks(number)).unwrap()).collect();

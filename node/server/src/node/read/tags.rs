@@ -1,8 +1,8 @@
 //! Tag name and tag value lookups, for autocompletion.
 //!
-//! Names come from the lists of keys that every live table and row group keeps, values from the dictionaries of their
-//! columns; each chunk is asked once, on threads that may wait for the object store. A lookup whose time is up returns
-//! a result marked as partial, because a user is typing.
+//! Names come from the key lists that every live table and row group keeps, values from the dictionaries of their
+//! columns. Each chunk is read once, on threads that may wait for the object store. A lookup that times out returns a
+//! partial result instead of an error, because a user is typing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +26,14 @@ impl Reader {
     pub(crate) async fn read_tags(
         &self,
         query: TagsQuery,
-        watching: OnProgress<TagsAnswer>,
+        on_progress: OnProgress<TagsAnswer>,
     ) -> Result<TagsAnswer, ApiError> {
         let scopes: Vec<Scope> = query.scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]);
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.limits);
         let names = Arc::new(Mutex::new(TagNames::new(query.names_max)));
-        let observer = watching.map(|preview| {
+        let observer = on_progress.map(|preview| {
             let (names, scopes) = (Arc::clone(&names), scopes.clone());
             let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagNames>| {
                 let mut names = names.lock();
@@ -52,7 +52,9 @@ impl Reader {
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             stats.add(scanned.stats);
-            stats.missing.extend(why_cut(scanned.cut.as_ref(), query.time_max));
+            stats
+                .missing
+                .extend(truncation_reason(scanned.cut.as_ref(), query.time_max));
             let mut names = names.lock();
             scanned.parts.into_iter().for_each(|part| names.merge(part));
             if scanned.cut.is_some() {
@@ -65,14 +67,14 @@ impl Reader {
     pub(crate) async fn read_values(
         &self,
         query: ValuesQuery,
-        watching: OnProgress<ValuesAnswer>,
+        on_progress: OnProgress<ValuesAnswer>,
     ) -> Result<ValuesAnswer, ApiError> {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.limits);
         let values = Arc::new(Mutex::new(TagValues::new(query.values_max)));
         let bytes_max = query.bytes_max;
-        let observer = watching.map(|preview| {
+        let observer = on_progress.map(|preview| {
             let values = Arc::clone(&values);
             let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagValues>| {
                 let mut values = values.lock();
@@ -93,7 +95,9 @@ impl Reader {
             let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             stats.add(scanned.stats);
-            stats.missing.extend(why_cut(scanned.cut.as_ref(), query.time_max));
+            stats
+                .missing
+                .extend(truncation_reason(scanned.cut.as_ref(), query.time_max));
             merge_values(&context.scheduler, tenant, &values, scanned.parts).await?;
             if scanned.cut.is_some() {
                 break;
@@ -139,7 +143,7 @@ async fn with_timeout<T>(
     }
 }
 
-fn why_cut(cut: Option<&query::Error>, time_max: Duration) -> Option<String> {
+fn truncation_reason(cut: Option<&query::Error>, time_max: Duration) -> Option<String> {
     Some(match cut? {
         query::Error::Cancelled => format!("lookup exceeds query.tag_timeout: {time_max:?}"),
         error => error.to_string(),
@@ -190,7 +194,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_lookup_ends_when_its_time_is_up() {
+    async fn a_lookup_returns_partial_results_on_timeout() {
         let (milli, time_max) = (Duration::from_millis(1), Duration::from_secs(5));
         for (takes, expected) in [(time_max - milli, None), (time_max + milli, Some("5s"))] {
             let budget = Budget::default();
@@ -210,9 +214,9 @@ mod tests {
                 Ok(scanned)
             };
             let scanned = with_timeout(scan, time_max, &budget).await.unwrap();
-            assert_eq!(scanned.parts, [1], "what was found stays");
+            assert_eq!(scanned.parts, [1], "partial results are kept");
             let expected = expected.map(|time| format!("lookup exceeds query.tag_timeout: {time}"));
-            assert_eq!(why_cut(scanned.cut.as_ref(), time_max), expected);
+            assert_eq!(truncation_reason(scanned.cut.as_ref(), time_max), expected);
         }
     }
 }

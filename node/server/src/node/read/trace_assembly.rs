@@ -1,6 +1,6 @@
-//! Puts the OTLP message of one trace together from the spans that were found of it.
+//! Assembles the OTLP message of one trace from its spans.
 //!
-//! Pure, with a cost that grows with the trace: [`super::trace_lookup`] runs it on the threads of queries.
+//! The functions are pure and their cost grows with the trace, so [`super::trace_lookup`] runs them on query threads.
 
 use bytes::Bytes;
 use model::tree::{Node, ShownAs, distinct_ids};
@@ -14,7 +14,8 @@ use wire::tempopb::Trace;
 
 use crate::api_error::{ApiError, Kind};
 
-/// The trace of all tables, at most `bytes_max` long, and whether spans were left out because `pick` does not want them.
+/// Assembles the spans of all tables into a trace of at most `bytes_max` bytes. Also returns whether `pick` excluded
+/// any span.
 pub(super) fn assemble(
     trace: TraceId,
     tables: &[SpanTable],
@@ -42,7 +43,8 @@ pub(super) fn separate_shared_ids(trace: Bytes) -> Result<Bytes, ApiError> {
     })
 }
 
-/// By table the spans that are shown with other ids than they came with, ascending by row: see [`model::tree`].
+/// For each table, the spans that are returned with ids other than their stored ones, sorted by row: see
+/// [`model::tree`].
 fn shown_ids(trace: TraceId, tables: &[SpanTable]) -> Vec<Vec<ShownAs>> {
     let mut places: Vec<(usize, u32)> = Vec::new();
     let mut nodes: Vec<Node> = Vec::new();
@@ -70,7 +72,7 @@ fn shown_ids(trace: TraceId, tables: &[SpanTable]) -> Vec<Vec<ShownAs>> {
     shown
 }
 
-/// Whether spans were left out because `pick` does not want them.
+/// Adds a table's spans to the trace; returns whether `pick` excluded any.
 fn push_table(
     spans: &SpanTable,
     shown: &[ShownAs],
@@ -81,7 +83,7 @@ fn push_table(
         None => (0..u32::try_from(spans.len()).unwrap_or(u32::MAX)).collect(),
         Some(pick) => query::pick_spans(pick, &TableChunk::new(spans), &Budget::default())?,
     };
-    // The same trace looks the same however its pieces were found.
+    // Sorted, so that the output does not depend on the order in which the spans were found.
     rows.sort_by_key(|row| (spans.start_unix_nanos()[*row as usize], spans.span_id()[*row as usize]));
     let malformed = |error: model::proto::Malformed| ApiError::new(Kind::Internal, error.to_string());
     let mut span = Vec::new();

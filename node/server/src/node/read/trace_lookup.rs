@@ -1,7 +1,7 @@
-//! Looks one trace up: at the leader of its shard, or here.
+//! Trace lookup by id, on the leader of the trace's shard or locally.
 //!
-//! A trace lies in one shard, so the answer of that shard's leader is whole. Other queries need many shards and are answered
-//! by the node that received them, with the live spans of other nodes read from there ([`super::live_tails`]).
+//! A trace lies in one shard, so that shard's leader can return all of it. Other queries need many shards and run on
+//! the node that received them, which fetches the live spans of other nodes ([`super::live_tails`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
 /// Timeout of one request to a peer.
-const ASK_WITHIN: Duration = Duration::from_secs(5);
-/// How long an incomplete answer is retried; long enough for an election.
-const COMPLETE_WITHIN: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an incomplete result is retried; long enough for an election.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
 /// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
 const RESPONSE_SIZE_FACTOR: usize = 4;
@@ -30,10 +30,10 @@ impl Reader {
     /// Looks the trace up on a node that has all its spans.
     pub(super) async fn find_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
         // Peer messages cannot carry a pick, and only a strict query that includes live spans needs the leader.
-        let is_sent =
+        let is_forwarded =
             query.sources != TraceSources::Blocks && query.pick.is_none() && query.consistency == Consistency::Strict;
-        let Some(peers) = self.peers.as_ref().filter(|_| is_sent) else {
-            return self.trace_here(query).await;
+        let Some(peers) = self.peers.as_ref().filter(|_| is_forwarded) else {
+            return self.find_trace_locally(query).await;
         };
         let mut whole = TraceAnswer::default();
         for tenant in query.tenants.iter() {
@@ -41,7 +41,7 @@ impl Reader {
                 tenants: Arc::from([tenant.clone()]),
                 ..query.clone()
             };
-            let answer = self.trace_of(peers, tenant, one).await?;
+            let answer = self.find_at_leader(peers, tenant, one).await?;
             whole.is_cut |= answer.is_cut;
             whole.stats.add(answer.stats);
             // Concatenated protobuf messages decode as their merge.
@@ -57,14 +57,14 @@ impl Reader {
         Ok(whole)
     }
 
-    /// Asks the shard's leader, and retries an incomplete answer until [`COMPLETE_WITHIN`].
-    async fn trace_of(
+    /// Queries the shard's leader, and retries an incomplete result for up to [`RETRY_TIMEOUT`].
+    async fn find_at_leader(
         &self,
         peers: &PeerTransport,
         tenant: &TenantId,
         query: TraceQuery,
     ) -> Result<TraceAnswer, ApiError> {
-        let deadline = tokio::time::Instant::now() + COMPLETE_WITHIN;
+        let deadline = tokio::time::Instant::now() + RETRY_TIMEOUT;
         let hash = tenant.placement_hash(&query.trace_id);
         for tries in 0.. {
             let view = self.ring.ring_view();
@@ -73,31 +73,31 @@ impl Reader {
                 .map
                 .shard_of(hash)
                 .filter(|_| !self.tails.is_leaderless(hash));
-            let there = record.map(|record| (record.key(), self.router.target(record, tries)));
-            let asked = match there.filter(|(_, target)| *target != self.ring.node()) {
+            let leader = record.map(|record| (record.key(), self.router.target(record, tries)));
+            let forwarded = match leader.filter(|(_, target)| *target != self.ring.node()) {
                 Some((key, target)) => tokio::select! {
-                    answer = self.ask(peers, target, &query) => answer,
+                    answer = self.forward(peers, target, &query) => answer,
                     // Stop waiting for a hanging node once another one leads.
                     _ = self.tails.shards.other_leader(key, target) => continue,
                 },
                 None => None,
             };
-            let answer = match asked {
+            let answer = match forwarded {
                 Some(answer) => answer,
-                None => self.trace_here(query.clone()).await?,
+                None => self.find_trace_locally(query.clone()).await?,
             };
-            let is_over = answer.stats.missing.is_empty() || tokio::time::Instant::now() >= deadline;
-            if is_over || self.tails.has_lost_quorum(hash).await {
+            let is_final = answer.stats.missing.is_empty() || tokio::time::Instant::now() >= deadline;
+            if is_final || self.tails.has_lost_quorum(hash).await {
                 return Ok(answer);
             }
             tokio::time::sleep(PAUSE).await;
         }
-        self.trace_here(query).await
+        self.find_trace_locally(query).await
     }
 
-    async fn ask(&self, peers: &PeerTransport, node: NodeId, query: &TraceQuery) -> Option<TraceAnswer> {
-        let asked = PeerRequest::Trace(query.clone()).encode();
-        let bytes = peers.ask(node, asked, ASK_WITHIN).await.ok()?;
+    async fn forward(&self, peers: &PeerTransport, node: NodeId, query: &TraceQuery) -> Option<TraceAnswer> {
+        let request = PeerRequest::Trace(query.clone()).encode();
+        let bytes = peers.ask(node, request, REQUEST_TIMEOUT).await.ok()?;
         match PeerResponse::decode(bytes) {
             Ok(PeerResponse::Trace(answer)) => Some(answer),
             Ok(_) | Err(_) => None,
@@ -105,7 +105,7 @@ impl Reader {
     }
 
     /// Looks the trace up in the blocks and in the live spans that this node reads, for a client or for another node.
-    pub(crate) fn trace_here(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
+    pub(crate) fn find_trace_locally(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
         Box::pin(self.read_trace(query))
     }
 

@@ -1,10 +1,10 @@
 //! Cache warm-up: queries that a node runs before it reports ready, so that the first user queries are fast.
 //!
-//! A program that was just started has no column of any block in memory, nor the memory to work in. So it runs typical
+//! A freshly started process has empty column caches and has not yet allocated its working memory. So it runs typical
 //! dashboard queries over the last hour and discards the results; the columns stay cached.
 //!
-//! Invariants: it takes [`TIME_MAX`] at most and reads [`BYTES_MAX`] of blocks per query; it asks no other node,
-//! because those are serving clients; a failure here never prevents startup.
+//! Invariants: the warm-up takes at most [`TIME_MAX`] and reads at most [`BYTES_MAX`] of blocks per query; it sends no
+//! requests to other nodes, which are serving clients; its failure never prevents startup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,15 +27,15 @@ const WINDOW_NANOS: u64 = 3_600_000_000_000;
 const STEPS: u64 = 60;
 /// As many exemplars as Grafana's queries get.
 const EXEMPLARS: usize = 100;
-/// Services, durations and times.
+/// Reads services, durations and start times.
 const LATENCIES: &str = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
-/// Reads names, kinds, statuses and the span tree. No trace has so many spans.
+/// Reads names, kinds, statuses and the span tree. The count is chosen so that no trace matches.
 const CALLS: &str = "{ name =~ \".*[a-z].*\" && kind != internal } >> { status != error } | count() > 1000000000";
 
 impl Reader {
     /// Runs the warm-up queries.
     ///
-    /// Cancel: stops the reading.
+    /// Cancel: the queries stop.
     pub(crate) async fn warm_up(&self) {
         let begun = tokio::time::Instant::now();
         match tokio::time::timeout(TIME_MAX, self.run_warm_up_queries()).await {
@@ -64,7 +64,7 @@ impl Reader {
         };
         let calls = Arc::new(SearchPlan::new(&query::parse(CALLS)?, calls)?);
         for tenant in self.busiest(window) {
-            // Blocks alone: live spans are in memory, or on other nodes.
+            // Only blocks need warming: live spans are in memory, or on other nodes.
             let blocks = Arc::new(Snapshot::take_now(&*self.ring, &[], &tenant)?);
             let mut limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
             limits.bytes_max = limits.bytes_max.min(BYTES_MAX);
@@ -81,7 +81,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Tenants with spans in the window, those with most first.
+    /// Tenants with spans in the window, in descending order of their span count.
     fn busiest(&self, window: TimeRange) -> Vec<TenantId> {
         let view = self.ring.ring_view();
         let tenants = view.state.catalog.view().tenants().map(|(tenant, blocks)| {

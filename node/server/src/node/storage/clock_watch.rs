@@ -1,8 +1,8 @@
 //! Clock fault detection: compares this machine's clock with the ring's time.
 //!
-//! Owns [`ClockWatch`], which runs on every node: credentials are judged by the ring's time while the clock is wrong,
-//! and a node with a wrong clock may become the ring's leader, which runs retention. [`Safeguards`] prevents deletion
-//! by age meanwhile.
+//! Owns [`ClockWatch`], which runs on every node: credentials are validated against the ring's time while the local
+//! clock is wrong, and a node with a wrong clock may become the ring's leader, which runs retention. [`Safeguards`]
+//! prevents deletion by age meanwhile.
 //!
 //! Invariant: a ring time that lags proves no fault. It is the time of the ring's last command, so after a shutdown of
 //! the whole cluster, or without a leader, it is behind every clock until it advances again.
@@ -84,9 +84,11 @@ impl ClockWatch {
             return;
         }
         let fault = self.safeguards.clock_fault(now);
-        // The ring's time stands still between two commands, and without a leader.
-        let stood = clock.monotonic().saturating_sub(self.seen.since).as_nanos();
-        let ring = now.unix_nanos.saturating_add(u64::try_from(stood).unwrap_or_default());
+        // The ring's time does not advance between commands or without a leader, so add the time since it last did.
+        let elapsed = clock.monotonic().saturating_sub(self.seen.since).as_nanos();
+        let ring = now
+            .unix_nanos
+            .saturating_add(u64::try_from(elapsed).unwrap_or_default());
         self.context.access.correct_clock(fault.is_some().then_some(ring));
         self.metrics
             .has_clock_fault
@@ -156,7 +158,7 @@ mod tests {
     }
 
     impl Machine {
-        /// A machine whose clock shows `own`, while the last command of the ring is of `ring`.
+        /// A machine whose clock reads `own`, in a ring whose last command has the time `ring`.
         fn new(own: u64, ring: u64) -> Self {
             let clock = Arc::new(ManualClock::at(own));
             let ring = Arc::new(LocalCatalog::new(Catalog::default(), ring_time(ring)));
@@ -170,20 +172,20 @@ mod tests {
             Self { clock, ring, watch }
         }
 
-        /// The notice after so many seconds, when the ring's time is `ring`.
+        /// Advances the clock by `seconds`, sets the ring's time to `ring`, and returns the clock notice.
         fn check(&mut self, seconds: u64, ring: u64) -> String {
             self.clock.advance(Duration::from_secs(seconds));
             self.ring.set_now(ring_time(ring));
             self.watch.check();
-            let said = self.watch.context.notices.lines();
+            let notice = self.watch.context.notices.lines();
             let is_wrong = self.watch.metrics.has_clock_fault.load(Ordering::Relaxed) == 1;
-            assert_eq!(is_wrong, !said.is_empty());
-            said
+            assert_eq!(is_wrong, !notice.is_empty());
+            notice
         }
     }
 
     #[test]
-    fn a_clock_that_is_behind_is_seen_at_once() {
+    fn a_clock_that_is_behind_is_detected_at_once() {
         let mut machine = Machine::new(NOW - HOUR, NOW);
         assert!(machine.check(0, NOW).contains("behind"));
         // Credentials also expire while there is no leader.
@@ -199,17 +201,17 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_ahead_is_seen_when_the_ring_goes_on() {
+    fn a_clock_that_is_ahead_is_detected_once_the_rings_time_advances() {
         let mut machine = Machine::new(NOW + HOUR, NOW);
         assert_eq!(machine.check(0, NOW), "");
         assert_eq!(machine.check(10, NOW), "");
         assert!(machine.check(10, NOW + 20 * SECOND).contains("ahead of"));
-        // Without a leader the ring's time stands still.
+        // Without a leader the ring's time does not advance.
         assert!(machine.check(3_600, NOW + 20 * SECOND).contains("ahead of"));
     }
 
     #[test]
-    fn an_old_time_of_the_ring_is_no_fault_of_the_clock() {
+    fn a_stale_ring_time_is_not_a_clock_fault() {
         let mut machine = Machine::new(NOW, NOW - 60 * HOUR);
         assert_eq!(machine.check(0, NOW - 60 * HOUR), "");
         // The ring's log is replayed.

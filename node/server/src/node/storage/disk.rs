@@ -19,23 +19,23 @@ use crate::node::platform::{self, Platform};
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 const LOCK_RETRY: Duration = Duration::from_millis(100);
 
-/// Where blocks wait for their upload.
+/// The directory of blocks that wait for their upload.
 pub(crate) fn spool_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("spool")
 }
 
-/// Makes the folders of the data directory.
+/// Creates the data directory and its subdirectories.
 pub(crate) fn prepare(data_dir: &Path, platform: &Platform) -> anyhow::Result<()> {
     let (spool_dir, snapshot_dir) = (spool_dir(data_dir), snapshot_dir(data_dir));
     for dir in [data_dir, &spool_dir, &snapshot_dir] {
         shard::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
     }
-    let made = platform.vfs.create_dir(&snapshot_dir);
-    made.with_context(|| format!("cannot make the folder {}", snapshot_dir.display()))
+    let created = platform.vfs.create_dir(&snapshot_dir);
+    created.with_context(|| format!("cannot make the folder {}", snapshot_dir.display()))
 }
 
-/// Opens the log as soon as no other process has it, and clears the files derived from it. After a pod was deleted by
-/// force, the next one starts while the former is still ending.
+/// Opens the log as soon as no other process holds its lock, and clears the spool, which is derived from it. The wait
+/// is needed after a forced pod deletion, when the new pod starts while the old one is still terminating.
 pub(crate) async fn lock_and_open_wal(context: &NodeContext, id: NodeId, platform: &Platform) -> anyhow::Result<Wal> {
     let data_dir = context.settings.node.data_dir.as_path();
     let begun = context.clock.monotonic();

@@ -1,7 +1,7 @@
 //! One generation's flushes: when to cut, when to upload, when to retire it, when to purge the log.
 //!
-//! Only where the generation is led and live is anything cut, uploaded or sealed; a deposed leader that does so late is
-//! fenced by the catalog. Every member purges its own log up to the flush point recorded in the log.
+//! Only a leader that has the live spans cuts, uploads or seals; the catalog fences a deposed leader that does so late.
+//! Every member purges its own log up to the flush point recorded in the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,12 +34,12 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = shard::circuit_breaker::BACKOFF_MAX;
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
-/// Up to this many blocks wait for the last block of the shard's former generation. Of two blocks that share traces the
-/// later one records that, and two concurrent uploads would both miss it. With more blocks the leader uploads anyway,
-/// because the former generation may never finish.
+/// Up to this many spooled blocks wait for the last block of the shard's former generation. If two blocks share traces,
+/// the later one records that, and two concurrent uploads would both miss it. With more blocks the leader uploads
+/// anyway, because the former generation may never finish.
 const WAIT_FOR_FORMER: usize = 3;
-const PURGE_WITHIN: Duration = Duration::from_secs(30);
-/// Length of the error in a notice; clouds answer with pages.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum length of the error in a notice; cloud providers return whole pages of text.
 const NOTICE_CHARS: usize = 800;
 
 /// The components that one generation's flush task uses.
@@ -119,20 +119,20 @@ impl FlushContext {
     async fn round(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         let shard = &self.flusher.shard;
         if shard.is_live() && self.group.is_leader() {
-            let is_over = self.seal().await?;
-            if is_over || self.is_due() {
-                let turn = self.builds.acquire().await?;
+            let is_sealed = self.seal().await?;
+            if is_sealed || self.is_due() {
+                let permit = self.builds.acquire().await?;
                 let cut = self.flusher.cut().await;
-                drop(turn);
+                drop(permit);
                 // Spooled blocks can be uploaded even if no new one can be built.
                 if let Err(error) = cut {
                     self.upload(purged).await?;
                     return Err(error.into());
                 }
             }
-            if !self.waits_for_former(is_over) {
+            if !self.waits_for_former(is_sealed) {
                 self.upload(purged).await?;
-                if is_over {
+                if is_sealed {
                     self.finish().await?;
                     self.upload(purged).await?;
                 }
@@ -141,15 +141,15 @@ impl FlushContext {
         self.purge(purged).await
     }
 
-    fn waits_for_former(&self, is_over: bool) -> bool {
+    fn waits_for_former(&self, is_sealed: bool) -> bool {
         self.flusher.shard.head().spooled_blocks() <= WAIT_FOR_FORMER
             && self.wal.level() == Level::Normal
-            && has_former(&self.ring.ring_view().state.map, self.flusher.shard.group(), is_over)
+            && has_unflushed_predecessor(&self.ring.ring_view().state.map, self.flusher.shard.group(), is_sealed)
     }
 
     fn is_due(&self) -> bool {
         let shard = &self.flusher.shard;
-        let waiting = Unflushed {
+        let unflushed = Unflushed {
             tail: shard.tail(),
             heap_bytes: shard.head().heap_bytes(),
             spooled_blocks: shard.head().spooled_blocks(),
@@ -159,7 +159,7 @@ impl FlushContext {
                 .is_some_and(|since| self.damaged_log.wants_cut(since)),
         };
         let (settings, now) = (&self.context.settings.flush, self.context.clock.monotonic());
-        is_due(&waiting, settings, self.cut_heap_bytes, self.wal.level(), now)
+        is_due(&unflushed, settings, self.cut_heap_bytes, self.wal.level(), now)
     }
 
     /// Uploads the spooled blocks and records the flush point in the log, so that every member purges up to it. The
@@ -188,7 +188,7 @@ impl FlushContext {
     async fn purge(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
         let flushed = self.flusher.shard.flushed();
         if flushed > *purged {
-            self.group.snapshot_and_purge(flushed, PURGE_WITHIN).await?;
+            self.group.snapshot_and_purge(flushed, PURGE_TIMEOUT).await?;
             *purged = flushed;
         }
         Ok(())
@@ -232,13 +232,13 @@ impl FlushContext {
     }
 }
 
-/// Whether a former generation that had some of its traces has blocks to come. A sealed generation does not wait for
-/// one whose seal is still uncommitted: that may have lost its majority, and as long as both are there few other shards
+/// Whether a former generation with an overlapping hash range still has blocks to upload. A sealed generation does not
+/// wait for one whose seal is uncommitted: that one may have lost its majority, and while both remain, few other shards
 /// can be moved.
-fn has_former(map: &ShardMap, key: GroupKey, is_over: bool) -> bool {
+fn has_unflushed_predecessor(map: &ShardMap, key: GroupKey, is_sealed: bool) -> bool {
     let Some(range) = map.range_of(key) else { return false };
     map.sealed.iter().any(|(former, sealed)| {
-        let is_awaited = sealed.last.is_some() || !is_over;
+        let is_awaited = sealed.last.is_some() || !is_sealed;
         is_awaited && key.may_follow(*former) && sealed.range.overlaps(range)
     })
 }
@@ -254,13 +254,15 @@ struct Unflushed {
 }
 
 /// Whether to cut: the tail is large or old enough, or memory or the log is under pressure; and the spool has room.
-fn is_due(waiting: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize, level: Level, now: Duration) -> bool {
-    let Some(since) = waiting.tail.since else { return false };
-    waiting.spooled_blocks < SPOOLED_MAX
-        && (waiting.tail.log_bytes >= settings.tail_bytes.bytes()
+fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize, level: Level, now: Duration) -> bool {
+    let Some(since) = unflushed.tail.since else {
+        return false;
+    };
+    unflushed.spooled_blocks < SPOOLED_MAX
+        && (unflushed.tail.log_bytes >= settings.tail_bytes.bytes()
             || now.saturating_sub(since) >= settings.tail_age.duration()
-            || waiting.heap_bytes >= cut_heap_bytes
-            || waiting.log_is_damaged
+            || unflushed.heap_bytes >= cut_heap_bytes
+            || unflushed.log_is_damaged
             || level != Level::Normal)
 }
 
@@ -288,8 +290,8 @@ mod tests {
         }
     }
 
-    fn due(waiting: &Unflushed, level: Level) -> bool {
-        is_due(waiting, &FlushSettings::default(), HEADS_HIGH, level, NOW)
+    fn due(unflushed: &Unflushed, level: Level) -> bool {
+        is_due(unflushed, &FlushSettings::default(), HEADS_HIGH, level, NOW)
     }
 
     #[test]
@@ -297,34 +299,34 @@ mod tests {
         let settings = FlushSettings::default();
         assert!(!due(&nothing_due(), Level::Normal));
         assert!(due(&nothing_due(), Level::FlushAdvised));
-        let waiting = Unflushed {
+        let unflushed = Unflushed {
             log_is_damaged: true,
             ..nothing_due()
         };
-        assert!(due(&waiting, Level::Normal));
+        assert!(due(&unflushed, Level::Normal));
         let limit = settings.tail_bytes.bytes();
         for (log_bytes, expected) in [(limit - 1, false), (limit, true), (limit + 1, true)] {
-            let mut waiting = nothing_due();
-            waiting.tail.log_bytes = log_bytes;
-            assert_eq!(due(&waiting, Level::Normal), expected, "{log_bytes} bytes");
+            let mut unflushed = nothing_due();
+            unflushed.tail.log_bytes = log_bytes;
+            assert_eq!(due(&unflushed, Level::Normal), expected, "{log_bytes} bytes");
         }
         let (limit, nano) = (settings.tail_age.duration(), Duration::from_nanos(1));
         for (age, expected) in [(limit - nano, false), (limit, true), (limit + nano, true)] {
-            let mut waiting = nothing_due();
-            waiting.tail.since = Some(NOW - age);
-            assert_eq!(due(&waiting, Level::Normal), expected, "{age:?}");
+            let mut unflushed = nothing_due();
+            unflushed.tail.since = Some(NOW - age);
+            assert_eq!(due(&unflushed, Level::Normal), expected, "{age:?}");
         }
         for (heap_bytes, expected) in [(HEADS_HIGH - 1, false), (HEADS_HIGH, true), (HEADS_HIGH + 1, true)] {
-            let waiting = Unflushed {
+            let unflushed = Unflushed {
                 heap_bytes,
                 ..nothing_due()
             };
-            assert_eq!(due(&waiting, Level::Normal), expected, "{heap_bytes} in memory");
+            assert_eq!(due(&unflushed, Level::Normal), expected, "{heap_bytes} in memory");
         }
     }
 
     #[test]
-    fn only_generations_that_had_its_traces_are_waited_for() {
+    fn uploads_wait_only_for_overlapping_predecessors() {
         let key = |shard, generation| GroupKey {
             shard: ShardId(shard),
             generation: Generation(generation),
@@ -347,30 +349,36 @@ mod tests {
         map.shards.insert(now.id, now);
         map.sealed.insert(key(0, 5), sealed(0, None));
         map.sealed.insert(key(1, 9), sealed(1, None));
-        assert!(has_former(&map, key(0, 6), false));
-        assert!(!has_former(&map, key(1, 9), false), "they have no trace in context");
+        assert!(has_unflushed_predecessor(&map, key(0, 6), false));
+        assert!(
+            !has_unflushed_predecessor(&map, key(1, 9), false),
+            "the hash ranges do not overlap"
+        );
         map.shards.clear();
         map.sealed.insert(key(0, 6), sealed(0, None));
         assert!(
-            !has_former(&map, key(0, 6), true),
-            "nobody may lead the former one any more"
+            !has_unflushed_predecessor(&map, key(0, 6), true),
+            "the former generation may have lost its majority"
         );
         map.sealed.insert(key(0, 5), sealed(0, Some(LogIndex(1))));
-        assert!(has_former(&map, key(0, 6), true), "its last block is on its way");
+        assert!(
+            has_unflushed_predecessor(&map, key(0, 6), true),
+            "the former generation is about to upload its last block"
+        );
     }
 
     #[test]
-    fn so_many_blocks_wait_for_their_upload() {
+    fn pending_uploads_are_bounded() {
         for (spooled_blocks, expected) in [(63, true), (64, false), (65, false)] {
-            let mut waiting = Unflushed {
+            let mut unflushed = Unflushed {
                 heap_bytes: HEADS_HIGH,
                 spooled_blocks,
                 ..nothing_due()
             };
-            assert_eq!(due(&waiting, Level::Normal), expected, "{spooled_blocks}");
-            assert_eq!(due(&waiting, Level::RejectWrites), expected, "the log keeps the rest");
-            waiting.tail.since = None;
-            assert!(!due(&waiting, Level::RejectWrites), "nothing to cut");
+            assert_eq!(due(&unflushed, Level::Normal), expected, "{spooled_blocks}");
+            assert_eq!(due(&unflushed, Level::RejectWrites), expected, "the log keeps the rest");
+            unflushed.tail.since = None;
+            assert!(!due(&unflushed, Level::RejectWrites), "nothing to cut");
         }
     }
 }

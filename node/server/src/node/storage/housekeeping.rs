@@ -2,7 +2,7 @@
 //!
 //! | task | interval | ends |
 //! |---|---|---|
-//! | merges, in turns with rewrites | `compaction.interval`, and at once after a merge that found work | stop token; a merge under way is dropped |
+//! | merges, alternating with rewrites | `compaction.interval`, and at once after a merge that found work | stop token; a running merge is dropped |
 //! | trace-id indexes | at the start, then `compaction.interval` | stop token |
 //! | retention | `retention.interval` | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
@@ -13,8 +13,8 @@
 //! Merges wait for the first catalog checkpoint: without one it is unknown which flushed blocks a merged one replaces,
 //! so a cluster that lost every disk could not be rebuilt ([`shard::rebuild`]).
 //!
-//! Apart from caches and clock, only the ring's leader runs these tasks: two would do the same work, and one of them in
-//! vain, since the catalog takes a replacement once.
+//! Except for cache eviction and the clock check, only the ring's leader runs these tasks: a second node would
+//! duplicate the work, and the catalog accepts each replacement only once.
 //!
 //! Every task may be stopped between any two steps: the next run collects the leftovers.
 
@@ -44,7 +44,8 @@ use crate::node::membership::ring::RingClient;
 use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
-/// Listing the bucket costs a request per thousand objects, so it is done more rarely than looking into the catalog.
+/// Retention intervals between two surveys of the bucket. Listing costs a request per thousand objects, so it runs less
+/// often than retention, which reads only the catalog.
 const COLLECT_EVERY: u32 = 6;
 
 /// During continuous compaction the backlog is measured once per this many merges.
@@ -59,9 +60,9 @@ const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 const RETENTION_NOTICE: &str = "retention";
 
-/// Thinning and erasure, which need queries and so live above storage. They take turns with merges.
+/// Thinning and erasure, which need queries and are therefore implemented above storage. They alternate with merges.
 pub(crate) trait Rewrites: Send + Sync {
-    /// Writes the next blocks again; false if none waits.
+    /// Rewrites the next pending blocks; returns false if there are none.
     fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool>;
 }
 
@@ -209,7 +210,7 @@ async fn merge(
                 Duration::ZERO
             }
         };
-        // Measure only occasionally: it visits every block of every tenant.
+        // Measure the backlog only occasionally: that visits every block of every tenant.
         merges = merges.wrapping_add(1);
         if !pause.is_zero() || merges.is_multiple_of(MERGES_PER_MEASUREMENT) {
             compactor.measure_outstanding();

@@ -1,17 +1,17 @@
-//! Ownership of the bucket prefix: `<prefix>/owner.json` names the cluster whose catalog names the blocks there.
+//! Ownership of the bucket prefix: `<prefix>/owner.json` names the cluster whose catalog lists the blocks below it.
 //!
-//! Objects that no catalog names are collected. A second catalog over the same objects, be it of another cluster or of a
-//! disk that came back empty, would therefore collect the blocks of the first. So:
+//! Garbage collection deletes objects that are not in the catalog. A second catalog over the same objects, from another
+//! cluster or from a node that restarted with an empty disk, would therefore delete the first catalog's blocks. So:
 //! - A cluster is founded only on a prefix without an owner and without blocks ([`ensure_vacant`]).
-//! - Nothing is written or deleted below a prefix before its owner was read and is this cluster ([`OwnedStore`]). The
+//! - Nothing is written or deleted below a prefix until its owner is confirmed to be this cluster ([`OwnedStore`]). The
 //!   first cluster claims the prefix with a conditional write.
-//! - A prefix without an owner is not that of a cluster whose catalog names objects there, or which was its owner a
-//!   moment ago: a volume is not mounted, or somebody emptied it. Data written there would be gone when the volume is
-//!   back, so the log keeps it. Only an administrator who knows that the objects are lost for good can say so, by
-//!   writing the file.
-//! - A folder's volume can be unmounted while the node runs, without an error: there the owner is read before and after
-//!   each write, not once.
-//! - The owner keeps its name (`node.cluster`): a node that is set to another does not join it and does not start.
+//! - A cluster does not claim an unowned prefix if its catalog lists objects there, or if it owned the prefix earlier
+//!   in this run: a volume is not mounted, or the bucket was emptied. Data written there would disappear when the
+//!   volume is mounted again, so it stays in the log. An administrator who knows that the objects are permanently lost
+//!   overrides this by writing the file.
+//! - A directory's volume can be unmounted without an error while the node runs, so in a file system store the owner is
+//!   read before and after each write.
+//! - The owner's name (`node.cluster`) is fixed: a node configured with another name neither joins nor starts.
 //! - An unreachable store does not prevent startup: acknowledged spans wait in the log.
 
 use std::fmt;
@@ -33,19 +33,19 @@ const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
 /// Ten times the size of the file that we write.
 const OWNER_BYTES_MAX: u64 = 4 << 10;
 /// How long startup waits to learn the prefix's owner.
-const OWNER_WITHIN: Duration = Duration::from_secs(5);
+const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Owner {
     /// The cluster's id, generated at founding.
     cluster: String,
-    /// The configured name (`node.cluster`). `None`: founded before names were kept.
+    /// The configured name (`node.cluster`). `None` in clusters founded before names were recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
 }
 
 impl Owner {
-    /// The cluster id as a number; `key` is where it was read.
+    /// The cluster id as a number; `key` is the owner file's path, for the error message.
     fn id(&self, key: &Path) -> anyhow::Result<u128> {
         u128::from_str_radix(&self.cluster, 16).with_context(|| format!("{key} does not name a cluster"))
     }
@@ -104,8 +104,8 @@ pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> any
     read_existing(objects, &key).await?.id(&key)
 }
 
-/// Makes the cluster of this id the owner of a vacant prefix, before it is founded; says whether it is the owner. The cluster
-/// that is the owner instead is the one to join.
+/// Claims a vacant prefix for `cluster` before it is founded, and returns whether it is now the owner. If it is not,
+/// the node must join the owning cluster.
 ///
 /// Errors: those of [`ensure_vacant`], or the owner has another name.
 pub(crate) async fn take(
@@ -133,17 +133,19 @@ pub(crate) async fn take(
     Ok(owner.cluster == format!("{cluster:032x}"))
 }
 
-/// Refuses to join a cluster by another name than its own. A store that does not answer is asked again after the start.
+/// Fails if the prefix's owner has another name than `name`. If the store does not respond, the name is checked again
+/// after startup.
 pub(crate) async fn check_name(objects: &dyn ObjectStore, prefix: &Path, name: &str) -> anyhow::Result<()> {
-    match tokio::time::timeout(OWNER_WITHIN, read(objects, &key(prefix))).await {
+    match tokio::time::timeout(OWNER_TIMEOUT, read(objects, &key(prefix))).await {
         Ok(Ok(Some(owner))) => owner.check_name(name),
         _ => Ok(()),
     }
 }
 
-/// Refuses the prefix of another cluster. A store that does not answer is asked again before the first write.
+/// Fails if another cluster owns the prefix. If the store does not respond, ownership is checked again before the first
+/// write.
 pub(crate) async fn confirm_at_start(owned: &OwnedStore) -> anyhow::Result<()> {
-    match tokio::time::timeout(OWNER_WITHIN, owned.confirm()).await {
+    match tokio::time::timeout(OWNER_TIMEOUT, owned.confirm()).await {
         Ok(Err(error)) if owned.is_foreign() => Err(error.into()),
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => {
@@ -192,13 +194,13 @@ pub(crate) struct PrefixClaim {
     pub(crate) cluster: u128,
     /// The configured name (`node.cluster`).
     pub(crate) name: String,
-    /// Whether its catalog names objects, asked when the prefix has no owner.
+    /// Whether the cluster's catalog lists any object; called when the prefix has no owner.
     pub(crate) has_objects: Box<dyn Fn() -> bool + Send + Sync>,
     /// Whether the store can change between two writes, as a folder does when its volume is unmounted.
     pub(crate) may_vanish: bool,
 }
 
-/// A store that takes writes and deletions only while this cluster owns the prefix. Reads go through.
+/// A store that allows writes and deletions only while this cluster owns the prefix. Reads are not checked.
 pub(crate) struct OwnedStore {
     objects: Arc<dyn ObjectStore>,
     key: Path,
@@ -223,7 +225,7 @@ impl OwnedStore {
     /// Reads the prefix's owner, and claims the prefix if it has none and was never ours. Checked once, or every time
     /// for a store that may vanish.
     ///
-    /// Errors: another cluster owns the prefix ([`OwnedStore::is_foreign`]); our owner file is gone; or the store is
+    /// Errors: another cluster owns the prefix ([`OwnedStore::is_foreign`]); our owner file is missing; or the store is
     /// unreachable. The last two are transient.
     pub(crate) async fn confirm(&self) -> Result<()> {
         let was_owner = self.is_owner.load(Ordering::Acquire);
@@ -232,7 +234,7 @@ impl OwnedStore {
         }
         let owner = match read(&*self.objects, &self.key).await? {
             Some(owner) => owner,
-            None if was_owner || (self.claim.has_objects)() => return Err(self.gone()),
+            None if was_owner || (self.claim.has_objects)() => return Err(self.missing_owner_error()),
             None => self.claim().await?,
         };
         let refusal = if owner.cluster == self.cluster {
@@ -254,7 +256,7 @@ impl OwnedStore {
         Ok(())
     }
 
-    /// Whether the last answer was that another cluster, or one of another name, owns the prefix.
+    /// Whether a check has found that the prefix's owner has another cluster id or name.
     pub(crate) fn is_foreign(&self) -> bool {
         self.is_foreign.load(Ordering::Acquire)
     }
@@ -270,7 +272,7 @@ impl OwnedStore {
         Ok(written)
     }
 
-    fn gone(&self) -> Error {
+    fn missing_owner_error(&self) -> Error {
         let text = serde_json::to_string(&self.as_owner()).unwrap_or_default();
         let why = format!(
             "{} is gone, and with it the objects that the catalog names: is the volume not mounted, or was the bucket emptied? \
@@ -416,7 +418,7 @@ mod tests {
         Path::from("t")
     }
 
-    /// Cluster `id` named `name` in a store that stays where it is, before its first object.
+    /// A store for the cluster `id` named `name`, with an empty catalog and a volume that cannot be unmounted.
     fn owned(objects: &Arc<dyn ObjectStore>, prefix: &Path, id: u128, name: &str) -> Arc<OwnedStore> {
         let claim = PrefixClaim {
             cluster: id,
@@ -432,11 +434,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_cluster_owns_the_prefix_for_good() {
+    async fn the_first_cluster_owns_the_prefix_permanently() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let first = Owned(owned(&objects, &prefix(), 7, "c"));
         put(&first, BLOCK).await.unwrap();
-        // The same cluster, another node or another life.
+        // Another node of the same cluster, or the same node after a restart.
         Owned(owned(&objects, &prefix(), 7, "c")).0.confirm().await.unwrap();
         let second = Owned(owned(&objects, &prefix(), 8, "c"));
         let refused = put(&second, "t/l0/0-1/b.parquet").await.unwrap_err();
@@ -448,19 +450,19 @@ mod tests {
         assert!(second.delete(&Path::from(BLOCK)).await.is_err());
         assert!(second.copy(&Path::from(BLOCK), &Path::from("t/c")).await.is_err());
         assert!(second.put_multipart(&Path::from("t/c")).await.is_err());
-        // Reads go through, and nothing was touched.
+        // Reads are allowed, and the refused writes changed nothing.
         assert!(second.get(&Path::from(BLOCK)).await.is_ok());
         assert_eq!(objects.list(None).count().await, 2);
         first.delete(&Path::from(BLOCK)).await.unwrap();
-        // Another prefix is another matter.
+        // The second cluster can own a different prefix.
         let elsewhere = Owned(owned(&objects, &Path::from("u"), 8, "c"));
         put(&elsewhere, "u/l0/0-1/b.parquet").await.unwrap();
     }
 
     #[tokio::test]
-    async fn a_cluster_with_objects_does_not_take_a_prefix_without_owner_for_its_own() {
+    async fn a_cluster_with_objects_does_not_claim_an_unowned_prefix() {
         let (has_objects, objects) = (Arc::new(AtomicBool::new(false)), Arc::new(InMemory::new()));
-        let come = |may_vanish| {
+        let start = |may_vanish| {
             let has_objects = Arc::clone(&has_objects);
             let claim = PrefixClaim {
                 cluster: 7,
@@ -474,7 +476,7 @@ mod tests {
                 claim,
             ))
         };
-        let (folder, bucket) = (come(true), come(false));
+        let (folder, bucket) = (start(true), start(false));
         for store in [&folder, &bucket] {
             put(store, BLOCK).await.unwrap();
         }
@@ -482,30 +484,30 @@ mod tests {
         for location in [key(&prefix()), Path::from(BLOCK)] {
             objects.delete(&location).await.unwrap();
         }
-        // The folder is looked at each time; a bucket does not go away and come back as an empty one.
+        // The owner of a directory is checked on each write; a bucket cannot be unmounted, so it is checked once.
         let refused = put(&folder, BLOCK).await.unwrap_err();
-        let words = format!(
+        let expected = format!(
             "t/owner.json is gone, and with it the objects that the catalog names: is the volume not mounted, or was the \
              bucket emptied? Nothing is written or deleted there until it is back. If it is lost for good, write {} there",
             std::str::from_utf8(&text).unwrap()
         );
-        assert!(refused.to_string().contains(&words), "{refused}");
+        assert!(refused.to_string().contains(&expected), "{refused}");
         assert!(folder.delete(&Path::from(BLOCK)).await.is_err());
         assert!(folder.copy(&Path::from(BLOCK), &Path::from("t/c")).await.is_err());
-        assert_eq!(objects.list(None).count().await, 0, "nor is the prefix taken anew");
+        assert_eq!(objects.list(None).count().await, 0, "the prefix is not claimed again");
         // After a restart, only the catalog shows that the prefix was in use.
         has_objects.store(true, Ordering::Relaxed);
-        for store in [come(true), come(false)] {
+        for store in [start(true), start(false)] {
             let refused = put(&store, BLOCK).await.unwrap_err().to_string();
-            assert!(refused.contains(&words), "{refused}");
+            assert!(refused.contains(&expected), "{refused}");
             assert!(
                 confirm_at_start(&store.0).await.is_ok(),
-                "it starts: the log keeps what comes"
+                "the node starts, and its log keeps new spans"
             );
         }
-        // The way out that was named.
+        // Apply the remedy from the error message.
         objects.put(&key(&prefix()), text.into()).await.unwrap();
-        for store in [come(true), come(false), folder] {
+        for store in [start(true), start(false), folder] {
             put(&store, BLOCK).await.unwrap();
         }
     }
@@ -536,7 +538,7 @@ mod tests {
     async fn a_founder_claims_a_vacant_prefix_or_joins_its_owner() {
         let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
-        // The same attempt again, and the same node with an empty disk.
+        // A retry of the same claim, then the same node with an empty disk and so a new cluster id.
         assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
         assert!(!take(&objects, &prefix(), 8, "c").await.unwrap());
         assert!(take(&objects, &prefix(), 8, "d").await.is_err());
@@ -587,12 +589,12 @@ mod tests {
         let other = named("b");
         let refused = confirm_at_start(&other).await.unwrap_err();
         let joining = check_name(&*objects, &prefix(), "b").await.unwrap_err();
-        for said in [format!("{refused:#}"), format!("{joining:#}")] {
-            let words = "belongs to the cluster named a, and node.cluster is b: set it to a";
-            assert!(said.contains(words), "{said}");
+        for message in [format!("{refused:#}"), format!("{joining:#}")] {
+            let expected = "belongs to the cluster named a, and node.cluster is b: set it to a";
+            assert!(message.contains(expected), "{message}");
         }
         assert!(put(&Owned(other), BLOCK).await.is_err());
-        // Founded before names were kept: any is right.
+        // An owner file from before names were recorded accepts any name.
         let text = format!("{{\"cluster\":\"{:032x}\"}}", 7);
         objects.put(&key(&prefix()), text.into()).await.unwrap();
         named("b").confirm().await.unwrap();

@@ -2,8 +2,8 @@
 //! rot while the affected spans are still in memory.
 //!
 //! Owns [`DamagedLog`], the findings of the latest passes. Consequences of damage:
-//! - it is logged once per place, counted (`vivace_wal_damaged_places`), and said at `/status` until a pass finds the
-//!   place sound, or the segment was freed;
+//! - each location is logged once, counted (`vivace_wal_damaged_places`), and reported at `/status` until a pass finds
+//!   it intact or the segment is freed;
 //! - every shard that is led here cuts its head ([`DamagedLog::wants_cut`]): memory holds spans that the log may not
 //!   replay, and once they are in blocks the segment is freed.
 //!
@@ -24,7 +24,7 @@ use crate::process::sleep_unless_stopped;
 
 /// Bytes read per step; the scrubber sleeps between steps.
 const STEP_BYTES: u64 = 1 << 20;
-/// Most damaged locations to record; there may be more.
+/// Maximum number of damaged locations to record; there may be more.
 const PLACES_MAX: usize = 1000;
 const NOTICE: &str = "log";
 
@@ -37,7 +37,7 @@ pub(crate) struct DamagedLog {
 }
 
 impl DamagedLog {
-    /// How many places are damaged.
+    /// The number of damaged locations.
     pub(crate) fn places(&self) -> usize {
         self.places.lock().len()
     }
@@ -64,8 +64,8 @@ impl DamagedLog {
         );
     }
 
-    /// Ends a pass that found these places, and no others.
-    fn settle(&self, found: &BTreeSet<DamagedPlace>) {
+    /// Ends a pass: drops the recorded locations that are not in `found`.
+    fn finish_pass(&self, found: &BTreeSet<DamagedPlace>) {
         self.places.lock().retain(|place| found.contains(place));
     }
 
@@ -106,7 +106,7 @@ pub(crate) async fn run(context: NodeContext, wal: Wal, damaged: Arc<DamagedLog>
             }
         }
         if step.is_over {
-            damaged.settle(&found);
+            damaged.finish_pass(&found);
             found.clear();
             pause = interval;
         }
@@ -126,7 +126,7 @@ mod tests {
         let at = |offset| DamagedPlace { segment: 7, offset };
         log.found(at(64), Duration::from_secs(5));
         log.found(at(32), Duration::from_secs(9));
-        // Found again: no news.
+        // Finding a known location again does not update the time of discovery.
         log.found(at(64), Duration::from_secs(20));
         assert!(
             log.notice()
@@ -136,9 +136,9 @@ mod tests {
         for (since, expected) in [(8, true), (9, true), (10, false)] {
             assert_eq!(log.wants_cut(Duration::from_secs(since)), expected, "{since}");
         }
-        log.settle(&BTreeSet::from([at(64), at(65)]));
+        log.finish_pass(&BTreeSet::from([at(64), at(65)]));
         assert_eq!(log.places(), 1);
-        log.settle(&BTreeSet::new());
+        log.finish_pass(&BTreeSet::new());
         assert_eq!((log.places(), log.notice()), (0, None));
     }
 

@@ -1,5 +1,5 @@
-//! Shard replicas: the generations this node is a member of: opened when the map names them, closed when it does not
-//! any more.
+//! The local shard replicas. A replica is opened when the shard map assigns its generation to this node, and closed
+//! when the map drops it.
 //!
 //! Owns [`Shards`] and [`Replica`]. A replica is a shard, its group, its proposal batcher and two tasks:
 //!
@@ -10,8 +10,8 @@
 //! | reconcile | opens and closes replicas as the map changes | [`Shards::run`] | stop token |
 //! | repair | replaces copies that are damaged here ([`repair`]) | [`Shards::run_repair`] | stop token |
 //!
-//! Invariants: a generation is forgotten only if the ring's view names a newer one of the same shard and not this
-//! one; a view older than our disk forgets nothing.
+//! Invariants: a replica is deleted only if the ring's view lists a newer generation of the same shard and no longer
+//! this one; a view older than the local disk therefore deletes nothing.
 //!
 //! Out of scope: when a replica may be read ([`crate::node::read::live_tails`]).
 
@@ -50,12 +50,12 @@ const POLL: Duration = Duration::from_secs(1);
 /// shard is unavailable meanwhile, but competing candidates would take longer.
 const FOUND_AFTER: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a log that is being read back waits for a full disk before it tries again.
+/// Retry interval of a log replay while the disk is full.
 const WAIT_FOR_DISK: Duration = Duration::from_secs(1);
-/// Bytes read back from the log at once.
-const FILL_BYTES: usize = 8 << 20;
+/// Log bytes read per step of a replay.
+const REPLAY_BYTES: usize = 8 << 20;
 
-/// One generation on this node.
+/// The local replica of one generation.
 pub(crate) struct Replica {
     pub(crate) key: GroupKey,
     pub(crate) shard: Arc<Shard>,
@@ -99,7 +99,8 @@ impl Shards {
         self.replicas.read().get(&key).cloned()
     }
 
-    /// Resolves when this node's copy of a generation knows of a leader other than `than`; without a copy, never.
+    /// Resolves when the local replica of a generation knows a leader other than `than`. Never resolves without a local
+    /// replica.
     pub(crate) async fn other_leader(&self, key: GroupKey, than: NodeId) -> NodeId {
         if let Some(replica) = self.get(key) {
             let mut leadership = replica.group.leadership();
@@ -136,7 +137,7 @@ impl Shards {
         live.iter().flat_map(|shard| shard.head().tenants()).collect()
     }
 
-    /// Bytes of live spans.
+    /// The heap bytes of all live spans.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.replicas
             .read()
@@ -150,12 +151,12 @@ impl Shards {
         let view = self.shared.ring.ring_view();
         let me = self.shared.ring.node();
         let map = &view.state.map;
-        let mine: Vec<(GroupKey, BTreeSet<NodeId>)> = map
+        let assigned: Vec<(GroupKey, BTreeSet<NodeId>)> = map
             .live_generations()
             .filter(|(_, members)| members.contains(&me))
             .map(|(key, members)| (key, members.clone()))
             .collect();
-        for (key, members) in &mine {
+        for (key, members) in &assigned {
             if self.get(*key).is_none()
                 && !self.damaged.lock().contains(key)
                 && let Err(error) = self.open(*key, members).await
@@ -167,17 +168,17 @@ impl Shards {
                 tracing::error!(shard = %key, error, "a generation cannot be opened");
             }
         }
-        let is_over = |key: GroupKey| {
+        let is_retired = |key: GroupKey| {
             let current = map.shards.get(&key.shard);
             current.is_some_and(|record| record.generation > key.generation)
-                && (!mine.iter().any(|(live, _)| *live == key) || seeded_bugs::is(SeededBug::ForgetSealed))
+                && (!assigned.iter().any(|(live, _)| *live == key) || seeded_bugs::is(SeededBug::ForgetSealed))
         };
         for group in self.shared.groups.on_disk() {
             let GroupId::Shard(shard, generation) = group else {
                 continue;
             };
             let key = GroupKey { shard, generation };
-            if !is_over(key) {
+            if !is_retired(key) {
                 continue;
             }
             let replica = self.replicas.write().remove(&key);
@@ -247,7 +248,7 @@ impl Shards {
             context: shared.context.clone(),
             wal: shared.wal.clone(),
             damaged_log: Arc::clone(&shared.damaged_log),
-            // Half of the shard's share: the other half fills while this one is built.
+            // Half of the shard's memory limit: the other half fills while the block is built.
             cut_heap_bytes: self.live_bytes_max() / 2,
             builds: Arc::clone(&shared.builds),
         };
@@ -277,7 +278,7 @@ impl Shards {
         Ok(())
     }
 
-    /// Bytes of live spans that one shard may have.
+    /// The memory limit of one shard's live spans, in bytes.
     fn live_bytes_max(&self) -> usize {
         let shards = self.shared.ring.ring_view().state.map.shards.len();
         self.shared.heads_max / shards.max(1)
@@ -304,14 +305,14 @@ impl Shards {
         }
     }
 
-    /// Waits until every generation that has no other member is live: a node that is alone serves at once. Not for those whose
-    /// log is damaged, which are replaced later.
-    pub(crate) async fn wait_for_own(&self, within: Duration) -> anyhow::Result<()> {
+    /// Waits until every single-member generation is live, so that a standalone node serves as soon as it starts. Skips
+    /// generations with a damaged log, which are replaced later.
+    pub(crate) async fn wait_for_single_member_shards(&self, within: Duration) -> anyhow::Result<()> {
         let waiting = async {
             for replica in self.all() {
                 let view = self.shared.ring.ring_view();
                 let members = view.state.map.live_generations().find(|(key, _)| *key == replica.key);
-                // A generation that ended while it was opened has no members any more, and never gets a leader.
+                // A generation that was retired while it was being opened has no members, and never gets a leader.
                 if members.is_none_or(|(_, members)| members.len() > 1) {
                     continue;
                 }
@@ -343,7 +344,7 @@ impl Shards {
     }
 
     /// Waits, for at most `within`, until the entries now in the logs are applied locally.
-    pub(crate) async fn apply_rest(&self, within: Duration) {
+    pub(crate) async fn wait_until_applied(&self, within: Duration) {
         let ends: Vec<_> = self
             .all()
             .into_iter()
@@ -379,7 +380,7 @@ impl Replica {
     }
 }
 
-/// Keeps the shard live for as long as it is led here.
+/// Keeps the shard's live spans in memory while this node is its leader.
 async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClient>, stop: CancellationToken) {
     let mut leadership = group.leadership();
     let mut views = ring.views();
@@ -390,7 +391,7 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
         if now.is_leader && (!shard.is_live() || !fits) {
             let filled = tokio::select! {
                 () = stop.cancelled() => return,
-                filled = fill(&shard, &group, &ring) => filled,
+                filled = replay_tail(&shard, &group, &ring) => filled,
             };
             match filled {
                 Ok(true) => tracing::info!(shard = %shard.group(), term = now.term, "loaded the live spans as leader"),
@@ -421,13 +422,13 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
     }
 }
 
-/// Reads the tail back from the log. Entries committed by earlier leaders are applied first.
-async fn fill(shard: &Arc<Shard>, group: &Group<ShardMachine>, ring: &Arc<RingClient>) -> anyhow::Result<bool> {
+/// Replays the log tail into the head. Entries committed by earlier leaders are applied first.
+async fn replay_tail(shard: &Arc<Shard>, group: &Group<ShardMachine>, ring: &Arc<RingClient>) -> anyhow::Result<bool> {
     group.read_index().await?;
     let (shard, group, watermark) = (Arc::clone(shard), group.clone(), ring.watermark(shard.group()));
     let filling = tokio::task::spawn_blocking(move || {
         let read = |after, upto| {
-            let (entries, reached) = group.committed_entries(after, upto, FILL_BYTES)?;
+            let (entries, reached) = group.committed_entries(after, upto, REPLAY_BYTES)?;
             let entries = entries
                 .into_iter()
                 .map(|(at, payload)| (at.index, payload.data().clone()));

@@ -30,7 +30,7 @@ pub(crate) struct StoredBlocks {
     pub(crate) store: Store,
     pub(crate) reads: Arc<WatchedReader>,
     pub(crate) columns: Arc<ColumnCache>,
-    /// `None` where the store is on this node's disk.
+    /// `None` if the disk cache is disabled, as it is by default for a file system store.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
     pub(crate) query_caches: Arc<QueryCaches>,
     pub(crate) blocks: Arc<Blocks>,

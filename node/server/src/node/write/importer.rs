@@ -57,7 +57,7 @@ pub(crate) struct Importer {
     new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     /// One request at a time bounds an import to one core and to a few times the request's size in memory.
     running: Semaphore,
-    /// Apart from the receivers', so that an import does not use up the rate of live traffic.
+    /// Separate from the receivers' rate limiter, so that an import does not use up the rate of live traffic.
     rates: RateLimiter,
 }
 
@@ -108,15 +108,15 @@ impl Importer {
                 .reasons()
                 .map(|(reason, count)| (reason.label().to_owned(), count))
                 .collect(),
-            changed: changed.map(|(what, count)| (what.to_owned(), count)).collect(),
+            changed: changed.map(|(label, count)| (label.to_owned(), count)).collect(),
         })
     }
 
     fn check_backlog(&self, tenant: &TenantId) -> Result<(), ApiError> {
         let since = self.ring.now().unix_nanos.saturating_sub(BACKLOG_NANOS);
-        let waits =
+        let is_pending =
             |block: &&Arc<BlockRecord>| block.level == 0 && block.source.is_none() && block.created_unix_nanos > since;
-        if self.ring.view().blocks_of(tenant).filter(waits).count() >= BACKLOG_BLOCKS_MAX {
+        if self.ring.view().blocks_of(tenant).filter(is_pending).count() >= BACKLOG_BLOCKS_MAX {
             return Err(ApiError::new(
                 Kind::Throttled,
                 format!("{BACKLOG_BLOCKS_MAX} imported blocks wait for compaction"),

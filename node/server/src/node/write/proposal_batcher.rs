@@ -21,12 +21,12 @@ use crate::api_error::{ApiError, Kind};
 use crate::process::cpu::CpuPool;
 
 /// Sub-batches waiting to be gathered. Their bytes are in the receiver's in-flight budget.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// Entries in flight at once: enough to overlap compressing with syncing.
 const IN_FLIGHT_MAX: usize = 4;
 
 /// Commit timeout. Without a majority an entry may never commit; the caller then retries elsewhere.
-const COMMIT_WITHIN: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One sub-batch and the channel for its result.
 struct Submission {
@@ -41,7 +41,7 @@ pub(crate) enum WriteError {
     NotLeader(Option<NodeId>),
     /// The generation is sealed.
     Sealed,
-    /// Trying elsewhere does not help.
+    /// A refusal that a retry on another node would not change.
     Refused(ApiError),
 }
 
@@ -82,7 +82,7 @@ impl ProposalBatcher {
         cpu: CpuPool,
         tasks: &TaskTracker,
     ) -> Self {
-        let (queue, submissions) = mpsc::channel(QUEUE);
+        let (queue, submissions) = mpsc::channel(QUEUE_CAPACITY);
         let stop = CancellationToken::new();
         let task = Task {
             group,
@@ -148,7 +148,7 @@ impl Task {
                 let outcome = propose(&group, &*clock, &cpu, sub_batches).await;
                 drop(permit);
                 for done in waiting {
-                    // The caller may have gone away.
+                    // The caller may have been cancelled.
                     let _ = done.send(outcome.clone());
                 }
             });
@@ -207,7 +207,7 @@ async fn propose(
     };
     let built = cpu.run(build).await.map_err(WriteError::Refused)?;
     let (data, hint) = built.map_err(WriteError::Refused)?;
-    let proposed = tokio::time::timeout(COMMIT_WITHIN, group.propose(Payload::with_hint(data, hint))).await;
+    let proposed = tokio::time::timeout(COMMIT_TIMEOUT, group.propose(Payload::with_hint(data, hint))).await;
     match proposed {
         Ok(Ok((_, appended))) if appended.is_sealed => Err(WriteError::Sealed),
         Ok(Ok(_)) => Ok(()),

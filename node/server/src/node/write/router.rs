@@ -1,13 +1,13 @@
 //! Write routing: forwards a sub-batch from the receiving node to its shard's leader, with retries.
 //!
-//! Owns [`Router`]. Any node is a gateway; one hop, never two: a node that is not the leader replies with the leader's
-//! id. A sub-batch is sent again after a change of leader or of generation, since the log recognises it.
+//! Owns [`Router`]. Any node is a gateway. A write takes at most one hop: a node that is not the leader replies with
+//! the leader's id. A sub-batch is retried after a change of leader or of generation, since the log deduplicates it.
 //!
-//! The leader also decides which spans fit into their traces ([`TraceLimiter`]); the node that received them tells the
-//! sender.
+//! The leader also applies the per-trace limits ([`TraceLimiter`]); the receiving node reports dropped spans to the
+//! client.
 //!
-//! Invariants: success means committed; forwarded writes have their own byte budget on the leader; nothing is tried for
-//! longer than [`STORE_WITHIN`].
+//! Invariants: success means committed; forwarded writes have their own byte budget on the leader; retries end after
+//! [`STORE_TIMEOUT`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,12 +35,12 @@ use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
 
 /// Long enough for an election, shorter than the ten seconds after which exporters give up.
-const STORE_WITHIN: Duration = Duration::from_secs(9);
+const STORE_TIMEOUT: Duration = Duration::from_secs(9);
 /// Timeout of one forwarded write, whose commit may have to wait for an election.
-const ASK_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(300);
-/// Leaders remembered; a shard has one or two generations at a time.
+/// Capacity of the leader cache; a shard has one or two generations at a time.
 const LEADERS_MAX: usize = 16_384;
 
 /// Whether the forwarding node can report dropped spans to its client.
@@ -59,7 +59,7 @@ pub(crate) struct Router {
     leaders: Mutex<HashMap<GroupKey, NodeId>>,
     limiter: TraceLimiter,
     heads_max: usize,
-    /// Bytes stored for other nodes and not committed yet.
+    /// The byte budget for forwarded writes that are not committed yet.
     forwarded: Arc<Semaphore>,
     forwarded_max: usize,
 }
@@ -88,8 +88,8 @@ impl Router {
 
     /// Resolves when the sub-batch is committed, with the spans that the leader dropped.
     ///
-    /// Cancel: it may be committed all the same.
-    /// Errors: [`Kind::Unavailable`] also when the shard does not own `range` any more: the batch has to be divided anew.
+    /// Cancel: the sub-batch may still be committed. Errors: [`Kind::Unavailable`] also when the shard no longer owns
+    /// `range`; the caller must then split the batch again.
     pub(crate) async fn store(
         &self,
         shard: ShardId,
@@ -114,7 +114,7 @@ impl Router {
                 let key = record.key();
                 let target = self.target(record, tries);
                 let outcome = if target == self.ring.node() {
-                    self.store_here(key, sub_batch.clone()).await
+                    self.store_locally(key, sub_batch.clone()).await
                 } else {
                     tokio::select! {
                         outcome = self.forward(target, key, &sub_batch) => outcome,
@@ -124,16 +124,18 @@ impl Router {
                 };
                 match outcome {
                     Ok(left_out) => {
-                        self.remember(key, Some(target));
+                        self.cache_leader(key, Some(target));
                         return Ok(left_out);
                     }
                     Err(WriteError::Refused(refusal)) => return Err(refusal),
                     // Ignore a hint that points back to the node that gave it.
-                    Err(WriteError::NotLeader(leader)) => self.remember(key, leader.filter(|leader| *leader != target)),
+                    Err(WriteError::NotLeader(leader)) => {
+                        self.cache_leader(key, leader.filter(|leader| *leader != target))
+                    }
                     Err(WriteError::Sealed) => {
                         let mut views = self.ring.views();
                         let newer = views.wait_for(|view| view.state.map.epoch > epoch);
-                        // Retry even if no newer view arrives; the same node is then asked again.
+                        // Retry even if no newer view arrives; the retry then goes to the same node.
                         let _ = tokio::time::timeout(PAUSE_MAX, newer).await;
                     }
                 }
@@ -145,11 +147,11 @@ impl Router {
                 }
             }
         };
-        let late = |_| ApiError::new(Kind::Unavailable, format!("shard {shard} has no leader that answers"));
-        tokio::time::timeout(STORE_WITHIN, storing).await.map_err(late)?
+        let timed_out = |_| ApiError::new(Kind::Unavailable, format!("shard {shard} has no leader that answers"));
+        tokio::time::timeout(STORE_TIMEOUT, storing).await.map_err(timed_out)?
     }
 
-    /// The node to try: the leader if it is known, else the preferred one, else one after the other.
+    /// The node to try: the leader if it is known, otherwise the preferred node first and then each member in turn.
     pub(crate) fn target(&self, record: &ShardRecord, tries: usize) -> NodeId {
         let key = record.key();
         if let Some(replica) = self.shards.get(key)
@@ -167,7 +169,7 @@ impl Router {
         record.members.iter().nth(at).copied().unwrap_or(record.preferred)
     }
 
-    fn remember(&self, key: GroupKey, leader: Option<NodeId>) {
+    fn cache_leader(&self, key: GroupKey, leader: Option<NodeId>) {
         let mut leaders = self.leaders.lock();
         match leader {
             Some(leader) => {
@@ -194,7 +196,7 @@ impl Router {
         }
     }
 
-    async fn store_here(&self, key: GroupKey, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
+    async fn store_locally(&self, key: GroupKey, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
         match self.shards.get(key) {
             Some(replica) => self.store_limited(&replica, sub_batch).await,
             // The replica is still being opened.
@@ -230,14 +232,14 @@ impl Router {
         };
         let (group, frame) = (key, sub_batch.frame().clone());
         let request = PeerRequest::StoreLimited { group, frame };
-        let mut answer = peers.ask(node, request.encode(), ASK_WITHIN).await;
-        if let Err(PeerError::Refused(_)) = answer {
+        let mut response = peers.ask(node, request.encode(), REQUEST_TIMEOUT).await;
+        if let Err(PeerError::Refused(_)) = response {
             // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
             let (group, frame) = (key, sub_batch.frame().clone());
             let request = PeerRequest::Store { group, frame };
-            answer = peers.ask(node, request.encode(), ASK_WITHIN).await;
+            response = peers.ask(node, request.encode(), REQUEST_TIMEOUT).await;
         }
-        let Ok(bytes) = answer else {
+        let Ok(bytes) = response else {
             return Err(WriteError::NotLeader(None));
         };
         match PeerResponse::decode(bytes) {
@@ -245,7 +247,7 @@ impl Router {
             Ok(PeerResponse::Stored(left_out)) => Ok(left_out),
             Ok(PeerResponse::NotLeader { leader, address }) => {
                 if let (Some(leader), Some(address)) = (leader, address) {
-                    peers.address_book().hear(leader, &address);
+                    peers.address_book().observe(leader, &address);
                 }
                 Err(WriteError::NotLeader(leader))
             }
@@ -288,10 +290,10 @@ impl Router {
             Err(error) => return refused(ApiError::new(Kind::Rejected, error.to_string())),
         };
         // A malformed entry would stop the group on every member.
-        let is_whole = sub_batch
+        let is_well_formed = sub_batch
             .contents()
             .is_ok_and(|contents| contents.spans().all(|span| span.is_ok()));
-        if !is_whole {
+        if !is_well_formed {
             return refused(ApiError::new(Kind::Rejected, "the sub-batch is malformed"));
         }
         match self.shards.get(key) {

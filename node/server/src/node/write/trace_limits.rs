@@ -1,14 +1,14 @@
 //! Limits on the size of a live trace and on a tenant's number of live traces: enforced by the leader of a shard, on
 //! each sub-batch that it is about to propose, local or forwarded.
 //!
-//! Owns [`TraceLimiter`]. A large request comes in parts, and others are under way at the same time, so in-flight spans
-//! have to be counted as well ([`InFlightWrites`]):
+//! Owns [`TraceLimiter`]. A large request arrives in parts, concurrently with other requests, so in-flight spans have
+//! to be counted as well ([`InFlightWrites`]). The limiter has two modes:
 //!
 //! ```text
-//! unread   the largest trace and all that is under way leave room: nothing is looked into
-//! counted  else: each trace by itself. Begins when nothing is under way, so that memory tells how large traces are
+//! uninspected  the largest trace plus all in-flight writes is within the limits, so sub-batches are not decoded
+//! counted      otherwise each trace is counted. Starts with no write in flight, so that the head has the true sizes
 //! ```
-//! Counting begins anew every [`COUNTED_FOR`], since traces become smaller when they become blocks.
+//! Counting restarts every [`RECOUNT_EVERY`], since live traces shrink when they are flushed.
 //!
 //! Out of scope: which spans are dropped and how that is reported ([`wire::ingest::TraceExcess`]).
 
@@ -33,9 +33,9 @@ use crate::api_error::{ApiError, Kind};
 use crate::context::NodeContext;
 
 /// Rare enough to be cheap: each recount makes writes wait once for those in flight.
-const COUNTED_FOR: Duration = Duration::from_secs(1);
+const RECOUNT_EVERY: Duration = Duration::from_secs(1);
 /// Idle entries are dropped when the map has this many.
-const REMEMBERED_MAX: usize = 4096;
+const ENTRIES_MAX: usize = 4096;
 
 pub(crate) struct TraceLimiter {
     context: NodeContext,
@@ -63,7 +63,7 @@ struct Tally {
     is_lost: bool,
 }
 
-/// Counts a sub-batch as under way until it is in memory or given up.
+/// Counts a sub-batch as in flight until it is applied to the head or abandoned.
 pub(crate) struct InFlightGuard {
     in_flight: Arc<InFlightWrites>,
     /// The size of this write's uninspected part.
@@ -102,7 +102,7 @@ impl InFlightWrites {
         }
     }
 
-    /// Waits until nothing is under way. Nothing begins meanwhile, because the caller holds the tally.
+    /// Waits until no write is in flight. None can begin meanwhile, because the caller holds the tally.
     async fn idle(&self) {
         while self.count.load(Ordering::Acquire) > 0 {
             self.is_idle.notified().await;
@@ -126,8 +126,8 @@ impl TraceLimiter {
         }
     }
 
-    /// Applies the limits to a sub-batch that is about to be proposed in `shard`. May wait until those before it are
-    /// stored.
+    /// Applies the limits to a sub-batch that is about to be proposed in `shard`. May wait until earlier sub-batches
+    /// are stored.
     ///
     /// Errors: [`Kind::Throttled`] as in [`Self::check_live_traces`].
     pub(crate) async fn admit(&self, shard: &Arc<Shard>, sub_batch: SubBatch) -> Result<Admitted, ApiError> {
@@ -139,8 +139,8 @@ impl TraceLimiter {
         };
         let in_flight = self.of(shard.group(), &tenant);
         let mut tally = in_flight.tally.lock().await;
-        let is_over = |counted: &(Instant, HashMap<_, _>)| counted.0.elapsed() >= COUNTED_FOR;
-        if tally.is_lost || tally.counted.as_ref().is_some_and(is_over) {
+        let is_expired = |counted: &(Instant, HashMap<_, _>)| counted.0.elapsed() >= RECOUNT_EVERY;
+        if tally.is_lost || tally.counted.as_ref().is_some_and(is_expired) {
             in_flight.idle().await;
             *tally = Tally::default();
         }
@@ -165,7 +165,7 @@ impl TraceLimiter {
         let (since, known) = tally.counted.take().unwrap_or_else(|| (Instant::now(), HashMap::new()));
         // Stays set if this future is dropped before the counts are put back.
         tally.is_lost = true;
-        // The limits only cut here, so the time does not matter.
+        // Only the size limits are used here, so the current time does not matter.
         let ingest = ingest_limits(&limits, 0);
         let (shard, bytes) = (Arc::clone(shard), sub_batch.body().len());
         let limit = move || {
@@ -203,7 +203,7 @@ impl TraceLimiter {
 
     fn of(&self, group: GroupKey, tenant: &TenantId) -> Arc<InFlightWrites> {
         let mut in_flight = self.in_flight.lock();
-        if in_flight.len() >= REMEMBERED_MAX {
+        if in_flight.len() >= ENTRIES_MAX {
             in_flight.retain(|_, known| Arc::strong_count(known) > 1);
         }
         Arc::clone(in_flight.entry((group, tenant.clone())).or_default())

@@ -56,7 +56,7 @@ impl Writer {
             return Err(heads_are_full(self.heads_max));
         }
         let limits = self.context.limits.load().of(tenant.as_str());
-        // By a clock that is ahead, every span would be past its retention.
+        // Capped at the ring's time: with a local clock that is ahead, every span would be past its retention.
         let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = ingest_limits(&limits, now);
         let outcome = loop {

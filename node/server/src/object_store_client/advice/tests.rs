@@ -1,4 +1,5 @@
-//! Answers of a store in, advice out. The client is the real one, because its error messages are parsed.
+//! Tests of the advice for each error response of a store. They use the real client, because its error messages are
+//! parsed.
 
 use std::sync::Arc;
 
@@ -8,11 +9,12 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-/// A store that gives every request this answer. The address is of a listener that lives as long as the test's runtime.
-async fn answering(head: &str, body: &str) -> String {
+/// Starts a mock store that sends this response to every request, and returns its URL. It runs as long as the test's
+/// runtime.
+async fn mock_store(head: &str, body: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 {head}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
         body.len()
     );
@@ -20,26 +22,26 @@ async fn answering(head: &str, body: &str) -> String {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 64 << 10];
             let mut held = 0;
-            // The head and the few bytes of body come together or one after the other; both are read, or the close would
-            // take the answer with it.
+            // Read the whole request, whose body may arrive separately: closing with unread data would reset the
+            // connection and discard the response.
             while !request[..held].windows(8).any(|bytes| bytes == b"the body") {
                 match stream.read(&mut request[held..]).await {
                     Ok(0) | Err(_) => break,
                     Ok(read) => held += read,
                 }
             }
-            let _ = stream.write_all(answer.as_bytes()).await;
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
     address
 }
 
 /// The error message for writing `key` to the store at this address.
-async fn said_of(endpoint: &str, key: &str) -> String {
-    said_at(Step::Write, endpoint, key).await
+async fn write_error(endpoint: &str, key: &str) -> String {
+    step_error(Step::Write, endpoint, key).await
 }
 
-async fn said_at(step: Step, endpoint: &str, key: &str) -> String {
+async fn step_error(step: Step, endpoint: &str, key: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("key");
     std::fs::write(&file, "k").unwrap();
@@ -55,7 +57,7 @@ async fn said_at(step: Step, endpoint: &str, key: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_the_store_answers_becomes_advice() {
+async fn each_error_response_gets_its_advice() {
     for (head, body, expected) in [
         ("404 Not Found", "<Error><Code>NoSuchBucket</Code></Error>", NO_BUCKET),
         (
@@ -94,7 +96,7 @@ async fn what_the_store_answers_becomes_advice() {
         (
             "501 Not Implemented",
             "<Error><Code>NotImplemented</Code></Error>",
-            NOT_THERE,
+            NOT_IMPLEMENTED,
         ),
         ("500 Internal Server Error", "", OTHER),
         (
@@ -103,33 +105,33 @@ async fn what_the_store_answers_becomes_advice() {
             OTHER,
         ),
     ] {
-        let endpoint = answering(head, body).await;
-        let said = said_of(&endpoint, "probe").await;
+        let endpoint = mock_store(head, body).await;
+        let message = write_error(&endpoint, "probe").await;
         let start = format!("object store: cannot write probe: {expected} (");
-        assert!(said.starts_with(&start), "{head} {body}: {said}");
+        assert!(message.starts_with(&start), "{head} {body}: {message}");
     }
 }
 
-/// Once the advice for a store that cannot delete was about conditions.
+/// Regression test: a store that cannot delete used to get the advice about conditional writes.
 #[tokio::test]
-async fn what_is_not_implemented_depends_on_the_step() {
-    let endpoint = answering("501 Not Implemented", "<Error><Code>NotImplemented</Code></Error>").await;
+async fn the_advice_for_not_implemented_depends_on_the_step() {
+    let endpoint = mock_store("501 Not Implemented", "<Error><Code>NotImplemented</Code></Error>").await;
     for (step, expected) in [
         (
-            Step::WriteOnCondition,
+            Step::ConditionalWrite,
             format!("cannot write on a condition k: {NO_CONDITIONS} ("),
         ),
-        (Step::Delete, format!("cannot delete k: {NOT_THERE} (")),
+        (Step::Delete, format!("cannot delete k: {NOT_IMPLEMENTED} (")),
     ] {
-        let said = said_at(step, &endpoint, "k").await;
-        assert!(said.starts_with(&format!("object store: {expected}")), "{said}");
+        let message = step_error(step, &endpoint, "k").await;
+        assert!(message.starts_with(&format!("object store: {expected}")), "{message}");
     }
     // A denied listing names only the list permission.
-    let endpoint = answering("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>").await;
+    let endpoint = mock_store("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>").await;
     for step in [Step::List, Step::ReadMissing] {
-        let said = said_at(step, &endpoint, "k").await;
-        assert!(said.contains(&format!("k: {NOT_LISTED} (")), "{said}");
-        assert_eq!(problem(&said), "AccessDenied");
+        let message = step_error(step, &endpoint, "k").await;
+        assert!(message.contains(&format!("k: {LIST_DENIED} (")), "{message}");
+        assert_eq!(problem(&message), "AccessDenied");
     }
 }
 
@@ -143,14 +145,14 @@ async fn names_and_ports_do_not_affect_the_advice() {
             "AccessDenied/<Code>NoSuchBucket<",
             "NoSuchBucket",
         ] {
-            let said = said_of(endpoint, key).await;
-            assert!(said.contains(&format!(": {UNREACHABLE} (")), "{said}");
+            let message = write_error(endpoint, key).await;
+            assert!(message.contains(&format!(": {UNREACHABLE} (")), "{message}");
         }
     }
-    let endpoint = answering("500 Internal Server Error", "").await;
+    let endpoint = mock_store("500 Internal Server Error", "").await;
     for key in ["probe-301", "403 Forbidden", "NoSuchBucket", "connect timed out dns"] {
-        let said = said_of(&endpoint, key).await;
-        assert!(said.contains(&format!(": {OTHER} (")), "{said}");
+        let message = write_error(&endpoint, key).await;
+        assert!(message.contains(&format!(": {OTHER} (")), "{message}");
     }
 }
 
@@ -166,7 +168,7 @@ fn durations_do_not_affect_the_advice() {
 }
 
 #[test]
-fn metadata_that_does_not_answer_means_there_are_no_credentials() {
+fn an_unreachable_metadata_service_means_missing_credentials() {
     let text = "Error performing PUT http://169.254.169.254/latest/api/token in 1s - error sending request";
     assert_eq!(of(&std::io::Error::other(text)), NO_CREDENTIALS);
     let text = "Error performing PUT http://s3/b/http://169.254.169.254/ in 1s - error sending request";

@@ -1,4 +1,4 @@
-//! Settings and environment in, clients out.
+//! Tests of the cloud clients that are built from settings and environment.
 
 use object_store::path::Path as ObjectPath;
 use object_store::signer::Signer as _;
@@ -23,7 +23,7 @@ async fn keys_of(store: &AmazonS3) -> String {
     format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
 }
 
-/// Where a request would go and for which region it is signed.
+/// A presigned URL, which shows a request's destination and signing region.
 async fn signed(store: &AmazonS3) -> String {
     let key = ObjectPath::from("k");
     let url = store.signed_url(http::Method::GET, &key, std::time::Duration::from_secs(1));
@@ -37,7 +37,7 @@ const KEYS: [(&str, &str); 3] = [
 ];
 
 #[tokio::test]
-async fn keys_of_the_settings_take_nothing_from_the_environment() {
+async fn configured_keys_are_not_mixed_with_the_environment() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| {
         let path = folder.path().join(name);
@@ -59,7 +59,7 @@ async fn keys_of_the_settings_take_nothing_from_the_environment() {
 }
 
 #[tokio::test]
-async fn settings_beat_the_environment_and_it_beats_the_default() {
+async fn settings_override_the_environment_which_overrides_the_default() {
     let with = |more: &[(&'static str, &'static str)]| [&KEYS[..], more].concat();
     let region = [("AWS_REGION", "eu-west-1")];
     let endpoint = [("AWS_ENDPOINT_URL_S3", "https://env")];
@@ -84,9 +84,10 @@ async fn settings_beat_the_environment_and_it_beats_the_default() {
     }
 }
 
-/// The client takes the bucket from the host alone: once the first folder of the prefix was taken for it.
+/// Regression test: in virtual-hosted style the bucket must be in the host name, or the first segment of the prefix is
+/// taken for the bucket.
 #[tokio::test]
-async fn the_bucket_stands_where_the_store_looks_for_it() {
+async fn the_bucket_is_in_the_host_or_the_path_as_the_addressing_style_requires() {
     for (bucket, more, expected) in [
         ("b", "", "https://s3.us-east-1.amazonaws.com/b/k"),
         (
@@ -148,7 +149,7 @@ async fn the_bucket_stands_where_the_store_looks_for_it() {
 }
 
 #[tokio::test]
-async fn a_key_may_name_a_test_server_of_google() {
+async fn a_gcs_key_may_name_a_test_server() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let server = tokio::spawn(async move {
@@ -157,8 +158,8 @@ async fn a_key_may_name_a_test_server_of_google() {
         while !request.ends_with(b"the body") {
             assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
         }
-        let answer = b"HTTP/1.1 200 OK\r\netag: \"1\"\r\ncontent-length: 0\r\n\r\n";
-        stream.write_all(answer).await.unwrap();
+        let response = b"HTTP/1.1 200 OK\r\netag: \"1\"\r\ncontent-length: 0\r\n\r\n";
+        stream.write_all(response).await.unwrap();
         String::from_utf8(request).unwrap()
     });
     let folder = tempfile::tempdir().unwrap();
@@ -172,7 +173,7 @@ async fn a_key_may_name_a_test_server_of_google() {
         key.display()
     );
     let storage = settings::parse(&text).unwrap().storage;
-    // A key in the environment beside the one that is named is no second key.
+    // The configured key takes precedence over keys in the environment.
     let environment = environment_of(&[("GOOGLE_SERVICE_ACCOUNT_KEY", "{}"), ("SERVICE_ACCOUNT", "/nowhere")]);
     let store = gcs(&storage, storage.gcs.as_ref().unwrap(), &environment).unwrap();
     store
@@ -184,7 +185,7 @@ async fn a_key_may_name_a_test_server_of_google() {
 }
 
 #[tokio::test]
-async fn google_itself_is_not_asked_without_tls() {
+async fn gcs_allows_plain_http_only_for_an_http_base_url() {
     let folder = tempfile::tempdir().unwrap();
     let key = folder.path().join("key.json");
     let content = r#"{"disable_oauth": true, "client_email": "", "private_key": "", "private_key_id": ""}"#;

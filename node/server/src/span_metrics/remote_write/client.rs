@@ -1,7 +1,7 @@
-//! One receiver over HTTP: address, secrets, certificates.
+//! The HTTP client of one remote-write receiver, with its credentials and certificates.
 //!
-//! Invariants: a redirect is an answer and is never followed, so a receiver cannot send us elsewhere; secrets are read from
-//! their files for each request, certificates once a round, and neither gets into a message.
+//! Invariants: redirects are never followed, so a receiver cannot direct requests elsewhere; secrets are read from
+//! their files for each request and certificates once per round, and neither appears in a message.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use reqwest::redirect::Policy;
 use settings::span_metrics::remote_write::{ClientTlsSettings, RemoteWriteSettings};
 use wire::remote_write::Version;
 
-use super::answer::{self, Answer};
+use super::response::{self, Outcome};
 use super::round::{CONNECTIONS, WriteBatch};
 use crate::access::tenant::TENANT_HEADER;
 use crate::object_store_client::{aws_credentials, read_secret};
 use crate::telemetry::request_error;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// Bytes of an answer that are read; the rest is of no use.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of a response body that are read; the rest is ignored.
 const BODY_MAX: usize = 2_048;
 const TLS_FILE_BYTES_MAX: u64 = 4 << 20;
 
 pub(super) struct Client {
     settings: RemoteWriteSettings,
-    answer_within: Duration,
+    timeout: Duration,
     files: TlsFiles,
     /// The HTTP client, or why it could not be built.
     http: Result<reqwest::Client, String>,
@@ -35,7 +35,7 @@ pub(super) struct Client {
     credentials: Option<Result<AwsCredentialProvider, String>>,
 }
 
-/// Amazon Managed Service for Prometheus, as signatures name it.
+/// The SigV4 service name of Amazon Managed Service for Prometheus.
 const AWS_SERVICE: &str = "aps";
 
 /// The contents of the files from which the client was built.
@@ -47,10 +47,10 @@ struct TlsFiles {
 }
 
 impl Client {
-    pub(super) fn new(settings: RemoteWriteSettings, answer_within: Duration) -> Self {
+    pub(super) fn new(settings: RemoteWriteSettings, timeout: Duration) -> Self {
         let files = TlsFiles::read(settings.tls.as_ref());
         let http = match &files {
-            Ok(files) => build(files, answer_within),
+            Ok(files) => build(files, timeout),
             Err(why) => Err(why.clone()),
         };
         let credentials = settings.sigv4.as_ref().map(|sigv4| {
@@ -64,7 +64,7 @@ impl Client {
         Self {
             credentials,
             settings,
-            answer_within,
+            timeout,
             files: files.unwrap_or_default(),
             http,
         }
@@ -74,24 +74,24 @@ impl Client {
         &self.settings
     }
 
-    /// A client with the files as they are now, if they have changed or could not be read.
+    /// A rebuilt client, if the TLS files have changed or this client is unusable.
     pub(super) fn renewed(&self) -> Option<Self> {
         let is_usable = self.http.is_ok() && !matches!(self.credentials, Some(Err(_)));
         let is_same = TlsFiles::read(self.settings.tls.as_ref()).is_ok_and(|files| files == self.files);
-        (!is_usable || !is_same).then(|| Self::new(self.settings.clone(), self.answer_within))
+        (!is_usable || !is_same).then(|| Self::new(self.settings.clone(), self.timeout))
     }
 
     /// Sends a request once.
-    pub(super) async fn send(&self, batch: &WriteBatch) -> Answer {
+    pub(super) async fn send(&self, batch: &WriteBatch) -> Outcome {
         let http = match &self.http {
             Ok(http) => http,
-            Err(why) => return Answer::Pause(why.clone()),
+            Err(why) => return Outcome::Pause(why.clone()),
         };
         let request = match self.request(http, batch) {
             Ok(request) => request,
-            Err(why) => return Answer::Pause(why),
+            Err(why) => return Outcome::Pause(why),
         };
-        let retry = |why| Answer::Again { after: None, why };
+        let retry = |why| Outcome::Retry { after: None, why };
         let request = match self.signature(batch).await {
             Ok(headers) => request.headers(headers),
             Err(why) => return retry(why),
@@ -105,14 +105,14 @@ impl Client {
         while body.len() < BODY_MAX {
             match response.chunk().await {
                 Ok(Some(chunk)) => body.extend_from_slice(&chunk),
-                // The status says enough.
+                // The status is enough to classify the response.
                 Ok(None) | Err(_) => break,
             }
         }
-        answer::read(batch.version, status, &headers, &body)
+        response::read(batch.version, status, &headers, &body)
     }
 
-    /// Errors: a secret that cannot be read or is no header.
+    /// Errors: a secret cannot be read or is not a valid header value.
     fn request(&self, http: &reqwest::Client, batch: &WriteBatch) -> Result<reqwest::RequestBuilder, String> {
         let mut headers = HeaderMap::new();
         if let Some(tenant) = &batch.stream.tenant {
@@ -144,9 +144,9 @@ impl Client {
         Ok(request)
     }
 
-    /// The headers of AWS Signature Version 4, where it is asked for.
+    /// The AWS Signature Version 4 headers; empty unless `sigv4` is configured.
     ///
-    /// Errors: no credentials could be had.
+    /// Errors: no credentials are available.
     async fn signature(&self, batch: &WriteBatch) -> Result<HeaderMap, String> {
         let Some((sigv4, credentials)) = self.settings.sigv4.as_ref().zip(self.credentials.as_ref()) else {
             return Ok(HeaderMap::new());
@@ -179,14 +179,14 @@ fn read(file: &Path) -> Result<String, String> {
     read_secret(file).map_err(|error| format!("{error:#}"))
 }
 
-fn build(files: &TlsFiles, answer_within: Duration) -> Result<reqwest::Client, String> {
+fn build(files: &TlsFiles, timeout: Duration) -> Result<reqwest::Client, String> {
     let unusable = |error: reqwest::Error| format!("certificates cannot be used: {}", request_error(error));
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(Policy::none())
         .no_proxy()
-        .connect_timeout(CONNECT_WITHIN)
-        .timeout(answer_within)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(timeout)
         .pool_max_idle_per_host(usize::from(CONNECTIONS));
     if let Some(authorities) = &files.authorities {
         builder = builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(authorities).map_err(unusable)?);
@@ -198,15 +198,15 @@ fn build(files: &TlsFiles, answer_within: Duration) -> Result<reqwest::Client, S
 }
 
 impl TlsFiles {
-    /// Errors: which file cannot be read.
+    /// Errors: a file cannot be read; the message names it.
     fn read(tls: Option<&ClientTlsSettings>) -> Result<Self, String> {
         let Some(tls) = tls else { return Ok(Self::default()) };
         let read = |path: &Path| {
-            let said = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
-            if std::fs::metadata(path).map_err(said)?.len() > TLS_FILE_BYTES_MAX {
+            let describe = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
+            if std::fs::metadata(path).map_err(describe)?.len() > TLS_FILE_BYTES_MAX {
                 return Err(format!("{} is too large for a certificate", path.display()));
             }
-            std::fs::read(path).map_err(said)
+            std::fs::read(path).map_err(describe)
         };
         let identity = match (&tls.certificate_file, &tls.key_file) {
             (Some(certificate), Some(key)) => Some([read(certificate)?, b"\n".to_vec(), read(key)?].concat()),

@@ -1,4 +1,5 @@
-//! A metric at one moment as series of Prometheus: a histogram with fixed bounds is one for each bound, and its sum and count.
+//! Converts a metric's current value to Prometheus series. A classic histogram becomes one series per bucket, plus its
+//! sum and count.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ impl SeriesForm {
         }
     }
 
-    /// Whether the metric only grows.
+    /// Whether the metric is monotonic.
     pub(super) fn is_cumulative(&self) -> bool {
         !matches!(self, Self::Single(Metric::Gauge))
     }
@@ -50,13 +51,13 @@ pub(super) enum SeriesEvent<'a> {
     End,
     Value {
         value: &'a Value,
-        /// With the name of its label.
+        /// The exemplar and the name of its trace id label.
         exemplar: Option<(&'a str, Exemplar)>,
         started_ms: u64,
     },
 }
 
-/// Writes all series of a metric; the writer has its labels.
+/// Writes all series of a metric, whose labels must already be set in `writer`.
 pub(super) fn write(writer: &mut RequestWriter, name: &str, form: &SeriesForm, event: &SeriesEvent<'_>, at_ms: u64) {
     let (constant, started_ms) = match event {
         SeriesEvent::First => (0.0, at_ms),
@@ -91,7 +92,7 @@ pub(super) fn write(writer: &mut RequestWriter, name: &str, form: &SeriesForm, e
             let (bucket, mut total) = (format!("{name}_bucket"), 0.0);
             let with_exemplar = histogram
                 .zip(exemplar)
-                .map(|(histogram, (_, exemplar))| place(histogram, exemplar));
+                .map(|(histogram, (_, exemplar))| bucket_of(histogram, exemplar));
             for (index, le) in bounds.iter().enumerate() {
                 let count = histogram.and_then(|histogram| histogram.counts.get(index));
                 total += count.copied().unwrap_or_default();
@@ -106,7 +107,7 @@ pub(super) fn write(writer: &mut RequestWriter, name: &str, form: &SeriesForm, e
         SeriesForm::Native(schema) => {
             let point = match value {
                 Some(Value::Native(histogram)) => native(histogram),
-                // Markers are in the sum.
+                // A native histogram carries the staleness marker in its sum.
                 _ => NativePoint {
                     count: Some(Count::Int(0)),
                     zero_count: Some(ZeroCount::Int(0)),
@@ -133,7 +134,7 @@ pub(super) fn write(writer: &mut RequestWriter, name: &str, form: &SeriesForm, e
 }
 
 /// The bucket that an exemplar was counted in.
-fn place(histogram: &Histogram, exemplar: Exemplar) -> usize {
+fn bucket_of(histogram: &Histogram, exemplar: Exemplar) -> usize {
     histogram.bounds.partition_point(|bound| *bound < exemplar.value)
 }
 
@@ -150,8 +151,8 @@ fn message((label, exemplar): (&str, Exemplar)) -> wire::remote_write::Exemplar 
 
 /// Observations below this would be in the zero bucket; ours are 0 or at least a nanosecond.
 const ZERO_THRESHOLD: f64 = f64::from_bits((1023 - 128) << 52);
-/// Above this not every whole number is a double.
-const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
+/// 2^53: above it, a double cannot represent every integer.
+const EXACT_INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
 
 fn native(histogram: &NativeHistogram) -> NativePoint {
     let NativeHistogram {
@@ -167,7 +168,7 @@ fn native(histogram: &NativeHistogram) -> NativePoint {
         match spans.last_mut() {
             Some(span) if *index == next => span.length += 1,
             _ => spans.push(BucketSpan {
-                // The first span's is the index itself.
+                // The first span's offset is the bucket index itself.
                 offset: index - next,
                 length: 1,
             }),
@@ -175,7 +176,8 @@ fn native(histogram: &NativeHistogram) -> NativePoint {
         next = index + 1;
     }
     let total = zero + buckets.iter().map(|(_, count)| count).sum::<f64>();
-    let is_whole = total < WHOLE_MAX && zero.fract() == 0.0 && buckets.iter().all(|(_, count)| count.fract() == 0.0);
+    let is_integral =
+        total < EXACT_INTEGER_MAX && zero.fract() == 0.0 && buckets.iter().all(|(_, count)| count.fract() == 0.0);
     let mut point = NativePoint {
         schema: i32::from(*schema),
         sum: *sum,
@@ -183,16 +185,16 @@ fn native(histogram: &NativeHistogram) -> NativePoint {
         positive_spans: spans,
         ..NativePoint::default()
     };
-    if is_whole {
-        // Whole and below 2^53, as was just seen.
-        let whole = |count: f64| count as i64;
+    if is_integral {
+        // Exact: the counts are integers below 2^53, as checked above.
+        let integer = |count: f64| count as i64;
         let mut before = 0;
         for (_, count) in buckets {
-            point.positive_deltas.push(whole(*count) - before);
-            before = whole(*count);
+            point.positive_deltas.push(integer(*count) - before);
+            before = integer(*count);
         }
-        point.count = Some(Count::Int(whole(total).cast_unsigned()));
-        point.zero_count = Some(ZeroCount::Int(whole(*zero).cast_unsigned()));
+        point.count = Some(Count::Int(integer(total).cast_unsigned()));
+        point.zero_count = Some(ZeroCount::Int(integer(*zero).cast_unsigned()));
     } else {
         point.positive_counts = buckets.iter().map(|(_, count)| *count).collect();
         point.count = Some(Count::Float(total));

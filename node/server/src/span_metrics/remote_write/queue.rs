@@ -1,12 +1,12 @@
 //! The retry queue of one remote-write receiver.
 //!
-//! Owns [`Queue`], a state machine without I/O: requests come in by rounds, [`Queue::take`] hands out due requests, and
-//! [`Queue::answered`] handles the response. Invariants:
-//! - Requests of a stream are sent one after the other, in their order.
-//! - The queue is bounded in bytes and in age. Samples are totals, so leaving some out costs resolution and no counts;
-//!   first points are the last to go.
-//! - A request that was refused for good is not sent again. Its members are sent in ever smaller groups until the
-//!   refused one is isolated; that one is paused.
+//! Owns [`Queue`], a state machine without I/O: requests are pushed by rounds, [`Queue::take`] returns due requests,
+//! and [`Queue::record_response`] handles their responses. Invariants:
+//! - The requests of a stream are sent one at a time, in order.
+//! - The queue is bounded in bytes and in age. Samples are cumulative, so dropping some costs resolution but no counts;
+//!   first points are dropped last.
+//! - A permanently refused request is not retried. Its metrics are then sent in ever smaller groups until the refused
+//!   one is isolated, and that one is paused.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -15,41 +15,41 @@ use model::TenantId;
 use span_metrics::Now;
 use wire::remote_write::Version;
 
-use super::answer::Answer;
 use super::negotiated_version::NegotiatedVersion;
+use super::response::Outcome;
 use super::rewrite;
 use super::round::{CONNECTIONS, Member, Plan, StreamKey, WriteBatch};
 
-/// Compressed requests that may wait for one receiver.
+/// Maximum bytes of compressed requests queued for one receiver.
 const BYTES_MAX: usize = 64 << 20;
-/// Prometheus takes samples that are up to an hour older than its newest.
+/// Prometheus accepts samples that are up to an hour older than its newest.
 const AGE_MAX_MS: u64 = 55 * 60 * 1_000;
 const SAMPLES_MAX: usize = 2_000;
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(5));
 /// How long nothing is sent to a receiver that refuses everything.
 const PAUSE: Duration = Duration::from_secs(60);
-/// How long a metric is left out that the receiver does not take.
+/// How long a metric that the receiver refuses is skipped.
 const MEMBER_PAUSE: Duration = Duration::from_secs(3_600);
 /// The number of groups into which the metrics of a refused request are split.
 const PARTS: usize = 8;
-/// Groups that are sent apart at once. A receiver that refuses everything would else be sent each metric alone.
+/// Maximum number of isolation groups. Without it, a receiver that refuses everything would get one request per metric.
 const GROUPS_MAX: usize = 64;
-/// A group that was unused for this long has no series any more.
+/// A group that is unresolved for this long is dropped: its series no longer exist.
 const GROUP_AGE_MAX: Duration = Duration::from_secs(1_800);
-/// A receiver that has not taken anything for this long is worth a notice.
-const SILENCE: Duration = Duration::from_secs(60);
+/// A notice is raised once requests have been failing for this long.
+const NOTICE_AFTER: Duration = Duration::from_secs(60);
 
 /// Totals since the queue was created.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Counted {
-    /// Samples that the receiver took.
+    /// Samples that the receiver accepted.
     pub(super) written: usize,
-    /// Samples that it refused, or that there was no room for.
+    /// Samples that the receiver refused, or that were evicted from the queue.
     pub(super) dropped: usize,
     /// Requests that the receiver accepted, and those that failed.
     pub(super) succeeded: usize,
     pub(super) failed: usize,
-    /// When the receiver last took anything.
+    /// When the receiver last accepted a request.
     pub(super) written_ms: Option<u64>,
 }
 
@@ -58,45 +58,45 @@ pub(super) struct Queue {
     streams: BTreeMap<StreamKey, Stream>,
     bytes: usize,
     bytes_max: usize,
-    /// Counts requests, so that streams take turns.
-    turn: u64,
+    /// A request sequence number, for round-robin between streams.
+    sequence: u64,
     negotiated: NegotiatedVersion,
     samples_max: usize,
-    /// No request before this time.
+    /// No request is sent before this time.
     paused_until: Duration,
     suspects: Suspects,
     problems: Problems,
     counted: Counted,
-    /// When the receiver last took anything, by the tenant that a header names.
+    /// When the receiver last accepted a request, by the tenant in its header.
     written_ms: BTreeMap<Option<TenantId>, u64>,
 }
 
 #[derive(Debug, Default)]
 struct Stream {
     waiting: VecDeque<WriteBatch>,
-    under_way: Option<WriteBatch>,
+    in_flight: Option<WriteBatch>,
     due: Duration,
     failures: u32,
-    turn: u64,
+    sequence: u64,
 }
 
-/// Metrics that were in a request that was refused.
+/// Metrics from refused requests, which are split into groups to find the offending one.
 #[derive(Debug, Default)]
 struct Suspects {
     groups: BTreeMap<u32, (Duration, Vec<Member>)>,
     next_group: u32,
-    /// Members that are not sent, until when.
+    /// Paused metrics, and when their pause ends.
     paused: HashMap<Member, Duration>,
 }
 
 /// Problems to report until the receiver accepts a request again.
 #[derive(Debug, Default)]
 struct Problems {
-    /// The receiver refuses everything.
+    /// Why the receiver refuses all requests.
     pause: Option<String>,
-    /// Since when requests fail that may succeed later.
+    /// Since when requests have failed with retryable errors, and the latest error.
     failing: Option<(Duration, String)>,
-    /// The receiver refuses single metrics.
+    /// Which single metric the receiver refuses, and why.
     member: Option<String>,
 }
 
@@ -106,7 +106,7 @@ impl Queue {
             streams: BTreeMap::new(),
             bytes: 0,
             bytes_max: BYTES_MAX,
-            turn: 0,
+            sequence: 0,
             negotiated: NegotiatedVersion::new(version),
             samples_max: SAMPLES_MAX,
             paused_until: Duration::ZERO,
@@ -118,7 +118,7 @@ impl Queue {
     }
 
     /// Resets the learned state after the receiver's settings have changed.
-    pub(super) fn forget_receiver(&mut self, version: Version) {
+    pub(super) fn reset_receiver_state(&mut self, version: Version) {
         self.negotiated = NegotiatedVersion::new(version);
         self.samples_max = SAMPLES_MAX;
         self.paused_until = Duration::ZERO;
@@ -129,16 +129,16 @@ impl Queue {
         }
     }
 
-    /// How the next round is to be made.
+    /// How to encode the next round.
     pub(super) fn plan(&mut self, now: Now) -> Plan {
         Plan {
             version: self.negotiated.version,
             samples_max: self.samples_max,
-            apart: self.suspects.apart(now.monotonic),
+            isolated: self.suspects.isolated(now.monotonic),
         }
     }
 
-    /// Takes the requests of a round.
+    /// Queues the requests of a round, and enforces the limits on age and size.
     pub(super) fn push(&mut self, round: Vec<WriteBatch>, now: Now) {
         for batch in round {
             self.bytes += batch.bytes();
@@ -147,12 +147,12 @@ impl Queue {
         }
         self.remove(|batch| !batch.is_first && batch.at_ms + AGE_MAX_MS < now.unix_ms);
         while self.bytes > self.bytes_max && self.thin() {}
-        // Tenants come and go.
+        // Drop idle streams, because tenants may disappear.
         self.streams
-            .retain(|_, stream| stream.under_way.is_some() || !stream.waiting.is_empty() || stream.due > now.monotonic);
+            .retain(|_, stream| stream.in_flight.is_some() || !stream.waiting.is_empty() || stream.due > now.monotonic);
     }
 
-    /// Makes room: every second of the older rounds goes. Returns whether anything did.
+    /// Frees space by dropping every second round of the older half; returns whether anything was dropped.
     fn thin(&mut self) -> bool {
         let times = |is_first: bool| -> BTreeSet<u64> {
             let waiting = self.streams.values().flat_map(|stream| &stream.waiting);
@@ -160,25 +160,25 @@ impl Queue {
             of_kind.map(|batch| batch.at_ms).collect()
         };
         let (first, samples) = (times(true), times(false));
-        // The newest round stays, however large it is: without it nothing would ever be sent.
+        // The newest round is kept, however large it is; otherwise nothing would ever be sent.
         let older = (samples.len().saturating_sub(1)).div_ceil(2);
-        let (is_first, gone): (bool, BTreeSet<u64>) = match older {
+        let (is_first, evicted): (bool, BTreeSet<u64>) = match older {
             0 => (true, first.into_iter().rev().skip(1).last().into_iter().collect()),
             _ => (false, samples.into_iter().take(older).step_by(2).collect()),
         };
-        self.remove(|batch| batch.is_first == is_first && gone.contains(&batch.at_ms));
-        !gone.is_empty()
+        self.remove(|batch| batch.is_first == is_first && evicted.contains(&batch.at_ms));
+        !evicted.is_empty()
     }
 
-    fn remove(&mut self, is_gone: impl Fn(&WriteBatch) -> bool) {
+    fn remove(&mut self, is_evicted: impl Fn(&WriteBatch) -> bool) {
         for stream in self.streams.values_mut() {
             stream.waiting.retain(|batch| {
-                let is_gone = is_gone(batch);
-                if is_gone {
+                let is_evicted = is_evicted(batch);
+                if is_evicted {
                     self.bytes -= batch.bytes();
                     self.counted.dropped += batch.samples;
                 }
-                !is_gone
+                !is_evicted
             });
         }
     }
@@ -186,56 +186,56 @@ impl Queue {
     /// Requeues the requests that were in flight when their sender stopped.
     pub(super) fn resume(&mut self) {
         for stream in self.streams.values_mut() {
-            if let Some(batch) = stream.under_way.take() {
+            if let Some(batch) = stream.in_flight.take() {
                 stream.waiting.push_front(batch);
             }
         }
     }
 
-    /// The next request that is due. [`Queue::answered`] must be called with its outcome.
+    /// The next request that is due. [`Queue::record_response`] must be called with its outcome.
     pub(super) fn take(&mut self, now: Now) -> Option<WriteBatch> {
-        let under_way = self.streams.values().filter(|stream| stream.under_way.is_some());
-        if now.monotonic < self.paused_until || under_way.count() >= usize::from(CONNECTIONS) {
+        let in_flight = self.streams.values().filter(|stream| stream.in_flight.is_some());
+        if now.monotonic < self.paused_until || in_flight.count() >= usize::from(CONNECTIONS) {
             return None;
         }
         let due = self
             .streams
             .values_mut()
-            .filter(|stream| stream.under_way.is_none() && stream.due <= now.monotonic && !stream.waiting.is_empty());
-        let stream = due.min_by_key(|stream| stream.turn)?;
+            .filter(|stream| stream.in_flight.is_none() && stream.due <= now.monotonic && !stream.waiting.is_empty());
+        let stream = due.min_by_key(|stream| stream.sequence)?;
         let mut batch = stream.waiting.pop_front()?;
         let before = batch.bytes();
         if self.negotiated.version == Version::V1 {
             batch = rewrite::to_v1(batch);
         }
         if batch.is_first && batch.at_ms + AGE_MAX_MS < now.unix_ms {
-            // The samples that came next are gone; it is still true just before those that are left.
+            // The samples that followed have expired, so the zero is moved to just before the remaining ones.
             let next = stream.waiting.iter().find(|next| !next.is_first);
             let at_ms = next.map_or(now.unix_ms, |next| next.at_ms).saturating_sub(1);
             batch = rewrite::redated(batch, at_ms);
         }
         self.bytes = self.bytes + batch.bytes() - before;
-        self.turn += 1;
-        stream.turn = self.turn;
-        stream.under_way = Some(batch.clone());
+        self.sequence += 1;
+        stream.sequence = self.sequence;
+        stream.in_flight = Some(batch.clone());
         Some(batch)
     }
 
     /// Records the outcome of this stream's in-flight request.
-    pub(super) fn answered(&mut self, key: &StreamKey, answer: Answer, now: Now) {
+    pub(super) fn record_response(&mut self, key: &StreamKey, outcome: Outcome, now: Now) {
         let Some(stream) = self.streams.get_mut(key) else {
             return;
         };
-        let Some(batch) = stream.under_way.take() else { return };
+        let Some(batch) = stream.in_flight.take() else { return };
         self.bytes -= batch.bytes();
-        let mut again = Vec::new();
-        match answer {
-            Answer::Written => self.counted.succeeded += 1,
+        let mut requeued = Vec::new();
+        match outcome {
+            Outcome::Written => self.counted.succeeded += 1,
             _ => self.counted.failed += 1,
         }
-        let answer = self.negotiated.learn(answer, &batch);
-        match answer {
-            Answer::Written => {
+        let outcome = self.negotiated.learn(outcome, &batch);
+        match outcome {
+            Outcome::Written => {
                 stream.failures = 0;
                 self.counted.written_ms = Some(now.unix_ms);
                 self.written_ms.insert(key.tenant.clone(), now.unix_ms);
@@ -246,54 +246,54 @@ impl Queue {
                     self.problems.member = None;
                 }
             }
-            Answer::Again { after, why } => {
+            Outcome::Retry { after, why } => {
                 stream.due = now.monotonic + after.unwrap_or_else(|| backoff(stream.failures));
                 stream.failures += 1;
                 let since = self.problems.failing.take().map_or(now.monotonic, |(since, _)| since);
                 self.problems.failing = Some((since, why));
-                again.push(batch);
+                requeued.push(batch);
             }
-            Answer::Pause(why) => {
+            Outcome::Pause(why) => {
                 self.paused_until = now.monotonic + PAUSE;
                 self.problems.pause = Some(why);
-                again.push(batch);
+                requeued.push(batch);
             }
-            Answer::OtherVersion => {
+            Outcome::OtherVersion => {
                 self.negotiated = NegotiatedVersion::new(Version::V1);
-                again.push(rewrite::to_v1(batch));
+                requeued.push(rewrite::to_v1(batch));
             }
-            Answer::TooLarge => {
+            Outcome::TooLarge => {
                 self.samples_max = self.samples_max.min(batch.samples / 2).max(1);
                 match rewrite::halves(&batch) {
-                    Some(halves) => again.extend(halves),
+                    Some(halves) => requeued.extend(halves),
                     None => self.counted.dropped += batch.samples,
                 }
             }
-            Answer::RefusedOrOtherVersion(_) => again.push(WriteBatch {
+            Outcome::RefusedOrOtherVersion(_) => requeued.push(WriteBatch {
                 tries_v1: true,
                 ..rewrite::to_v1(batch)
             }),
-            Answer::Refused(why) => {
+            Outcome::Refused(why) => {
                 self.counted.dropped += batch.samples;
-                // First points are refused where the receiver has newer samples, and then they are not needed.
+                // First points are refused if the receiver has newer samples, in which case they are not needed.
                 if !batch.is_first && self.suspects.add(&batch, now.monotonic) {
                     let name = rewrite::name(&batch);
                     tracing::warn!(name, %why, "remote write: a metric is refused, and is left out for an hour");
                     self.problems.member = Some(format!("{name} is left out for an hour: {why}"));
                 }
             }
-            Answer::Dropped(why) => {
+            Outcome::Dropped(why) => {
                 self.counted.dropped += batch.samples;
                 tracing::warn!(%why, samples = batch.samples, "remote write: samples are refused");
             }
         }
-        for batch in again.into_iter().rev() {
+        for batch in requeued.into_iter().rev() {
             self.bytes += batch.bytes();
             stream.waiting.push_front(batch);
         }
     }
 
-    /// After how long a request will be due; `None`: none waits.
+    /// The time until the next request is due; `None` if none is queued.
     pub(super) fn due_in(&self, now: Now) -> Option<Duration> {
         let waiting = self.streams.values().filter(|stream| !stream.waiting.is_empty());
         let due = waiting.map(|stream| stream.due.max(self.paused_until)).min()?;
@@ -303,7 +303,7 @@ impl Queue {
     /// Age of the oldest samples that are not written yet.
     pub(super) fn lag(&self, now: Now) -> Duration {
         let all = self.streams.values();
-        let batches = all.flat_map(|stream| stream.under_way.iter().chain(&stream.waiting));
+        let batches = all.flat_map(|stream| stream.in_flight.iter().chain(&stream.waiting));
         let oldest = batches.map(|batch| batch.at_ms).min().unwrap_or(now.unix_ms);
         Duration::from_millis(now.unix_ms.saturating_sub(oldest))
     }
@@ -312,7 +312,7 @@ impl Queue {
         self.counted
     }
 
-    /// When the receiver last took anything of a tenant; where no header names it, of all together.
+    /// When the receiver last accepted a request of `tenant`, or one without a tenant header.
     pub(super) fn written_ms(&self, tenant: &TenantId) -> Option<u64> {
         let of = |named: Option<TenantId>| self.written_ms.get(&named).copied();
         of(Some(tenant.clone())).max(of(None))
@@ -325,7 +325,7 @@ impl Queue {
             return Some(format!("the receiver refuses everything; retrying every minute: {why}"));
         }
         let failing = failing.as_ref();
-        if let Some((_, why)) = failing.filter(|(since, _)| *since + SILENCE <= now.monotonic) {
+        if let Some((_, why)) = failing.filter(|(since, _)| *since + NOTICE_AFTER <= now.monotonic) {
             return Some(format!("samples wait to be sent again: {why}"));
         }
         member.clone()
@@ -333,8 +333,8 @@ impl Queue {
 }
 
 impl Suspects {
-    /// Members that are not sent with the others.
-    fn apart(&mut self, now: Duration) -> HashMap<Member, Option<u32>> {
+    /// The metrics that are sent separately, with their group; `None` for paused ones.
+    fn isolated(&mut self, now: Duration) -> HashMap<Member, Option<u32>> {
         self.paused.retain(|_, until| *until > now);
         self.groups.retain(|_, (since, _)| *since + GROUP_AGE_MAX > now);
         let groups = self.groups.iter();
@@ -351,7 +351,8 @@ impl Suspects {
         }
     }
 
-    /// A request was refused: its members are sent in smaller groups. Returns whether it was a single one, which is paused.
+    /// Splits the metrics of a refused request into smaller groups. Returns true if there was only one, which is
+    /// paused.
     fn add(&mut self, batch: &WriteBatch, now: Duration) -> bool {
         let own = batch.group.and_then(|group| self.groups.remove(&group));
         let members = match own {
@@ -367,8 +368,8 @@ impl Suspects {
                 members.filter(is_new).collect()
             }
         };
-        if let [alone] = members.as_slice() {
-            self.paused.insert(*alone, now + MEMBER_PAUSE);
+        if let [only] = members.as_slice() {
+            self.paused.insert(*only, now + MEMBER_PAUSE);
             return true;
         }
         if !members.is_empty() && self.groups.len() + PARTS <= GROUPS_MAX {
@@ -381,7 +382,7 @@ impl Suspects {
     }
 }
 
-/// Doubles from 30 ms to 5 s; up to a quarter less, so that nodes do not return together.
+/// Exponential backoff from 30 ms to 5 s, with up to 25 % jitter so that nodes do not retry together.
 fn backoff(failures: u32) -> Duration {
     let (first, longest) = BACKOFF;
     let full = first.saturating_mul(1 << failures.min(8)).min(longest);

@@ -1,5 +1,5 @@
-//! Rewrites of encoded requests, which are rare: one of 2.0 becomes one of 1.0, one that was too large becomes two,
-//! first points move forward in time. All come out as 1.0, which every receiver takes.
+//! Rare rewrites of encoded requests: downgrading 2.0 to 1.0, splitting an oversized request in two, and moving first
+//! points forward in time. The result is always 1.0, which every receiver accepts.
 
 use prost::Message as _;
 use wire::remote_write::{STALE, Sample, Version, WriteRequest, v2};
@@ -33,7 +33,8 @@ pub(super) fn to_v1(batch: WriteBatch) -> WriteBatch {
     }
 }
 
-/// `None` if it is one series. Both halves name the members of the whole: which are in which is not known any more.
+/// Splits a request in two; `None` if it has a single series. Both halves list all of its members, because it is no
+/// longer known which series belongs to which member.
 pub(super) fn halves(batch: &WriteBatch) -> Option<[WriteBatch; 2]> {
     let mut first = read(batch);
     let half = first.timeseries.len() / 2;
@@ -46,7 +47,7 @@ pub(super) fn halves(batch: &WriteBatch) -> Option<[WriteBatch; 2]> {
     Some([with(batch, &first), with(batch, &second)])
 }
 
-/// First points at another time. Markers among them are left out: the series has ended long ago.
+/// Moves first points to `at_ms`. Staleness markers among them are dropped: their series ended long ago.
 pub(super) fn redated(batch: WriteBatch, at_ms: u64) -> WriteBatch {
     let mut request = read(&batch);
     let timestamp = at_ms.cast_signed();
@@ -67,7 +68,7 @@ pub(super) fn redated(batch: WriteBatch, at_ms: u64) -> WriteBatch {
     with(&batch, &request)
 }
 
-/// The first series, as PromQL names it.
+/// The labels of the request's first series, in PromQL syntax.
 pub(super) fn name(batch: &WriteBatch) -> String {
     let request = read(batch);
     let labels = request.timeseries.first().map(|series| series.labels.as_slice());

@@ -1,9 +1,9 @@
 //! Turns one round of series into requests, tracking which series are new, continuing or ended.
 //!
 //! Owns [`SeriesTracker`], which remembers the series of the last round. Invariants:
-//! - A series that began since the last round gets a first point of 0, so that its first increments are in `increase()`.
-//!   First points are in requests of their own: one that is refused costs nothing else.
-//! - A series that is gone gets a staleness marker, once.
+//! - A series that began since the last round gets a first point of 0, so that `increase()` includes its first
+//!   increments. First points are sent in separate requests, so their refusal affects no samples.
+//! - A series that has disappeared gets one staleness marker.
 //! - All samples of a series are in one stream of requests, in the order of their time.
 
 use std::collections::{BTreeMap, HashMap};
@@ -20,15 +20,16 @@ use super::points::{SeriesEvent, SeriesForm, write};
 /// Connections to a receiver that may be in use at once; a tenant's series are spread over as many streams.
 pub(super) const CONNECTIONS: u8 = 4;
 
-/// Requests that must arrive in order.
+/// Identifies a stream: a sequence of requests that must arrive in order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct StreamKey {
-    /// The tenant that a header names; without it all tenants share the streams.
+    /// The tenant for the tenant header; with `None`, all tenants share the stream.
     pub(super) tenant: Option<TenantId>,
     pub(super) lane: u8,
 }
 
-/// One metric with its labels, histograms being one: the unit that is isolated when the receiver refuses it.
+/// The hash of one metric with its labels; a histogram counts as one. It is the unit that is isolated when the receiver
+/// refuses it.
 pub(super) type Member = u64;
 
 /// A request that is ready to be sent.
@@ -40,10 +41,10 @@ pub(super) struct WriteBatch {
     pub(super) body: Bytes,
     pub(super) samples: usize,
     pub(super) at_ms: u64,
-    /// First points are kept for longer than samples.
+    /// Whether the request holds first points, which stay queued for longer than samples.
     pub(super) is_first: bool,
     pub(super) members: Arc<[Member]>,
-    /// The group of suspects that it was made for.
+    /// The isolation group that the request was built for.
     pub(super) group: Option<u32>,
     /// The request was refused as 2.0 and is sent as 1.0 to find out why.
     pub(super) tries_v1: bool,
@@ -56,23 +57,23 @@ impl WriteBatch {
     }
 }
 
-/// How requests are to be made now.
+/// How to encode the requests of a round.
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     pub(super) version: Version,
     pub(super) samples_max: usize,
-    /// Members that are sent apart from the others, in groups, or not at all.
-    pub(super) apart: HashMap<Member, Option<u32>>,
+    /// Members that are sent separately, with their isolation group; `None` for members that are not sent.
+    pub(super) isolated: HashMap<Member, Option<u32>>,
 }
 
 /// Labels common to all series of a tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TenantLabels {
-    /// The tenant is named by a header.
+    /// Whether the tenant is sent in a header.
     pub(super) by_header: bool,
-    /// Sorted by name. A series' own label of the same name stays.
+    /// Sorted by name. A series' own label of the same name takes precedence.
     pub(super) labels: Vec<(Arc<str>, Arc<str>)>,
-    /// Label of exemplars that holds the trace id.
+    /// The label for an exemplar's trace id.
     pub(super) exemplar_label: Arc<str>,
 }
 
@@ -89,7 +90,7 @@ struct Key {
     tenant: TenantId,
     name: Arc<str>,
     labels: Labels,
-    /// A histogram may be there in both forms at once, as series of different names.
+    /// A histogram may be exported as classic and native at once, which are different series.
     is_native: bool,
 }
 
@@ -108,16 +109,16 @@ pub(super) struct SeriesTracker {
     known: HashMap<Key, Known>,
     /// Each tenant's labels in the last round.
     tenants: BTreeMap<TenantId, TenantLabels>,
-    /// Bounds as text, for as long as the same ones are in use.
+    /// A cache of formatted bucket bounds.
     bounds: Vec<BoundsText>,
     round: u64,
     last_ms: Option<u64>,
 }
 
-/// Bounds of buckets and the same as text.
+/// Bucket bounds and their formatted `le` values.
 type BoundsText = (Arc<[f64]>, Arc<[String]>);
 
-/// Lists of bounds that are remembered; each tenant may have two of its own.
+/// Capacity of the bounds cache; each tenant may have two lists of its own.
 const BOUNDS_MAX: usize = 64;
 
 impl SeriesTracker {
@@ -140,7 +141,8 @@ impl SeriesTracker {
             samples: Batches::new(plan, at_ms, false),
         };
         for one in tenants {
-            // Other labels are other series to the receiver. They are old to us, so they get no first points.
+            // With changed tenant labels the receiver sees new series, so the old ones are ended. The counters have not
+            // restarted, so they get no first points.
             let before = self.tenants.get(one.tenant).filter(|before| **before != one.labels);
             if let Some(before) = before {
                 for (key, known) in self.known.extract_if(|key, _| key.tenant == *one.tenant) {
@@ -242,7 +244,7 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// The requests of a round while they grow.
+/// The requests of a round under construction.
 struct RoundBatches<'a> {
     since_ms: u64,
     at_ms: u64,
@@ -258,7 +260,7 @@ impl RoundBatches<'_> {
         self.first.write(key, labels, form, &SeriesEvent::First, at_ms);
     }
 
-    /// The metric goes on as other series: a histogram with other bounds.
+    /// Ends the former series of a metric whose form has changed, such as a histogram with new bounds.
     fn change(&mut self, key: &Key, labels: &TenantLabels, former: &SeriesForm) {
         let at_ms = self.since_ms + 1;
         self.first.write(key, labels, former, &SeriesEvent::End, at_ms);
@@ -297,7 +299,7 @@ impl<'a> Batches<'a> {
 
     fn write(&mut self, key: &Key, labels: &TenantLabels, form: &SeriesForm, event: &SeriesEvent<'_>, at_ms: u64) {
         let member = BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
-        let group = match self.plan.apart.get(&member) {
+        let group = match self.plan.isolated.get(&member) {
             None => None,
             Some(Some(group)) => Some(*group),
             // This metric is in backoff.
@@ -372,7 +374,7 @@ pub(super) fn compress(request: &[u8]) -> Bytes {
     compressed.expect("a request is below 4 GiB").into()
 }
 
-/// A series' own labels and those that all get, sorted; `le` belongs to histograms alone.
+/// A series' own labels and the tenant's common labels, sorted; `le` is reserved for histogram buckets.
 fn merged<'a>(own: &'a Labels, all: &'a [(Arc<str>, Arc<str>)]) -> Vec<(&'a str, &'a str)> {
     let of_all = all.iter().map(|(name, value)| (&**name, &**value));
     let of_all = of_all.filter(|(name, _)| own.get(name).is_none());

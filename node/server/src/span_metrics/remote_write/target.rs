@@ -39,11 +39,11 @@ fn version(settings: &RemoteWriteSettings) -> Version {
 }
 
 impl Target {
-    pub(super) fn new(settings: RemoteWriteSettings, clock: Arc<dyn Clock>, answer_within: Duration) -> Self {
+    pub(super) fn new(settings: RemoteWriteSettings, clock: Arc<dyn Clock>, timeout: Duration) -> Self {
         Self {
             tracker: Mutex::default(),
             queue: Mutex::new(Queue::new(version(&settings))),
-            client: ArcSwap::from_pointee(Client::new(settings, answer_within)),
+            client: ArcSwap::from_pointee(Client::new(settings, timeout)),
             clock,
             added: Notify::new(),
             sending: tokio::sync::Mutex::default(),
@@ -51,13 +51,12 @@ impl Target {
     }
 
     /// Applies changed settings and keeps the queued requests.
-    pub(super) fn configure(&self, settings: &RemoteWriteSettings, answer_within: Duration) {
+    pub(super) fn configure(&self, settings: &RemoteWriteSettings, timeout: Duration) {
         if self.client.load().settings() == settings {
             return;
         }
-        self.queue.lock().forget_receiver(version(settings));
-        self.client
-            .store(Arc::new(Client::new(settings.clone(), answer_within)));
+        self.queue.lock().reset_receiver_state(version(settings));
+        self.client.store(Arc::new(Client::new(settings.clone(), timeout)));
         self.added.notify_one();
     }
 
@@ -81,16 +80,16 @@ impl Target {
         self.added.notify_one();
     }
 
-    /// Sends until nothing is due, and tells after how long something will be; `None`: nothing waits.
+    /// Sends all due requests. Returns the time until the next one is due; `None` if none is queued.
     pub(super) async fn send_due(&self) -> Option<Duration> {
         let _sending = self.sending.lock().await;
         self.queue.lock().resume();
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
             while let Some(batch) = self.take() {
-                under_way.push(self.send(batch));
+                in_flight.push(self.send(batch));
             }
-            if under_way.next().await.is_none() {
+            if in_flight.next().await.is_none() {
                 return self.queue.lock().due_in(self.now());
             }
         }
@@ -102,8 +101,8 @@ impl Target {
 
     async fn send(&self, batch: WriteBatch) {
         let client = self.client.load_full();
-        let answer = client.send(&batch).await;
-        self.queue.lock().answered(&batch.stream, answer, self.now());
+        let outcome = client.send(&batch).await;
+        self.queue.lock().record_response(&batch.stream, outcome, self.now());
     }
 
     /// Sends due requests until stopped.
@@ -126,14 +125,14 @@ impl Target {
         }
     }
 
-    /// Drains the queue, for at most `within`.
-    pub(super) async fn finish(&self, within: Duration) {
+    /// Drains the queue, for at most `timeout`.
+    pub(super) async fn finish(&self, timeout: Duration) {
         let sending = async {
-            while let Some(due) = self.send_due().await.filter(|due| *due < within) {
+            while let Some(due) = self.send_due().await.filter(|due| *due < timeout) {
                 tokio::time::sleep(due).await;
             }
         };
-        // Samples not accepted by then are lost; the counts begin anew with the next start.
-        let _ = tokio::time::timeout(within, sending).await;
+        // Samples not accepted by then are lost; the counters restart at the next start.
+        let _ = tokio::time::timeout(timeout, sending).await;
     }
 }

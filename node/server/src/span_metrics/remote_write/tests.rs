@@ -1,4 +1,4 @@
-//! A receiver on loopback, series that were made, and time that moves only when told to.
+//! Tests of remote write against a mock receiver on loopback, with synthetic series and a manual clock.
 
 mod receiver;
 mod signature;
@@ -15,7 +15,7 @@ use receiver::{Fault, MockReceiver, is_marker};
 const START_MS: u64 = 1_700_000_000_000;
 const INTERVAL: Duration = Duration::from_secs(15);
 
-struct Bench {
+struct Fixture {
     clock: Arc<ManualClock>,
     receiver: MockReceiver,
     target: Target,
@@ -30,12 +30,12 @@ fn counter(name: &str, started_ms: u64, value: f64) -> Series {
     }
 }
 
-/// As the receiver names it.
+/// The key under which the mock receiver stores this counter.
 fn named(name: &str) -> String {
     format!("__name__=calls,node=a,service={name}")
 }
 
-impl Bench {
+impl Fixture {
     async fn new(settings: &str) -> Self {
         let receiver = MockReceiver::start().await;
         let settings = format!(
@@ -71,14 +71,14 @@ impl Bench {
         self.target.add(self.now_ms(), INTERVAL, &tenants);
     }
 
-    /// An interval passes, then a round is collected and sent once.
+    /// Advances the clock by one interval, then queues a round and sends it without retries.
     async fn round(&self, series: &[Series]) {
         self.clock.advance(INTERVAL);
         self.add(series);
         self.target.send_due().await;
     }
 
-    /// Time passes until nothing waits.
+    /// Advances the clock and retries until the queue is empty.
     async fn settle(&self) {
         while let Some(due) = self.target.send_due().await {
             self.clock.advance(due);
@@ -90,32 +90,32 @@ impl Bench {
     }
 
     fn requests(&self) -> usize {
-        self.receiver.taken.lock().requests.len()
+        self.receiver.received.lock().requests.len()
     }
 }
 
 #[tokio::test]
 async fn a_series_begins_at_zero_and_ends_with_a_marker() {
-    let bench = Bench::new("").await;
+    let fixture = Fixture::new("").await;
     let started_ms = START_MS + 10_000;
-    bench.round(&[counter("shop", started_ms, 3.0)]).await;
-    bench.round(&[counter("shop", started_ms, 5.0)]).await;
-    bench.round(&[]).await;
-    bench.round(&[]).await;
+    fixture.round(&[counter("shop", started_ms, 3.0)]).await;
+    fixture.round(&[counter("shop", started_ms, 5.0)]).await;
+    fixture.round(&[]).await;
+    fixture.round(&[]).await;
     // The series returns and restarts.
-    bench.round(&[counter("shop", START_MS + 70_000, 1.0)]).await;
-    let taken = bench.receiver.taken.lock();
-    let samples = &taken.samples[&named("shop")];
+    fixture.round(&[counter("shop", START_MS + 70_000, 1.0)]).await;
+    let received = fixture.receiver.received.lock();
+    let samples = &received.samples[&named("shop")];
     let times: Vec<_> = samples.iter().map(|(at, _)| at - START_MS as i64).collect();
     assert_eq!(times, [10_000, 15_000, 30_000, 45_000, 70_000, 75_000]);
     assert!(is_marker(samples[3].1));
-    drop(taken);
-    assert_eq!(bench.receiver.increase(&named("shop")), 6.0);
+    drop(received);
+    assert_eq!(fixture.receiver.increase(&named("shop")), 6.0);
 }
 
 #[tokio::test]
-async fn a_histogram_is_cumulative_and_names_a_trace() {
-    let bench = Bench::new("").await;
+async fn a_classic_histogram_has_cumulative_buckets() {
+    let fixture = Fixture::new("").await;
     let exemplar = Exemplar {
         trace_id: TraceId([7; 16]),
         value: 0.2,
@@ -132,9 +132,9 @@ async fn a_histogram_is_cumulative_and_names_a_trace() {
             exemplar: Some(exemplar),
         }),
     };
-    bench.round(&[classic(&[0.1, 1.0], &[1.0, 2.0, 4.0])]).await;
-    let newest = |bench: &Bench| -> Vec<(String, f64)> {
-        let newest = bench.receiver.newest().into_iter();
+    fixture.round(&[classic(&[0.1, 1.0], &[1.0, 2.0, 4.0])]).await;
+    let newest = |fixture: &Fixture| -> Vec<(String, f64)> {
+        let newest = fixture.receiver.newest().into_iter();
         newest
             .map(|(name, value)| (name.replace(",node=a,service=shop", ""), value))
             .collect()
@@ -152,20 +152,20 @@ async fn a_histogram_is_cumulative_and_names_a_trace() {
         ("count", 7.0),
         ("sum", 1.5),
     ];
-    assert_eq!(newest(&bench), expected(&buckets));
-    // Other bounds end the buckets that are no more.
-    bench.round(&[classic(&[0.5], &[1.0, 0.0])]).await;
+    assert_eq!(newest(&fixture), expected(&buckets));
+    // With new bounds, the former buckets are ended.
+    fixture.round(&[classic(&[0.5], &[1.0, 0.0])]).await;
     let buckets = [
         ("bucket,le=+Inf", 1.0),
         ("bucket,le=0.5", 1.0),
         ("count", 1.0),
         ("sum", 1.5),
     ];
-    assert_eq!(newest(&bench), expected(&buckets));
+    assert_eq!(newest(&fixture), expected(&buckets));
 }
 
 #[test]
-fn a_native_histogram_is_spans_of_buckets() {
+fn a_native_histogram_is_encoded_as_bucket_spans() {
     use prost::Message as _;
     let write = |buckets: &[(i32, f64)]| {
         let series = Series {
@@ -181,12 +181,12 @@ fn a_native_histogram_is_spans_of_buckets() {
             }),
         };
         let mut writer = wire::remote_write::RequestWriter::new(wire::remote_write::Version::V1);
-        let moment = points::SeriesEvent::Value {
+        let event = points::SeriesEvent::Value {
             value: &series.value,
             exemplar: None,
             started_ms: 1,
         };
-        points::write(&mut writer, "latency", &points::SeriesForm::Native(3), &moment, 2);
+        points::write(&mut writer, "latency", &points::SeriesForm::Native(3), &event, 2);
         let mut request = wire::remote_write::WriteRequest::decode(&*writer.finish()).unwrap();
         request.timeseries.remove(0).histograms.remove(0)
     };
@@ -215,47 +215,47 @@ fn a_native_histogram_is_spans_of_buckets() {
 }
 
 #[tokio::test]
-async fn a_receiver_is_asked_again_when_it_says() {
-    let bench = Bench::new("").await;
-    bench.receiver.rule(|_, _| Some(Fault::Status(500, &[])));
-    bench.round(&[counter("shop", 0, 1.0)]).await;
-    assert_eq!(bench.requests(), 1);
+async fn retries_back_off_and_honour_retry_after() {
+    let fixture = Fixture::new("").await;
+    fixture.receiver.inject_faults(|_, _| Some(Fault::Status(500, &[])));
+    fixture.round(&[counter("shop", 0, 1.0)]).await;
+    assert_eq!(fixture.requests(), 1);
     for _ in 0..20 {
-        let due = bench.target.send_due().await.unwrap();
+        let due = fixture.target.send_due().await.unwrap();
         assert!(due <= Duration::from_secs(5));
-        bench.clock.advance(due);
+        fixture.clock.advance(due);
     }
-    let due = bench.target.send_due().await.unwrap();
+    let due = fixture.target.send_due().await.unwrap();
     assert!(due > Duration::from_secs(3), "{due:?}");
-    bench
+    fixture
         .receiver
-        .rule(|_, _| Some(Fault::Status(429, &[("retry-after", "7")])));
-    bench.clock.advance(due);
-    assert_eq!(bench.target.send_due().await, Some(Duration::from_secs(7)));
-    bench.clock.advance(Duration::from_secs(60));
-    bench.target.send_due().await;
+        .inject_faults(|_, _| Some(Fault::Status(429, &[("retry-after", "7")])));
+    fixture.clock.advance(due);
+    assert_eq!(fixture.target.send_due().await, Some(Duration::from_secs(7)));
+    fixture.clock.advance(Duration::from_secs(60));
+    fixture.target.send_due().await;
     assert!(
-        bench.notice().contains("429 Too Many Requests: said the receiver"),
+        fixture.notice().contains("429 Too Many Requests: said the receiver"),
         "{}",
-        bench.notice()
+        fixture.notice()
     );
-    bench.receiver.rule(|_, _| Some(Fault::Silence));
-    bench.clock.advance(Duration::from_secs(7));
-    assert!(bench.target.send_due().await.is_some());
-    assert!(bench.notice().contains("no answer in time"), "{}", bench.notice());
-    bench.receiver.well();
-    bench.settle().await;
+    fixture.receiver.inject_faults(|_, _| Some(Fault::Silence));
+    fixture.clock.advance(Duration::from_secs(7));
+    assert!(fixture.target.send_due().await.is_some());
+    assert!(fixture.notice().contains("no answer in time"), "{}", fixture.notice());
+    fixture.receiver.clear_faults();
+    fixture.settle().await;
     assert_eq!(
-        (bench.receiver.newest()[&named("shop")], bench.notice()),
+        (fixture.receiver.newest()[&named("shop")], fixture.notice()),
         (1.0, String::new())
     );
 }
 
 #[tokio::test]
-async fn one_metric_that_is_refused_costs_the_others_nothing() {
-    let bench = Bench::new("").await;
+async fn one_refused_metric_does_not_block_the_others() {
+    let fixture = Fixture::new("").await;
     let all = |value: f64| -> Vec<Series> { (0..500).map(|n| counter(&format!("s{n}"), 0, value)).collect() };
-    bench.receiver.rule(|_, request| {
+    fixture.receiver.inject_faults(|_, request| {
         let is_bad = request
             .timeseries
             .iter()
@@ -263,53 +263,53 @@ async fn one_metric_that_is_refused_costs_the_others_nothing() {
         is_bad.then_some(Fault::Status(400, &[]))
     });
     for value in 0..6 {
-        bench.round(&all(f64::from(value))).await;
+        fixture.round(&all(f64::from(value))).await;
     }
-    let newest = bench.receiver.newest();
+    let newest = fixture.receiver.newest();
     assert_eq!(newest.len(), 499);
     assert!(newest.values().all(|value| *value == 5.0));
-    let notice = bench.notice();
+    let notice = fixture.notice();
     assert!(
         notice.contains("service=\"s123\"") && notice.contains("400 Bad Request"),
         "{notice}"
     );
     // The refused metric is not sent for an hour, and no other is isolated.
-    let before = bench.requests();
-    bench.round(&all(6.0)).await;
-    assert_eq!(bench.requests() - before, usize::from(round::CONNECTIONS));
-    bench.receiver.well();
-    bench.clock.advance(Duration::from_secs(3_600));
-    bench.round(&all(7.0)).await;
-    assert_eq!(bench.receiver.newest()[&named("s123")], 7.0);
+    let before = fixture.requests();
+    fixture.round(&all(6.0)).await;
+    assert_eq!(fixture.requests() - before, usize::from(round::CONNECTIONS));
+    fixture.receiver.clear_faults();
+    fixture.clock.advance(Duration::from_secs(3_600));
+    fixture.round(&all(7.0)).await;
+    assert_eq!(fixture.receiver.newest()[&named("s123")], 7.0);
 }
 
 #[tokio::test]
-async fn requests_shrink_until_the_receiver_takes_them() {
-    let bench = Bench::new("").await;
+async fn oversized_requests_are_split_until_they_are_accepted() {
+    let fixture = Fixture::new("").await;
     let all: Vec<Series> = (0..4_000).map(|n| counter(&format!("s{n}"), 0, 1.0)).collect();
-    bench
+    fixture
         .receiver
-        .rule(|_, request| (request.timeseries.len() > 300).then_some(Fault::Status(413, &[])));
-    bench.round(&all).await;
-    assert_eq!(bench.receiver.newest().len(), 4_000);
-    let before = bench.requests();
-    bench.round(&all).await;
-    let taken = bench.receiver.taken.lock();
-    assert!(taken.requests[before..].iter().all(|(_, series)| *series <= 300));
+        .inject_faults(|_, request| (request.timeseries.len() > 300).then_some(Fault::Status(413, &[])));
+    fixture.round(&all).await;
+    assert_eq!(fixture.receiver.newest().len(), 4_000);
+    let before = fixture.requests();
+    fixture.round(&all).await;
+    let received = fixture.receiver.received.lock();
+    assert!(received.requests[before..].iter().all(|(_, series)| *series <= 300));
 }
 
 #[tokio::test]
-async fn a_receiver_of_the_older_version_is_sent_that() {
+async fn the_client_falls_back_to_1_0_for_an_older_receiver() {
     for fault in [(415, &[] as &[_]), (204, &[]), (400, &[])] {
-        let bench = Bench::new("message: v2").await;
-        bench
+        let fixture = Fixture::new("message: v2").await;
+        fixture
             .receiver
-            .rule(move |headers, _| is_v2(headers).then_some(Fault::Status(fault.0, fault.1)));
-        bench.round(&[counter("shop", START_MS + 1, 1.0)]).await;
-        bench.round(&[counter("shop", START_MS + 1, 2.0)]).await;
-        assert_eq!(bench.receiver.increase(&named("shop")), 2.0);
+            .inject_faults(move |headers, _| is_v2(headers).then_some(Fault::Status(fault.0, fault.1)));
+        fixture.round(&[counter("shop", START_MS + 1, 1.0)]).await;
+        fixture.round(&[counter("shop", START_MS + 1, 2.0)]).await;
+        assert_eq!(fixture.receiver.increase(&named("shop")), 2.0);
         assert_eq!(
-            bench.receiver.taken.lock().requests.last().unwrap().0["content-type"],
+            fixture.receiver.received.lock().requests.last().unwrap().0["content-type"],
             "application/x-protobuf"
         );
     }
@@ -319,29 +319,30 @@ fn is_v2(headers: &HeaderMap) -> bool {
     headers["x-prometheus-remote-write-version"] == "2.0.0"
 }
 
-/// 400 may mean the version or a metric. Either way all others arrive, and the version changes once at most.
+/// A 400 may be caused by the version or by one metric. Either way all other metrics arrive, and the version changes at
+/// most once.
 #[tokio::test]
-async fn a_refused_metric_says_nothing_of_the_version() {
-    for knows_v2 in [true, false] {
-        let bench = Bench::new("message: v2").await;
-        bench.receiver.rule(move |headers, request| {
+async fn a_refused_metric_does_not_decide_the_version() {
+    for supports_v2 in [true, false] {
+        let fixture = Fixture::new("message: v2").await;
+        fixture.receiver.inject_faults(move |headers, request| {
             let mut all = request.timeseries.iter();
             let is_bad = all.any(|series| receiver::named(series) == named("s12"));
-            (is_bad || !knows_v2 && is_v2(headers)).then_some(Fault::Status(400, &[]))
+            (is_bad || !supports_v2 && is_v2(headers)).then_some(Fault::Status(400, &[]))
         });
         for value in 0..8 {
             let all: Vec<Series> = (0..50)
                 .map(|n| counter(&format!("s{n}"), 0, f64::from(value)))
                 .collect();
-            bench.round(&all).await;
+            fixture.round(&all).await;
         }
-        let newest = bench.receiver.newest();
+        let newest = fixture.receiver.newest();
         assert_eq!((newest.len(), newest.values().all(|value| *value == 7.0)), (49, true));
-        let taken = bench.receiver.taken.lock();
-        let versions: Vec<bool> = taken.requests.iter().map(|(headers, _)| is_v2(headers)).collect();
+        let received = fixture.receiver.received.lock();
+        let versions: Vec<bool> = received.requests.iter().map(|(headers, _)| is_v2(headers)).collect();
         let of_v1 = versions.iter().filter(|is_v2| !**is_v2).count();
-        match knows_v2 {
-            // The first refusal may come before anything was taken.
+        match supports_v2 {
+            // The first refusal may arrive before any request was accepted.
             true => assert!(of_v1 <= usize::from(round::CONNECTIONS), "{versions:?}"),
             false => assert!(
                 versions.iter().skip_while(|is_v2| **is_v2).skip(8).all(|is_v2| !is_v2),
@@ -354,47 +355,53 @@ async fn a_refused_metric_says_nothing_of_the_version() {
 #[tokio::test]
 async fn a_redirect_is_not_followed() {
     let elsewhere = MockReceiver::start().await;
-    let bench = Bench::new("").await;
+    let fixture = Fixture::new("").await;
     let url: &'static str = Box::leak(elsewhere.url().into_boxed_str());
     let headers: &'static [_] = Box::leak(Box::new([("location", url)]));
-    bench.receiver.rule(move |_, _| Some(Fault::Status(307, headers)));
-    bench.round(&[counter("shop", 0, 1.0)]).await;
-    assert!(bench.notice().contains("307 Temporary Redirect"), "{}", bench.notice());
-    assert_eq!(bench.target.send_due().await, Some(Duration::from_secs(60)));
-    assert_eq!((bench.requests(), elsewhere.taken.lock().requests.len()), (1, 0));
-    bench.receiver.well();
-    bench.settle().await;
-    assert_eq!(bench.receiver.newest()[&named("shop")], 1.0);
+    fixture
+        .receiver
+        .inject_faults(move |_, _| Some(Fault::Status(307, headers)));
+    fixture.round(&[counter("shop", 0, 1.0)]).await;
+    assert!(
+        fixture.notice().contains("307 Temporary Redirect"),
+        "{}",
+        fixture.notice()
+    );
+    assert_eq!(fixture.target.send_due().await, Some(Duration::from_secs(60)));
+    assert_eq!((fixture.requests(), elsewhere.received.lock().requests.len()), (1, 0));
+    fixture.receiver.clear_faults();
+    fixture.settle().await;
+    assert_eq!(fixture.receiver.newest()[&named("shop")], 1.0);
 }
 
 #[tokio::test]
 async fn an_outage_costs_resolution_and_no_counts() {
     for (minutes, all_samples) in [(10, true), (120, false)] {
-        let bench = Bench::new("").await;
+        let fixture = Fixture::new("").await;
         let rounds = minutes * 4;
         let old = |value: u32| counter("old", START_MS + 1, f64::from(value));
-        bench.round(&[old(1)]).await;
-        bench.receiver.rule(|_, _| Some(Fault::Status(503, &[])));
-        // This one comes while nobody listens.
-        let late_ms = bench.now_ms() + 60_001;
+        fixture.round(&[old(1)]).await;
+        fixture.receiver.inject_faults(|_, _| Some(Fault::Status(503, &[])));
+        // This series starts during the outage.
+        let late_ms = fixture.now_ms() + 60_001;
         for value in 0..rounds {
             let late = (value >= 4).then(|| counter("late", late_ms, f64::from(value)));
             let series: Vec<_> = std::iter::once(old(value + 2)).chain(late).collect();
-            bench.round(&series).await;
+            fixture.round(&series).await;
         }
-        bench.receiver.well();
-        bench.settle().await;
+        fixture.receiver.clear_faults();
+        fixture.settle().await;
         assert_eq!(
-            bench.receiver.increase(&named("old")),
+            fixture.receiver.increase(&named("old")),
             f64::from(rounds + 1),
             "{minutes}"
         );
         assert_eq!(
-            bench.receiver.increase(&named("late")),
+            fixture.receiver.increase(&named("late")),
             f64::from(rounds - 1),
             "{minutes}"
         );
-        let samples = bench.receiver.taken.lock().samples[&named("old")].len();
+        let samples = fixture.receiver.received.lock().samples[&named("old")].len();
         assert_eq!(
             samples == rounds as usize + 2,
             all_samples,
@@ -404,23 +411,27 @@ async fn an_outage_costs_resolution_and_no_counts() {
 }
 
 #[tokio::test]
-async fn secrets_are_read_again() {
+async fn secrets_are_reloaded_from_their_files() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("token");
     let settings = format!(
         "bearer_file: '{0}', headers: {{X-A: b}}, header_files: {{X-Key: '{0}'}}",
         file.display()
     );
-    let bench = Bench::new(&settings).await;
-    bench.round(&[counter("shop", 0, 1.0)]).await;
-    assert!(bench.notice().contains("cannot read the secret"), "{}", bench.notice());
-    assert_eq!(bench.requests(), 0);
+    let fixture = Fixture::new(&settings).await;
+    fixture.round(&[counter("shop", 0, 1.0)]).await;
+    assert!(
+        fixture.notice().contains("cannot read the secret"),
+        "{}",
+        fixture.notice()
+    );
+    assert_eq!(fixture.requests(), 0);
     for token in ["one", "two"] {
         std::fs::write(&file, format!("{token}\n")).unwrap();
-        bench.clock.advance(Duration::from_secs(60));
-        bench.round(&[counter("shop", 0, 2.0)]).await;
-        let taken = bench.receiver.taken.lock();
-        let (headers, _) = taken.requests.last().unwrap();
+        fixture.clock.advance(Duration::from_secs(60));
+        fixture.round(&[counter("shop", 0, 2.0)]).await;
+        let received = fixture.receiver.received.lock();
+        let (headers, _) = received.requests.last().unwrap();
         let of = |name: &str| headers[name].to_str().unwrap();
         assert_eq!(of("authorization"), format!("Bearer {token}"));
         assert_eq!((of("x-key"), of("x-a"), of("content-encoding")), (token, "b", "snappy"));
@@ -441,20 +452,20 @@ async fn requests_to_amazon_are_signed() {
     };
     let (id, secret) = (file("id", KEY_ID), file("secret", KEY));
     let sigv4 = format!("region: eu-west-1, access_key_id_file: '{id}', secret_access_key_file: '{secret}'");
-    let bench = Bench::new(&format!("sigv4: {{{sigv4}}}")).await;
-    bench.round(&[counter("shop", 0, 1.0)]).await;
-    let taken = bench.receiver.taken.lock();
-    let (headers, _) = taken.requests.first().unwrap();
+    let fixture = Fixture::new(&format!("sigv4: {{{sigv4}}}")).await;
+    fixture.round(&[counter("shop", 0, 1.0)]).await;
+    let received = fixture.receiver.received.lock();
+    let (headers, _) = received.requests.first().unwrap();
     let signed = ["host", "x-amz-content-sha256", "x-amz-date"];
     let expected = signature::authorization(KEY_ID, KEY, "eu-west-1", "/api/v1/write", headers, &signed);
     assert_eq!(headers["authorization"], expected);
     // The request that the receiver accepted is the signed one.
-    assert_eq!(taken.samples.len(), 1);
+    assert_eq!(received.samples.len(), 1);
 }
 
-/// The whole way: settings, receivers of all and of one tenant, headers, notices, the last values.
+/// End to end: settings, shared and per-tenant receivers, headers, notices, and the final values.
 #[tokio::test]
-async fn each_tenant_s_series_go_where_its_settings_say() {
+async fn each_tenants_series_go_to_its_configured_receivers() {
     let (all, own) = (MockReceiver::start().await, MockReceiver::start().await);
     let text = format!(
         "tenancy: {{multitenancy_enabled: true}}
@@ -475,8 +486,8 @@ span_metrics:
     let remote_write = RemoteWrite::new(context.clone(), collect, "node-0".into());
     remote_write.finish().await;
     let headers = |receiver: &MockReceiver| -> Vec<String> {
-        let taken = receiver.taken.lock();
-        let tenants = taken
+        let received = receiver.received.lock();
+        let tenants = received
             .requests
             .iter()
             .map(|(headers, _)| headers["x-scope-orgid"].to_str().unwrap().to_owned());
@@ -504,22 +515,23 @@ span_metrics:
     ] {
         assert!(metrics.contains(line), "{metrics}");
     }
-    // The operator reads the same words.
-    let agreed: serde_json::Value = serde_json::from_str(include_str!("../../../testdata/admin/status.json")).unwrap();
+    // The status has the fields that the operator expects.
+    let contract: serde_json::Value =
+        serde_json::from_str(include_str!("../../../testdata/admin/status.json")).unwrap();
     let keys = |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
-    let (said, agreed) = (
+    let (reported, contract) = (
         serde_json::to_value(remote_write.status()).unwrap(),
-        &agreed["spanMetrics"],
+        &contract["spanMetrics"],
     );
-    assert_eq!(keys(&said), keys(agreed));
-    assert_eq!(keys(&said["receivers"][0]), keys(&agreed["receivers"][0]));
-    // A receiver that refuses everything is named at `/status`.
-    all.rule(|_, _| Some(Fault::Status(401, &[])));
+    assert_eq!(keys(&reported), keys(contract));
+    assert_eq!(keys(&reported["receivers"][0]), keys(&contract["receivers"][0]));
+    // A receiver that refuses everything is reported at `/status`.
+    all.inject_faults(|_, _| Some(Fault::Status(401, &[])));
     remote_write.finish().await;
     remote_write.round().await;
-    let said = context.notices.lines();
+    let reported = context.notices.lines();
     assert!(
-        said.starts_with("remote write: main: ") && said.contains("401 Unauthorized"),
-        "{said}"
+        reported.starts_with("remote write: main: ") && reported.contains("401 Unauthorized"),
+        "{reported}"
     );
 }

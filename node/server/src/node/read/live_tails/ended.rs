@@ -1,14 +1,14 @@
-//! A generation that ends while a query waits for its live spans.
+//! Stops a query's wait for live spans when their generation is retired.
 //!
-//! A retired generation never has a leader again: blocks have all of it, and the catalog, which a query reads after the
-//! live spans, names them. Waiting would only take the time of the query.
+//! A retired generation never has a leader again. All its spans are in blocks, and the query finds those in the
+//! catalog, which it reads after the live spans.
 
 use catalog::GroupKey;
 use tokio::sync::watch;
 
 use crate::node::View;
 
-/// The outcome of `reading`; `None` when the map has stopped naming the generation before there was one.
+/// The result of `reading`, or `None` if the generation leaves the shard map first.
 pub(super) async fn unless_ended<T>(
     mut views: watch::Receiver<View>,
     key: GroupKey,
@@ -50,7 +50,7 @@ mod tests {
         assert_eq!(unless_ended(view.clone(), key, async { 7 }).await, Some(7));
 
         let mut waiting = Box::pin(unless_ended(view, key, std::future::pending::<u8>()));
-        assert_eq!((&mut waiting).now_or_never(), None, "it still has live spans");
+        assert_eq!((&mut waiting).now_or_never(), None, "the generation is not retired yet");
         views.send_replace(Arc::default());
         assert_eq!(waiting.now_or_never(), Some(None));
     }

@@ -1,8 +1,8 @@
 //! Quorum loss: tracks groups that have lacked a majority for so long that queries stop waiting for one.
 //!
-//! Owns [`QuorumLosses`]. A query that waited in vain records its start time ([`QuorumLosses::note`]). Once that is
-//! [`QUORUM_WAIT`] ago, the next ones are answered at once with the available data, and say so, while
-//! [`LiveTails::probe_lost_quorums`] keeps probing for a majority and clears the record when there is one.
+//! Owns [`QuorumLosses`]. A query whose wait for a majority timed out records its start time
+//! ([`QuorumLosses::record`]). Once that is [`QUORUM_WAIT`] ago, later queries return the available data at once,
+//! marked as partial. [`LiveTails::probe_lost_quorums`] keeps probing and clears the record when the majority is back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{CONFIRM_WITHIN, LiveTails, LogBound};
+use super::{CONFIRM_TIMEOUT, LiveTails, LogBound};
 use crate::peer::request::PeerResponse;
 
-/// An election begins after three seconds of silence, and is worth waiting for.
+/// Long enough for an election, which begins after three seconds without a leader.
 pub(super) const QUORUM_WAIT: Duration = Duration::from_secs(4);
 
 /// Interval of the background probes for a lost quorum.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-/// The Raft group whose quorum is meant.
+/// Identifies the ring or a shard's Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum QuorumOf {
     Ring,
@@ -40,7 +40,7 @@ pub(in crate::node) struct QuorumLosses {
 
 impl QuorumLosses {
     /// Records that the group has had no quorum since `since` or earlier.
-    pub(super) fn note(&self, group: QuorumOf, since: Instant) {
+    pub(super) fn record(&self, group: QuorumOf, since: Instant) {
         self.since.lock().entry(group).or_insert(since);
         self.changed.notify_one();
     }
@@ -51,7 +51,7 @@ impl QuorumLosses {
     }
 
     /// Whether the quorum has been lost for at least [`QUORUM_WAIT`].
-    pub(super) fn is_settled(&self, group: QuorumOf) -> bool {
+    pub(super) fn is_prolonged(&self, group: QuorumOf) -> bool {
         let since = self.since.lock().get(&group).copied();
         since.is_some_and(|since| since.elapsed() >= QUORUM_WAIT)
     }
@@ -71,22 +71,22 @@ impl QuorumLosses {
 impl LiveTails {
     /// Whether the group has a quorum now. After a long outage, returns false without probing.
     pub(super) async fn is_confirmed(&self, group: QuorumOf) -> bool {
-        !self.losses.is_settled(group) && self.probe_quorum(group).await
+        !self.losses.is_prolonged(group) && self.probe_quorum(group).await
     }
 
     /// Probes for a quorum and records the result. After a successful probe of the ring, its view is as new as this
     /// call.
     async fn probe_quorum(&self, group: QuorumOf) -> bool {
         let begun = Instant::now();
-        let is_there = match group {
-            QuorumOf::Ring => self.ring.refresh(CONFIRM_WITHIN).await.is_ok(),
+        let has_quorum = match group {
+            QuorumOf::Ring => self.ring.refresh(CONFIRM_TIMEOUT).await.is_ok(),
             QuorumOf::Shard(key) => self.has_leader(key).await,
         };
-        match is_there {
+        match has_quorum {
             true => self.losses.clear(group),
-            false => self.losses.note(group, begun),
+            false => self.losses.record(group, begun),
         }
-        is_there
+        has_quorum
     }
 
     /// Whether any member is confirmed as the leader; also true for a retired generation.
@@ -96,45 +96,45 @@ impl LiveTails {
             return true;
         };
         // No entry follows this index, so the request only confirms the leader.
-        let asking = members.iter().map(|member| {
-            let asking = self.ask(*member, key, LogIndex(u64::MAX), LogBound::Confirmed);
+        let request = members.iter().map(|member| {
+            let request = self.fetch(*member, key, LogIndex(u64::MAX), LogBound::Confirmed);
             let is_led = async move {
-                matches!(asking.await, Ok(PeerResponse::Tail { .. }))
+                matches!(request.await, Ok(PeerResponse::Tail { .. }))
                     .then_some(())
                     .ok_or(())
             };
             is_led.boxed()
         });
-        futures::future::select_ok(asking).await.is_ok()
+        futures::future::select_ok(request).await.is_ok()
     }
 
     /// Whether a generation whose range contains `hash` is known to have no leader.
     pub(in crate::node) fn is_leaderless(&self, hash: u64) -> bool {
         let mut generations = self.generations(Some(hash)).into_iter();
-        generations.any(|(key, _)| self.losses.is_settled(QuorumOf::Shard(key)))
+        generations.any(|(key, _)| self.losses.is_prolonged(QuorumOf::Shard(key)))
     }
 
     /// Whether the ring or a generation for `hash` has lost its quorum, so that a retry cannot complete the answer.
     pub(in crate::node) async fn has_lost_quorum(&self, hash: u64) -> bool {
         let generations = self.generations(Some(hash)).into_iter();
         let group = generations.map(|(key, _)| QuorumOf::Shard(key)).chain([QuorumOf::Ring]);
-        let looking =
-            group.map(|group| async move { !self.is_confirmed(group).await && self.losses.is_settled(group) });
-        let found = futures::future::join_all(looking).await;
+        let probes =
+            group.map(|group| async move { !self.is_confirmed(group).await && self.losses.is_prolonged(group) });
+        let found = futures::future::join_all(probes).await;
         found.contains(&true)
     }
 
     /// Probes in the background for the return of lost quorums.
     pub(in crate::node) async fn probe_lost_quorums(self: Arc<Self>, stop: CancellationToken) {
-        let resolving = async {
+        let probing = async {
             loop {
                 let lost = self.losses.any().await;
-                let looking = lost.into_iter().map(|group| self.probe_quorum(group));
-                futures::future::join_all(looking).await;
+                let probes = lost.into_iter().map(|group| self.probe_quorum(group));
+                futures::future::join_all(probes).await;
                 tokio::time::sleep(PROBE_EVERY).await;
             }
         };
-        stop.run_until_cancelled(resolving).await;
+        stop.run_until_cancelled(probing).await;
     }
 }
 
@@ -148,16 +148,16 @@ mod tests {
     async fn queries_stop_waiting_after_a_long_quorum_loss() {
         let losses = QuorumLosses::default();
         let begun = Instant::now();
-        assert!(losses.any().now_or_never().is_none() && !losses.is_settled(QuorumOf::Ring));
+        assert!(losses.any().now_or_never().is_none() && !losses.is_prolonged(QuorumOf::Ring));
         tokio::time::advance(QUORUM_WAIT / 2).await;
-        losses.note(QuorumOf::Ring, begun);
-        assert!(!losses.is_settled(QuorumOf::Ring), "an election may be on");
+        losses.record(QuorumOf::Ring, begun);
+        assert!(!losses.is_prolonged(QuorumOf::Ring), "an election may be in progress");
         tokio::time::advance(QUORUM_WAIT / 2).await;
-        losses.note(QuorumOf::Ring, Instant::now());
-        assert!(losses.is_settled(QuorumOf::Ring), "it is the first that counts");
+        losses.record(QuorumOf::Ring, Instant::now());
+        assert!(losses.is_prolonged(QuorumOf::Ring), "the earliest record counts");
         assert_eq!(losses.any().await, [QuorumOf::Ring]);
         losses.clear(QuorumOf::Ring);
-        assert!(!losses.is_settled(QuorumOf::Ring));
+        assert!(!losses.is_prolonged(QuorumOf::Ring));
         assert!(losses.any().now_or_never().is_none());
     }
 }

@@ -1,9 +1,9 @@
 //! Reports sealed generations that cannot be flushed because most of their copies are damaged.
 //!
-//! Flushing the rest of a sealed generation needs a majority of its replicas. Where the logs of more than half of its
-//! nodes are damaged there will never be one, and no program can know whether the rest is all there was: an
-//! administrator salvages the intact entries and then abandons the generation. This module reports that at `/status` of
-//! each node with a damaged copy.
+//! Flushing the rest of a sealed generation needs a majority of its replicas. If the logs of more than half of them are
+//! damaged there will never be one, and the node cannot tell whether the intact entries are complete. An administrator
+//! must salvage them and then abandon the generation. This module reports the situation at `/status` of each node with
+//! a damaged replica.
 
 use crate::telemetry::notice::shard_part;
 use std::collections::BTreeSet;
@@ -35,15 +35,15 @@ impl LiveTails {
             else {
                 continue;
             };
-            if self.is_confirmed(QuorumOf::Shard(key)).await || !self.losses.is_settled(QuorumOf::Shard(key)) {
+            if self.is_confirmed(QuorumOf::Shard(key)).await || !self.losses.is_prolonged(QuorumOf::Shard(key)) {
                 continue;
             }
             self.notices
                 .set_of("shards", shard_part(key), Some(notice(key, &sealed.members)));
             stuck.insert(key);
         }
-        for over in reported.difference(&stuck) {
-            self.notices.set_of("shards", shard_part(*over), None);
+        for resolved in reported.difference(&stuck) {
+            self.notices.set_of("shards", shard_part(*resolved), None);
         }
         *reported = stuck;
     }

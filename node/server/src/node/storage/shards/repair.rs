@@ -1,13 +1,13 @@
 //! Repair of shard replicas whose local log is corrupt (bit rot, a missing segment).
 //!
-//! | the generation | action |
+//! | state of the generation | action |
 //! |---|---|
-//! | in use | the next one begins, with the same members: its log is intact on all of them |
-//! | sealed, others have it too | they make it into blocks; the copy here leads no more, and goes when they are done |
+//! | in use | a new generation starts with the same members, so its log is intact on all of them |
+//! | sealed, with other replicas | those flush it; the local replica no longer leads, and is deleted afterwards |
 //! | sealed, no other replica | intact entries are flushed here; lost ones are reported |
 //!
-//! Invariants: a copy that lost something neither votes nor leads again; nothing that can still be read is forgotten
-//! before a block has it.
+//! Invariants: a replica that has lost entries neither votes nor leads again; no readable entry is deleted before it is
+//! in a block.
 //!
 //! Out of scope: finding damage while its spans are in memory ([`crate::node::storage::scrub`]); a damaged ring, without
 //! which a node does not start ([`crate::commands::salvage`]).
@@ -22,16 +22,16 @@ use consensus::{ConsensusError, GroupId, Kind};
 use shard::shard_state::Shard;
 use tokio_util::sync::CancellationToken;
 
-use super::{FILL_BYTES, Shards};
+use super::{REPLAY_BYTES, Shards};
 use crate::node::membership::placement;
 use crate::process::sleep_unless_stopped;
 
 const POLL: Duration = Duration::from_secs(1);
 /// Delay after a failure, usually of the object store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-const STEP_ASIDE_WITHIN: Duration = Duration::from_secs(3);
+const STEP_ASIDE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether the copy of a generation cannot be opened because it is damaged.
+/// Whether opening a replica failed because its log is corrupt.
 pub(super) fn is_damage(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<ConsensusError>();
     error.is_some_and(|error| error.kind() == Kind::Corrupt)
@@ -63,8 +63,8 @@ impl Shards {
         }
     }
 
-    /// Takes leadership from copies that turned out to be damaged while they were in use, and closes those that no
-    /// other node can lead or that have stopped.
+    /// Handles replicas found to be damaged while in use: they give up leadership, and are closed if they have stopped
+    /// or are the only voter.
     async fn find_damage(&self) {
         for replica in self.all() {
             let Some(error) = replica.group.damage() else { continue };
@@ -77,7 +77,7 @@ impl Shards {
             if status.voters.len() > 1 && status.is_running {
                 // The replica still counts toward the majority that flushes the rest.
                 if is_new {
-                    replica.group.step_aside(STEP_ASIDE_WITHIN).await;
+                    replica.group.step_aside(STEP_ASIDE_TIMEOUT).await;
                 }
                 continue;
             }
@@ -112,26 +112,26 @@ impl Shards {
             let view = self.shared.ring.ring_view();
             let sealed = view.state.map.sealed.get(&key);
             if self.get(key).is_none() && sealed.is_some_and(|sealed| sealed.members == me) {
-                self.save(key).await?;
+                self.salvage_and_retire(key).await?;
             }
         }
         Ok(())
     }
 
     /// Flushes the intact entries of a sealed generation, straight from the log, and retires it.
-    async fn save(&self, key: GroupKey) -> anyhow::Result<()> {
+    async fn salvage_and_retire(&self, key: GroupKey) -> anyhow::Result<()> {
         let ring = &self.shared.ring;
         let watermark = ring.watermark(key);
         let shard = Arc::new(Shard::starting_after(key, watermark, self.shard_options()));
         let flusher = self.flusher(&shard);
         let (mut last, mut lost) = (watermark, 0);
         loop {
-            let (wal, taking) = (self.shared.wal.clone(), Arc::clone(&shard));
+            let (wal, target) = (self.shared.wal.clone(), Arc::clone(&shard));
             let reading = tokio::task::spawn_blocking(move || {
-                let part = consensus::salvage(&wal, group_of(key), last, FILL_BYTES)?;
+                let part = consensus::salvage(&wal, group_of(key), last, REPLAY_BYTES)?;
                 let mut unreadable = 0;
                 for (at, payload) in &part.entries {
-                    unreadable += u64::from(taking.apply(at.index, payload.data(), None).is_err());
+                    unreadable += u64::from(target.apply(at.index, payload.data(), None).is_err());
                 }
                 anyhow::Ok((part.reached, part.lost + unreadable))
             });

@@ -35,7 +35,7 @@ fn waiting(queue: &Queue) -> Vec<(u64, bool)> {
 }
 
 #[test]
-fn what_waits_is_bounded_and_thins_out_from_its_old_end() {
+fn the_queue_is_bounded_and_drops_old_rounds_first() {
     let mut queue = Queue::new(Version::V1);
     let one = batch(0, false, 1_000).bytes();
     queue.bytes_max = 10 * one;
@@ -49,13 +49,13 @@ fn what_waits_is_bounded_and_thins_out_from_its_old_end() {
     assert_eq!((left.first(), left.last()), (Some(&(1, true)), Some(&(40, false))));
     assert!(left.len() > 5, "{left:?}");
     assert_eq!(queue.counted().dropped, 41 - left.len());
-    // A round that is larger than all that may wait is kept: nothing would ever be sent without it.
+    // A round larger than the queue's capacity is kept; otherwise nothing would ever be sent.
     queue.push(vec![batch(41, false, 50_000)], now(41));
     assert_eq!(waiting(&queue).last(), Some(&(41, false)));
 }
 
 #[test]
-fn old_samples_go_and_first_points_stay() {
+fn old_samples_expire_and_first_points_are_kept() {
     let mut queue = Queue::new(Version::V1);
     queue.push(vec![batch(0, true, 1), batch(0, false, 1)], now(0));
     queue.push(vec![batch(55 * MINUTE_MS, false, 1)], now(55 * MINUTE_MS));
@@ -65,7 +65,7 @@ fn old_samples_go_and_first_points_stay() {
 }
 
 #[test]
-fn streams_take_turns_and_keep_their_order() {
+fn streams_are_served_round_robin_and_keep_their_order() {
     let mut queue = Queue::new(Version::V1);
     let of = |lane: u8, at_ms: u64| WriteBatch {
         stream: StreamKey { tenant: None, lane },
@@ -77,20 +77,20 @@ fn streams_take_turns_and_keep_their_order() {
         taken.push(batch.stream.lane);
     }
     assert_eq!(taken, [0, 1, 2, 3]);
-    let failed = Answer::Again {
+    let failed = Outcome::Retry {
         after: None,
         why: "no".to_owned(),
     };
-    queue.answered(&of(1, 0).stream, failed, now(2));
-    queue.answered(&of(2, 0).stream, Answer::Written, now(2));
-    // The failed stream waits, the others that had no turn yet go first.
+    queue.record_response(&of(1, 0).stream, failed, now(2));
+    queue.record_response(&of(2, 0).stream, Outcome::Written, now(2));
+    // The failed stream backs off, and the streams that have not sent yet go first.
     let next: Vec<_> = (0..2).map(|_| queue.take(now(2)).unwrap().stream.lane).collect();
     assert_eq!(next, [4, 5]);
-    queue.answered(&of(0, 0).stream, Answer::Written, now(2));
+    queue.record_response(&of(0, 0).stream, Outcome::Written, now(2));
     let next = queue.take(now(2)).unwrap();
     assert_eq!((next.stream.lane, next.at_ms), (0, 2));
     assert_eq!(queue.lag(now(1_001)), Duration::from_secs(1));
-    // A sender that was stopped leaves its requests.
+    // The in-flight requests of a stopped sender are requeued.
     queue.resume();
     let count = waiting(&queue).len();
     assert_eq!(count, 10);
@@ -101,23 +101,23 @@ fn a_receiver_that_refuses_everything_is_not_sent_each_metric_alone() {
     let mut queue = Queue::new(Version::V1);
     for round in 0..20 {
         let plan = queue.plan(now(round));
-        let groups: BTreeSet<_> = plan.apart.values().flatten().copied().collect();
+        let groups: BTreeSet<_> = plan.isolated.values().flatten().copied().collect();
         assert!(groups.len() <= GROUPS_MAX);
         let request = |members: Vec<Member>, group| WriteBatch {
             members: members.into(),
             group,
             ..batch(round, false, 1)
         };
-        let apart = groups.into_iter().map(|group| {
-            let members = plan.apart.iter().filter(|(_, of)| **of == Some(group));
+        let isolated = groups.into_iter().map(|group| {
+            let members = plan.isolated.iter().filter(|(_, of)| **of == Some(group));
             request(members.map(|(member, _)| *member).collect(), Some(group))
         });
         let others = (0..100).map(|first| request((first * 100..first * 100 + 100).collect(), None));
-        let requests: Vec<_> = others.chain(apart).collect();
+        let requests: Vec<_> = others.chain(isolated).collect();
         assert!(requests.len() <= 100 + GROUPS_MAX);
         queue.push(requests, now(round));
         while let Some(batch) = queue.take(now(round)) {
-            queue.answered(&batch.stream, Answer::Refused("no".to_owned()), now(round));
+            queue.record_response(&batch.stream, Outcome::Refused("no".to_owned()), now(round));
         }
     }
 }

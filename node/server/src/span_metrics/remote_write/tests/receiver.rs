@@ -1,5 +1,5 @@
-//! A receiver of remote write on loopback that stores samples by Prometheus's rules: samples of a series are in the
-//! order of their time, and one that is wrong takes its whole request with it.
+//! A mock remote-write receiver on loopback that applies Prometheus's rules: the samples of a series must be in time
+//! order, and one invalid sample fails its whole request.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,10 +29,10 @@ pub(super) enum Fault {
 type Rule = Box<dyn FnMut(&HeaderMap, &WriteRequest) -> Option<Fault> + Send>;
 
 #[derive(Default)]
-pub(super) struct Taken {
-    /// Time and value by series as PromQL names it.
+pub(super) struct Received {
+    /// Timestamps and values, by the series' labels.
     pub(super) samples: BTreeMap<String, Vec<(i64, f64)>>,
-    /// Headers and series of all requests, taken or not.
+    /// The headers and series count of every request, accepted or not.
     pub(super) requests: Vec<(HeaderMap, usize)>,
     rule: Option<Rule>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Taken {
 #[derive(Clone)]
 pub(super) struct MockReceiver {
     pub(super) address: SocketAddr,
-    pub(super) taken: Arc<Mutex<Taken>>,
+    pub(super) received: Arc<Mutex<Received>>,
 }
 
 impl MockReceiver {
@@ -48,13 +48,13 @@ impl MockReceiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let receiver = Self {
             address: listener.local_addr().unwrap(),
-            taken: Arc::default(),
+            received: Arc::default(),
         };
-        let taken = Arc::clone(&receiver.taken);
+        let received = Arc::clone(&receiver.received);
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let taken = Arc::clone(&taken);
-                let service = service_fn(move |request| answer(Arc::clone(&taken), request));
+                let received = Arc::clone(&received);
+                let service = service_fn(move |request| handle(Arc::clone(&received), request));
                 tokio::spawn(
                     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service),
                 );
@@ -67,29 +67,29 @@ impl MockReceiver {
         format!("http://{}/api/v1/write", self.address)
     }
 
-    /// From now on requests are asked about first.
-    pub(super) fn rule(&self, rule: impl FnMut(&HeaderMap, &WriteRequest) -> Option<Fault> + Send + 'static) {
-        self.taken.lock().rule = Some(Box::new(rule));
+    /// Installs a rule that sees each request first and may return a fault for it.
+    pub(super) fn inject_faults(&self, rule: impl FnMut(&HeaderMap, &WriteRequest) -> Option<Fault> + Send + 'static) {
+        self.received.lock().rule = Some(Box::new(rule));
     }
 
-    pub(super) fn well(&self) {
-        self.taken.lock().rule = None;
+    pub(super) fn clear_faults(&self) {
+        self.received.lock().rule = None;
     }
 
     /// The newest value of each series, without those that ended.
     pub(super) fn newest(&self) -> BTreeMap<String, f64> {
-        let taken = self.taken.lock();
-        let newest = taken
+        let received = self.received.lock();
+        let newest = received
             .samples
             .iter()
             .map(|(name, samples)| (name.clone(), samples.last().unwrap().1));
         newest.filter(|(_, value)| !value.is_nan()).collect()
     }
 
-    /// A counter's increase, as Prometheus counts it: a value that falls began at 0.
+    /// A counter's increase, as Prometheus computes it: a decrease is a counter reset.
     pub(super) fn increase(&self, series: &str) -> f64 {
-        let taken = self.taken.lock();
-        let samples = taken.samples.get(series).map(Vec::as_slice).unwrap_or_default();
+        let received = self.received.lock();
+        let samples = received.samples.get(series).map(Vec::as_slice).unwrap_or_default();
         let values: Vec<f64> = samples
             .iter()
             .map(|(_, value)| *value)
@@ -110,7 +110,10 @@ pub(super) fn named(series: &TimeSeries) -> String {
     labels.collect::<Vec<_>>().join(",")
 }
 
-async fn answer(taken: Arc<Mutex<Taken>>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn handle(
+    received: Arc<Mutex<Received>>,
+    request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     if let Some(signed) = head.headers.get("x-amz-content-sha256") {
@@ -123,17 +126,17 @@ async fn answer(taken: Arc<Mutex<Taken>>, request: Request<Incoming>) -> Result<
         false => WriteRequest::decode(&*message).unwrap(),
     };
     let fault = {
-        let mut taken = taken.lock();
-        taken.requests.push((head.headers.clone(), request.timeseries.len()));
-        let mut rule = taken.rule.take();
+        let mut received = received.lock();
+        received.requests.push((head.headers.clone(), request.timeseries.len()));
+        let mut rule = received.rule.take();
         let fault = rule.as_mut().and_then(|rule| rule(&head.headers, &request));
-        taken.rule = rule;
+        received.rule = rule;
         fault
     };
     let (status, headers) = match fault {
         Some(Fault::Silence) => std::future::pending().await,
         Some(Fault::Status(status, headers)) => (status, headers),
-        None if !take(&mut taken.lock(), &request) => (400, &[] as &[_]),
+        None if !store(&mut received.lock(), &request) => (400, &[] as &[_]),
         None if is_v2 => (204, &[("x-prometheus-remote-write-samples-written", "1")] as &[_]),
         None => (204, &[] as &[_]),
     };
@@ -145,9 +148,9 @@ async fn answer(taken: Arc<Mutex<Taken>>, request: Request<Incoming>) -> Result<
     Ok(response)
 }
 
-/// All or nothing.
-fn take(taken: &mut Taken, request: &WriteRequest) -> bool {
-    let mut after = taken.samples.clone();
+/// Stores all samples of a request, or none if one is out of order.
+fn store(received: &mut Received, request: &WriteRequest) -> bool {
+    let mut after = received.samples.clone();
     for series in &request.timeseries {
         assert!(
             series.labels.is_sorted_by(|left, right| left.name < right.name),
@@ -167,7 +170,7 @@ fn take(taken: &mut Taken, request: &WriteRequest) -> bool {
             }
         }
     }
-    taken.samples = after;
+    received.samples = after;
     true
 }
 

@@ -1,4 +1,5 @@
-//! AWS Signature Version 4 as a receiver works it out from a request and the secret key.
+//! An independent implementation of AWS Signature Version 4, as a receiver computes it from a request and the secret
+//! key.
 
 use aws_lc_rs::{digest, hmac};
 use http::HeaderMap;
@@ -16,7 +17,7 @@ fn sign(key: &[u8], text: &str) -> Vec<u8> {
     hmac::sign(&key, text.as_bytes()).as_ref().to_vec()
 }
 
-/// The value of the header Authorization for a POST to `path` with these headers, of which `signed` count.
+/// The `Authorization` value for a POST to `path`. The signature covers the headers listed in `signed`.
 pub(super) fn authorization(
     id: &str,
     secret: &str,
@@ -40,9 +41,9 @@ pub(super) fn authorization(
     format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}")
 }
 
-/// Worked out by botocore, for the body "samples".
+/// The expected signature was computed by botocore, for the body "samples".
 #[test]
-fn amazon_s_own_client_signs_the_same() {
+fn the_signature_matches_botocore() {
     let mut headers = HeaderMap::new();
     for (name, value) in [
         ("host", "aps-workspaces.eu-west-1.amazonaws.com"),
