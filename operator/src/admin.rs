@@ -1,7 +1,7 @@
 //! The operator's client of the nodes' admin API: status and commands.
 //!
-//! Owns the vocabulary ([`NodeStatus`], [`RingView`], [`Command`]). There are two clients: [`http`] for nodes with an
-//! admin API, and [`standalone`] for a node that is a whole cluster. Always holds: a command names its exact target (a
+//! Owns the API's types ([`NodeStatus`], [`RingView`], [`Command`]). There are two clients: [`http`] for clustered
+//! nodes, and [`standalone`] for a single node without an admin API. Always holds: a command names its exact target (a
 //! raft id, never only a pod), so that a late command is harmless; a node refuses commands that would lose data. The
 //! plan decides which command is sent when.
 
@@ -19,7 +19,7 @@ use settings::LimitSettings;
 
 use crate::names;
 
-/// Id of a node in the ring. A new disk is a new id; an id never comes back.
+/// Id of a node in the ring. A new disk gets a new id, and ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RaftId(pub u64);
@@ -34,9 +34,9 @@ impl fmt::Display for RaftId {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
-    /// Version of the program.
+    /// Version of the node's binary.
     pub version: String,
-    /// Identity of the disk, made when the node first saw it empty.
+    /// Identity of the disk, generated when the node first starts on it.
     pub incarnation: String,
     /// The cluster this disk belongs to; absent on an empty disk.
     #[serde(default)]
@@ -59,7 +59,7 @@ pub struct NodeStatus {
     pub view: Option<RingView>,
     #[serde(default)]
     pub signals: Option<Signals>,
-    /// Metrics from spans, where any are made.
+    /// The state of span metrics generation, if it is enabled.
     #[serde(default)]
     pub span_metrics: Option<SpanMetricsView>,
     /// Hash of the limits in effect, see [`limits_hash`].
@@ -81,13 +81,13 @@ pub struct NodeStatus {
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
 
-/// A node's progress with the `erase` of its limits.
+/// A node's progress in erasing the traces that match the `erase` queries of its limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErasureView {
     /// Whether the report covers the bucket; only the leader's does.
     pub checks_bucket: bool,
-    /// Tenants that are not done, with the reason.
+    /// Tenants whose erasure is incomplete, with the reason.
     pub pending: BTreeMap<String, String>,
 }
 
@@ -97,17 +97,18 @@ impl NodeStatus {
         self.view.as_ref().map_or(&self.tenants, |view| &view.tenants).as_ref()
     }
 
-    /// Whether this node is, or was, that member: a disk's incarnation is its node id in hexadecimal.
+    /// Whether this node is, or was, the given member: a disk's incarnation is its node id in hexadecimal.
     pub fn is(&self, member: RaftId) -> bool {
         self.raft_id == Some(member) || self.incarnation == format!("{:016x}", member.0)
     }
 }
 
-/// The access control of a node. Versions that know of none do not mention it; null says that the settings have none.
+/// The access policy that a node reports. Versions without access control omit the field; null means that the settings
+/// have no policy.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "Option<String>", into = "Option<String>")]
 pub enum AccessView {
-    /// The node cannot read settings with a section `access`, or was not asked.
+    /// The node cannot parse the settings section `access`, or has not been polled.
     #[default]
     Unknown,
     Absent,
@@ -157,7 +158,7 @@ pub enum StorageView {
     #[default]
     Unknown,
     Usable {
-        /// Bytes under the prefix, where that is known.
+        /// Bytes stored under the prefix, if known.
         #[serde(default, rename = "usedBytes")]
         used_bytes: Option<u64>,
     },
@@ -204,7 +205,7 @@ pub(crate) fn names_prefix_owner(message: &str) -> bool {
     message.contains("of the object store belongs to cluster")
 }
 
-/// The ring as one node knows it.
+/// One node's view of the ring.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RingView {
@@ -224,8 +225,8 @@ pub struct RingView {
     pub members: Vec<Member>,
     #[serde(default)]
     pub shards: Shards,
-    /// Tenants that have spans: the leader names those of all blocks, and each node those that have only live spans there. Older
-    /// versions do not report them.
+    /// Tenants that have spans. The leader lists the tenants of all blocks, and every node lists those that have only
+    /// live spans on it. Older versions omit the field.
     #[serde(default)]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
@@ -258,7 +259,7 @@ pub struct Member {
     /// Shards of which the member holds a copy.
     #[serde(default)]
     pub shards: u32,
-    /// Shards whose copy here is not complete.
+    /// Shards whose replica on this member is incomplete.
     #[serde(default)]
     pub shards_behind: u32,
     /// Bytes of log that are not in the bucket yet.
@@ -278,7 +279,7 @@ pub enum Role {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberState {
-    /// Catches up; holds no shards yet.
+    /// Catching up with the log; holds no shards yet.
     Joining,
     Active,
     /// Draining before its removal.
@@ -287,7 +288,7 @@ pub enum MemberState {
     Lost,
 }
 
-/// Entries a member may be behind and still count as caught up.
+/// A member counts as caught up while its lag is below this number of log entries.
 pub const LAG_MAX: u64 = 100;
 
 impl Member {
@@ -302,11 +303,11 @@ impl Member {
     }
 }
 
-/// Shards and their copies, summed up.
+/// Shard counts by replication health.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Shards {
-    /// Counts changes of the shard map.
+    /// Incremented by every change of the shard map.
     pub epoch: u64,
     pub total: u32,
     pub healthy: u32,
@@ -339,24 +340,24 @@ pub struct Signals {
     /// Thousandths of a CPU.
     pub cpu_millis: u64,
     pub memory_bytes: u64,
-    /// Per cent of the log's quota.
+    /// Usage of the log's disk quota, in percent.
     pub wal_percent: u64,
     pub query_queue: u64,
 }
 
-/// Metrics from spans, as one node makes them.
+/// The state of one node's span metrics generator.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SpanMetricsView {
     pub label_sets: u64,
-    /// Label sets that are counted together because there are too many.
+    /// Label sets that were merged into the overflow series because of the cardinality limit.
     pub overflowed: u64,
     pub receivers: Vec<ReceiverView>,
-    /// By tenant id; empty from versions that do not tell tenants apart.
+    /// By tenant id; empty in versions without per-tenant statistics.
     pub tenants: BTreeMap<String, TenantMetricsView>,
 }
 
-/// Metrics from the spans of one tenant.
+/// Span metrics statistics of one tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TenantMetricsView {
@@ -366,7 +367,7 @@ pub struct TenantMetricsView {
     pub last_written: Option<Timestamp>,
 }
 
-/// A receiver of metrics.
+/// The state of a remote-write receiver.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReceiverView {
@@ -392,7 +393,7 @@ pub enum Command {
     Undrain { member: RaftId },
     /// Enable a format level; sent to the leader.
     Finalize { format: u32 },
-    /// Put limits and retention of tenants in effect.
+    /// Apply the tenants' limits and retention.
     SetLimits { limits: Box<LimitSettings> },
 }
 
@@ -406,7 +407,7 @@ pub enum DrainMode {
 /// Why a request to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    /// No answer; the command may still have taken effect.
+    /// No response; the command may still have taken effect.
     #[error("{pod} does not answer: {source}")]
     Unreachable {
         pod: String,
@@ -420,21 +421,21 @@ pub enum AdminError {
     Standalone { pod: String },
 }
 
-/// Longest time to wait for one answer.
+/// Timeout of one request to a node.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAddress {
     pub pod: String,
-    /// Name in its certificate.
+    /// The host name in the node's peer certificate.
     pub host: String,
     pub ip: String,
-    /// Name in the node's certificate for clients; `None` if it serves only plaintext.
+    /// The host name in the node's client-facing certificate; `None` if it serves only plaintext.
     pub client_host: Option<String>,
 }
 
-/// The hash with which nodes report their limits: of the canonical YAML.
+/// The hash of the limits' canonical YAML, by which nodes report the limits in effect.
 pub fn limits_hash(limits: &LimitSettings) -> String {
     let settings = settings::NodeSettings {
         limits: limits.clone(),
@@ -443,7 +444,7 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
     names::hash(settings.to_yaml())
 }
 
-/// The hash with which nodes report the certificates that they trust or present: of the PEM file's bytes.
+/// The hash of a PEM file's bytes, by which nodes report the certificates that they trust or present.
 pub fn trust_hash(pem: &str) -> String {
     names::hash(pem)
 }
@@ -466,7 +467,7 @@ mod tests {
 
     #[test]
     fn object_store_errors_are_classified() {
-        for (words, problem) in [
+        for (message, problem) in [
             (
                 "error: NoSuchBucket: The specified bucket does not exist",
                 Some(StorageProblem::BucketNotFound),
@@ -483,7 +484,7 @@ mod tests {
                 None,
             ),
         ] {
-            assert_eq!(StorageProblem::of(words), problem, "{words}");
+            assert_eq!(StorageProblem::of(message), problem, "{message}");
         }
     }
 }

@@ -47,13 +47,15 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
-        let answer = self.0.call(request).map(|answer| answer.map_err(Into::into));
+        let response = self.0.call(request).map(|response| response.map_err(Into::into));
         if is_watch {
-            return answer.boxed();
+            return response.boxed();
         }
-        let within = tokio::time::timeout(RESPONSE_TIMEOUT, answer);
+        let within = tokio::time::timeout(RESPONSE_TIMEOUT, response);
         let late = || BoxError::from(format!("the API server did not answer within {RESPONSE_TIMEOUT:?}"));
-        within.map(move |answer| answer.unwrap_or_else(|_| Err(late()))).boxed()
+        within
+            .map(move |response| response.unwrap_or_else(|_| Err(late())))
+            .boxed()
     }
 }
 
@@ -127,9 +129,9 @@ mod tests {
         for (path, ends) in [("/api/v1/pods", true), ("/api/v1/pods?limit=5&watch=true", false)] {
             let silent = service_fn(async |_: Request<Body>| std::future::pending::<Result<(), BoxError>>().await);
             let request = Request::get(path).body(Body::empty()).unwrap();
-            let asked = ResponseTimeout(silent).call(request);
-            let ended = tokio::time::timeout(Duration::from_secs(120), asked).await;
-            assert_eq!(ended.is_ok_and(|answer| answer.is_err()), ends, "{path}");
+            let pending = ResponseTimeout(silent).call(request);
+            let ended = tokio::time::timeout(Duration::from_secs(120), pending).await;
+            assert_eq!(ended.is_ok_and(|response| response.is_err()), ends, "{path}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The fourth step of reconciliation: writes the plan's objects. The status is written by the next step.
 //!
-//! Owns [`apply`] and [`Applied`], from which the status learns the result. The order lets the next run finish whatever
-//! a killed operator left:
+//! Owns [`apply`] and its result [`Applied`], from which the status is derived. The order of writes lets the next run
+//! finish the work of an operator that was killed:
 //!
 //! | written | file |
 //! |---|---|
@@ -10,8 +10,8 @@
 //! | the objects, the nodes' settings before their pods | [`objects`] |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
-//! The disruptive action is not among them: [`action`] does it after the status is written, which records the decision.
-//! Deleting a cluster ([`crate::deletion`]) is a separate path.
+//! The disruptive action is separate: [`action`] performs it after the status, which records the decision, is written.
+//! Deleting a cluster ([`crate::deletion`]) is a separate path too.
 
 pub mod action;
 pub mod ca;
@@ -43,7 +43,7 @@ pub enum ApplyError {
     Certificates(#[from] CaError),
 }
 
-/// The state after a plan was applied. Only [`apply`] makes one.
+/// The state after a plan was applied. Only [`apply`] constructs it.
 #[derive(Debug)]
 pub struct Applied<'a> {
     objects: Option<&'a Objects>,

@@ -27,13 +27,13 @@ use crate::cluster::span_metrics::{SecretFiles, SpanMetricsPlan};
 use crate::cluster::tenants::{Candidate, Tenants};
 use crate::names;
 
-/// Folder of the node's volume.
+/// Mount path of the node's volume.
 pub(crate) const DATA: &str = "/var/lib/vivace";
 
-/// Folder of the Secret with the store's credentials.
+/// Mount path of the Secret with the store's credentials.
 pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 
-/// Folder of the Secret with the nodes' certificate.
+/// Mount path of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
 
 /// The operator's own configuration.
@@ -54,7 +54,7 @@ pub struct Environment {
 pub struct Lookups {
     /// Every TracingTenant that names this cluster.
     pub candidates: Vec<Candidate>,
-    /// Keys of the Secret with the store's credentials; none where there is no such Secret.
+    /// Keys of the Secret with the store's credentials; `None` if there is no such Secret.
     pub credential_keys: Option<BTreeSet<String>>,
     /// Hash of that Secret's contents.
     pub credentials_hash: Option<String>,
@@ -117,7 +117,7 @@ pub(crate) const NAME: &str = "metadata.name";
 pub struct Group {
     /// The group's part of object names.
     pub name: String,
-    /// Value of the zone's label; none for the pool.
+    /// Value of the zone's label; `None` if the spec lists no zones.
     pub zone: Option<String>,
 }
 
@@ -148,7 +148,7 @@ pub struct Cluster {
     pub volume: Quantity,
     pub volume_bytes: u64,
     /// Disk space that every node has: the smallest existing volume, at most the desired size.
-    pub room_bytes: u64,
+    pub disk_bytes: u64,
     pub prefix: String,
     /// The nodes' settings, including tenants.
     pub settings: NodeSettings,
@@ -165,9 +165,9 @@ pub struct Cluster {
     pub is_single: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,
-    /// Hash of the Secret with the store's keys.
+    /// Hash of the Secret with the store's credentials.
     pub credentials_hash: Option<String>,
-    /// Whether the store's keys are temporary ones, with a session token.
+    /// Whether the store's credentials are temporary, with a session token.
     pub has_session_token: bool,
     /// Whether the platform gives pods their user and group ids.
     pub assigns_ids: bool,
@@ -238,7 +238,7 @@ pub(crate) fn checked<T: Default>(field: &str, value: Result<T, QuantityError>, 
     })
 }
 
-/// The resource as owner of its objects.
+/// The controller owner reference that the cluster's objects carry.
 pub fn owner(cluster: &Cluster) -> OwnerReference {
     OwnerReference {
         api_version: format!("{}/v1alpha1", crds::GROUP),

@@ -60,11 +60,11 @@ pub enum ReconcileError {
     Apply(#[from] ApplyError),
     #[error(transparent)]
     Action(#[from] action::ActionError),
-    /// The cluster's own status is written by then.
+    /// Writing a tenant's status failed; the cluster's own status is already written.
     #[error(transparent)]
     Tenant(kube::Error),
     #[error("the reconciliation took longer than {RUN_TIMEOUT:?}")]
-    Late,
+    TimedOut,
 }
 
 impl ReconcileError {
@@ -101,7 +101,7 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let run = Box::pin(reconcile_resource(resource.clone(), context.clone()));
     let ended = tokio::time::timeout(RUN_TIMEOUT, run).await;
-    let error = match ended.unwrap_or(Err(ReconcileError::Late)) {
+    let error = match ended.unwrap_or(Err(ReconcileError::TimedOut)) {
         Err(error) => error,
         done => return done,
     };
@@ -200,7 +200,7 @@ async fn perform(
     let outcome = action::perform(context, plan, action).await;
     let trouble = match &outcome {
         Ok(Outcome::Done | Outcome::Late) => None,
-        Ok(Outcome::NotNow(message)) => Some(message.clone()),
+        Ok(Outcome::EvictionRefused(message)) => Some(message.clone()),
         Err(error) => Some(error.message()),
     };
     record_outcome(api, name, &plan.decision.saved.operation, trouble).await?;
@@ -221,7 +221,7 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
     let is_new = |secret_id: &String| !plan.access.tokens.contains_key(secret_id);
     let is_pushed = have >= of && access.have >= access.of && access.waiting == 0;
     let is_behind = !is_pushed || access.issued.iter().any(is_new);
-    if is_behind && !plan.cluster.spec.hibernated && plan.observed.has_nodes_to_ask() {
+    if is_behind && !plan.cluster.spec.hibernated && plan.observed.has_nodes_to_poll() {
         delay = delay.min(REQUEUE_SETTINGS);
     }
     if plan.cluster.spec.autoscaling.mode == AutoscalingMode::Operator {

@@ -38,7 +38,7 @@ const REQUEUE_BUSY: Duration = Duration::from_secs(2);
 /// Poll interval while manual intervention is needed.
 const REQUEUE_STALLED: Duration = Duration::from_secs(30);
 
-/// Adds the finalizer where it is missing; says whether it did.
+/// Adds the finalizer if it is missing; returns whether it wrote.
 pub async fn ensure_finalizer(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, Error> {
     if has_finalizer(resource) {
         return Ok(false);
@@ -201,7 +201,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     }
     let emptied = Box::pin(purge_bucket(client, resource, environment)).await?;
     if emptied != Blocker::Nothing && is_terminating(client, &namespace).await {
-        return Ok(Blocker::Abandoned(what_stays_in_bucket(resource)));
+        return Ok(Blocker::Abandoned(leftover_data_message(resource)));
     }
     Ok(emptied)
 }
@@ -235,7 +235,7 @@ async fn is_terminating(client: &Client, namespace: &str) -> bool {
 }
 
 /// Describes the data left in the bucket and how to delete it.
-fn what_stays_in_bucket(resource: &TracingCluster) -> String {
+fn leftover_data_message(resource: &TracingCluster) -> String {
     let (namespace, name) = (resource.namespace().unwrap_or_default(), resource.name_any());
     let storage = &resource.spec.storage;
     let bucket = (storage.s3.as_ref().map(|s3| &s3.bucket))
@@ -271,7 +271,7 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     let settings = purge::settings(&cluster);
     let refused = |error: &Error| {
         if refusal::is_namespace_terminating(error) {
-            return Blocker::Abandoned(what_stays_in_bucket(resource));
+            return Blocker::Abandoned(leftover_data_message(resource));
         }
         let cause = refusal::message(error);
         Blocker::Stuck(format!(
@@ -296,14 +296,14 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     if found.0.is_none() {
         match maps.create(&PostParams::default(), &settings).await {
             Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
-            made => drop(tolerate(&[409], made)?),
+            created => drop(tolerate(&[409], created)?),
         }
     }
     let running = Blocker::InProgress(format!("Job {name} empties {} in the bucket", cluster.prefix));
     let Some(job) = &found.1 else {
         match jobs.create(&PostParams::default(), &wanted).await {
             Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
-            made => drop(tolerate(&[409], made)?),
+            created => drop(tolerate(&[409], created)?),
         }
         return Ok(running);
     };

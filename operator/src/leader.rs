@@ -1,8 +1,8 @@
 //! Leader election among operator replicas, by a Kubernetes Lease.
 //!
-//! **Always holds:** a leader that could not renew for [`RENEW_WITHIN`] stops before another replica may begin at
-//! [`LEASE`]. A leader that overstays anyway (a frozen process) is harmless: every disruption is written into the
-//! resource first, with the version that was read.
+//! **Always holds:** a leader that could not renew for [`RENEW_WITHIN`] stops before another replica may take over
+//! after [`LEASE`]. A leader that runs past its lease anyway (a frozen process) is harmless: every disruption is first
+//! written into the resource, conditional on the resource version that was read.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ impl Leader {
         }
     }
 
-    /// Renews the lease for as long as that works; returns when it is lost.
+    /// Keeps renewing the lease; returns when it is lost.
     pub async fn hold(&self) {
         let mut last = tokio::time::Instant::now();
         loop {
@@ -150,12 +150,12 @@ fn accepted(result: Result<Lease, Error>) -> Result<bool, Error> {
 
 #[cfg(test)]
 mod tests {
-    //! A lease and a time in, whether it may be taken out.
+    //! Tests when a lease may be acquired.
 
     use super::*;
 
     #[test]
-    fn a_lease_is_taken_only_when_it_has_run_out() {
+    fn another_holders_lease_is_acquired_only_after_it_expires() {
         let now: Timestamp = "2026-11-22T12:00:00Z".parse().unwrap();
         let lease = |holder: Option<&str>, age: i64| Lease {
             spec: Some(LeaseSpec {

@@ -41,7 +41,7 @@ const OVERLAP: Duration = Duration::from_secs(7 * 24 * 3_600);
 const REMEMBERED: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// A grant may have 16 digests; two are reserved for the current and the next token.
 const FORMER_MAX: usize = 14;
-/// The most grants that the ledger and the nodes' settings have room for, both being objects of at most 1 MiB.
+/// Maximum number of grants, so that the ledger and the nodes' settings each fit into an object of 1 MiB.
 const GRANTS_MAX: usize = 2_500;
 /// Longest name of a grant in the nodes' settings.
 const NAME_MAX: usize = 150;
@@ -58,7 +58,7 @@ pub struct Grant {
     pub namespace: String,
     /// The Secret with the token.
     pub secret: String,
-    /// `write`, `read`, or its name in spec.auth.access.grants.
+    /// `write`, `read`, or the grant's name in `spec.auth.access.grants`.
     pub name: String,
     /// The resource that the token is for.
     pub owner: OwnerReference,
@@ -97,7 +97,7 @@ pub(crate) fn settings_name(secret_id: String) -> String {
 /// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
 /// get no token.
 pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
-    let asked = |annotations: &BTreeMap<String, String>, key: &str| {
+    let annotation = |annotations: &BTreeMap<String, String>, key: &str| {
         annotations.get(key).filter(|value| !value.is_empty()).cloned()
     };
     let own = |name: &str, tenants: &[String], roles: &[Role]| Grant {
@@ -108,8 +108,8 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
         is_kept: true,
         tenants: tenants.to_vec(),
         roles: roles.to_vec(),
-        renew: asked(&cluster.annotations, names::RENEW_TOKEN),
-        revoke: asked(&cluster.annotations, names::REVOKE_TOKEN),
+        renew: annotation(&cluster.annotations, names::RENEW_TOKEN),
+        revoke: annotation(&cluster.annotations, names::REVOKE_TOKEN),
     };
     let mut grants = vec![own(OPERATOR, &[], &[Role::Admin]), own(METRICS, &[], &[Role::Metrics])];
     let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
@@ -139,8 +139,8 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             is_kept: tenant.spec.deletion_policy == TenantDeletionPolicy::Retain,
             tenants: vec![verdict.tenant_id.clone()],
             roles: vec![role],
-            renew: asked(annotations, names::RENEW_TOKEN),
-            revoke: asked(annotations, names::REVOKE_TOKEN),
+            renew: annotation(annotations, names::RENEW_TOKEN),
+            revoke: annotation(annotations, names::REVOKE_TOKEN),
         };
         grants.extend([of_tenant(WRITE, Role::Write), of_tenant(READ, Role::Read)]);
     }
@@ -178,7 +178,7 @@ pub enum TokenProblem {
     Duplicate,
     #[error("belongs to another cluster: rename the grant")]
     Taken,
-    #[error("is not made: a cluster has room for {GRANTS_MAX} tokens")]
+    #[error("is not created: a cluster is limited to {GRANTS_MAX} tokens")]
     TooMany,
     #[error("is refused by the API server: {0}")]
     Refused(String),
@@ -205,8 +205,8 @@ pub struct Ledger(BTreeMap<String, Entry>);
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Entry {
-    /// uid of the resource that the tokens are for. Another TracingTenant of the same name inherits no more than the
-    /// token in the Secret, if that stayed.
+    /// Uid of the resource that the tokens are for. A recreated TracingTenant of the same name inherits at most the
+    /// token in its Secret, if that Secret was retained.
     owner: String,
     /// The published token.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -234,20 +234,20 @@ struct Former {
 }
 
 impl Entry {
-    /// The order stays the same when the next token becomes the one in use, and so does the policy's hash.
+    /// The digests of the valid tokens. Publishing the next token keeps their order, and thus the policy's hash.
     fn digests(&self) -> Vec<TokenDigest> {
         let tokens = self.next.iter().chain(&self.token).map(Token::digest);
         tokens.chain(self.former.iter().map(|former| former.sha256)).collect()
     }
 
-    /// The digests of the valid tokens and of the ended ones.
+    /// The digests of the valid and the expired tokens.
     fn known(&self) -> Vec<TokenDigest> {
         let ended = self.ended.iter().map(|ended| ended.sha256);
         self.digests().into_iter().chain(ended).collect()
     }
 
     /// Makes a token current; the previous one stays valid for [`OVERLAP`].
-    fn put_in_use(&mut self, token: Option<Token>, now: Timestamp) {
+    fn make_current(&mut self, token: Option<Token>, now: Timestamp) {
         if self.token == token {
             return;
         }
@@ -264,8 +264,8 @@ impl Entry {
         }
     }
 
-    /// Expires replaced tokens after [`OVERLAP`], and forgets them after [`REMEMBERED`].
-    fn end_former(&mut self, now: Timestamp) {
+    /// Expires replaced tokens after [`OVERLAP`], and drops them after [`REMEMBERED`].
+    fn expire_former(&mut self, now: Timestamp) {
         let former = std::mem::take(&mut self.former).into_iter();
         let (former, mut ended): (Vec<_>, Vec<_>) = former.partition(|former| former.until > now);
         ended.append(&mut self.ended);
@@ -275,7 +275,7 @@ impl Entry {
     }
 
     /// Applies the renew and revoke annotations, once for each value.
-    fn follow(&mut self, grant: &Grant, is_foreign: bool, fresh: &mut dyn FnMut() -> Token) {
+    fn apply_annotations(&mut self, grant: &Grant, is_foreign: bool, fresh: &mut dyn FnMut() -> Token) {
         if grant.renew.is_some() && self.renewed_for != grant.renew {
             self.renewed_for.clone_from(&grant.renew);
             self.next = (!is_foreign).then(&mut *fresh);
@@ -330,7 +330,7 @@ impl Ledger {
                     ..Entry::default()
                 };
             }
-            entry.end_former(now);
+            entry.expire_former(now);
             let mut is_free =
                 |token: &Token| *holders.entry(token.digest()).or_insert_with(|| secret_id.clone()) == secret_id;
             let is_new = entry.token.is_none() && entry.next.is_none();
@@ -342,10 +342,10 @@ impl Ledger {
                 // The Secret's author already has the token.
                 Some(ExistingSecret::Foreign(Some(token))) => {
                     entry.next = None;
-                    entry.put_in_use(Some(token.clone()), now);
+                    entry.make_current(Some(token.clone()), now);
                     None
                 }
-                // The ledger was lost: clients go on with the tokens that they have.
+                // The ledger was lost: adopt the token that clients already have.
                 Some(ExistingSecret::Own(Some(token))) if is_new && is_free(token) => {
                     entry.token = Some(token.clone());
                     None
@@ -353,24 +353,24 @@ impl Ledger {
                 Some(ExistingSecret::Own(_)) => None,
                 // Deleting a Secret requests a new token.
                 Some(ExistingSecret::Left) | None => {
-                    entry.put_in_use(None, now);
+                    entry.make_current(None, now);
                     None
                 }
             };
             let is_foreign = matches!(found, Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken));
-            entry.follow(grant, is_foreign, fresh);
+            entry.apply_annotations(grant, is_foreign, fresh);
             problems.extend(problem.map(|problem| (secret_id, problem)));
         }
-        self.forget_ended(GRANTS_MAX.saturating_sub(grants.len()));
+        self.drop_oldest_expired(GRANTS_MAX.saturating_sub(grants.len()));
         problems
     }
 
-    /// Drops the oldest expired tokens beyond `room`. Each can take as much space as a grant.
-    fn forget_ended(&mut self, room: usize) {
+    /// Drops the oldest expired tokens beyond `capacity`. Each can take as much space as a grant.
+    fn drop_oldest_expired(&mut self, capacity: usize) {
         let ended = self.0.values().flat_map(|entry| &entry.ended);
         let mut ends: Vec<Timestamp> = ended.map(|ended| ended.until).collect();
         ends.sort_unstable_by_key(|end| Reverse(*end));
-        if let Some(first_without) = ends.get(room) {
+        if let Some(first_without) = ends.get(capacity) {
             let entries = self.0.values_mut();
             entries.for_each(|entry| entry.ended.retain(|ended| ended.until > *first_without));
         }
@@ -412,7 +412,7 @@ impl Ledger {
     }
 
     /// The token that the Secret should hold.
-    pub fn shown(&self, secret_id: &str, is_in_force: bool) -> Option<&Token> {
+    pub fn token_for_secret(&self, secret_id: &str, is_in_force: bool) -> Option<&Token> {
         let entry = self.0.get(secret_id)?;
         entry.next.as_ref().filter(|_| is_in_force).or(entry.token.as_ref())
     }
@@ -422,7 +422,7 @@ impl Ledger {
         if let Some(entry) = self.0.get_mut(secret_id)
             && let Some(next) = entry.next.take()
         {
-            entry.put_in_use(Some(next), now);
+            entry.make_current(Some(next), now);
         }
     }
 

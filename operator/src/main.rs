@@ -159,7 +159,7 @@ async fn main() -> anyhow::Result<()> {
             leader.release().await;
             Ok(())
         }
-        // A replica that has lost the lease must not act any more, not even to finish something.
+        // A replica that has lost the lease must stop at once, without finishing its reconciliations.
         () = leader.hold() => anyhow::bail!("the lease is lost; another replica is the leader"),
     }
 }
@@ -188,7 +188,7 @@ fn signals() -> anyhow::Result<watch::Receiver<bool>> {
             _ = int.recv() => {}
         }
         let _ = sender.send(true);
-        // The sender stays: one that is dropped would look like a second signal.
+        // Keep the sender alive: dropping it would look like a second signal.
         std::future::pending::<()>().await;
     });
     Ok(receiver)

@@ -47,11 +47,11 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
     }
     page.gauge("cluster_pods", "Existing pods.");
     for cluster in &clusters {
-        page.add(&cluster.labels, whole(cluster.status.replicas));
+        page.add(&cluster.labels, non_negative(cluster.status.replicas));
     }
     page.gauge("cluster_ready_pods", "Pods that serve.");
     for cluster in &clusters {
-        page.add(&cluster.labels, whole(cluster.status.ready_replicas));
+        page.add(&cluster.labels, non_negative(cluster.status.ready_replicas));
     }
     page.gauge("cluster_shards", "Shards by health.");
     for (cluster, ring) in each(&clusters, |status| status.ring.as_slice()) {
@@ -60,7 +60,7 @@ pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<It
             ("under_replicated", ring.under_replicated),
             ("unavailable", ring.unavailable),
         ] {
-            page.add(&cluster.with(&format!("state=\"{state}\"")), whole(shards));
+            page.add(&cluster.with(&format!("state=\"{state}\"")), non_negative(shards));
         }
     }
     page.gauge(
@@ -95,7 +95,7 @@ fn add_rollouts(page: &mut Page, clusters: &[LabelledCluster<'_>]) {
     }
 }
 
-/// A cluster with the labels of its lines.
+/// A cluster's status with the metric labels that identify the cluster.
 struct LabelledCluster<'a> {
     labels: String,
     status: std::borrow::Cow<'a, crds::TracingClusterStatus>,
@@ -103,7 +103,7 @@ struct LabelledCluster<'a> {
 
 impl<'a> LabelledCluster<'a> {
     fn of(cluster: &'a TracingCluster) -> Self {
-        // Names of Kubernetes need no escapes.
+        // Kubernetes names need no escaping.
         let labels = format!(
             "cluster_namespace=\"{}\",cluster_name=\"{}\"",
             cluster.namespace().unwrap_or_default(),
@@ -132,7 +132,7 @@ fn each<'a, T>(
     pairs.collect()
 }
 
-fn whole(number: i32) -> u64 {
+fn non_negative(number: i32) -> u64 {
     u64::try_from(number).unwrap_or_default()
 }
 
@@ -165,12 +165,12 @@ impl Page {
 
 #[cfg(test)]
 mod tests {
-    //! Resources in, lines out.
+    //! Tests of the metrics page.
 
     use super::*;
 
     #[test]
-    fn a_cluster_has_its_conditions_and_the_end_of_its_certificates() {
+    fn metrics_include_conditions_and_certificate_expiry() {
         let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: shop}, spec: {storage: {type: Filesystem}}, status: \
                     {readyReplicas: 2, replicas: 3, operation: {kind: Upgrade}, certificates: [{name: peer, notAfter: \
                     '1970-01-02T00:00:00Z'}], conditions: [{type: Ready, status: 'False', reason: Progressing, message: why, \

@@ -1,6 +1,6 @@
 //! Detects object names that are already taken, before any object of the cluster is created.
 //!
-//! [`crate::ownership`] decides who owns an object.
+//! [`crate::ownership`] decides which cluster owns an object.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! The names of labels, annotations, objects and ports.
 //!
-//! Always holds: a selector uses [`selector`] only, which never changes for the life of a cluster; labels that change (the
-//! version) stand beside it and never in it.
+//! Always holds: a selector uses only the labels of [`selector`], which never change during a cluster's life; labels
+//! that change (the version) are never part of a selector.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ pub const OTLP_GRPC: i32 = 4317;
 pub const OTLP_HTTP: i32 = 4318;
 /// Port of queries, status and metrics in the container.
 pub const QUERY: i32 = 3200;
-/// Port of the Services that leads to the same port of the container and is declared as HTTP/2: for gateways, which speak
-/// HTTP/1.1 with [`QUERY`], where gRPC does not pass.
+/// A second Service port for the container's query port, declared as HTTP/2. Gateways use HTTP/1.1 on [`QUERY`], which
+/// cannot carry gRPC.
 pub const QUERY_HTTP2: i32 = 3201;
 /// Port for traffic between nodes.
 pub const PEER: i32 = 7946;
@@ -41,7 +41,7 @@ pub const ZONE: &str = "tracing.vivace.dev/zone";
 pub const TENANT: &str = "tracing.vivace.dev/tenant";
 /// Namespace of the cluster that an object in another namespace is for.
 pub const NAMESPACE: &str = "tracing.vivace.dev/namespace";
-/// On Secrets with a token that the operator made.
+/// Marks Secrets with a token that the operator generated.
 pub const TOKEN: &str = "tracing.vivace.dev/token";
 
 /// Annotations that the operator writes.
@@ -60,7 +60,7 @@ pub const RETIRE: &str = "tracing.vivace.dev/retire";
 pub const FORCE_REMOVE: &str = "tracing.vivace.dev/force-remove";
 pub const FINALIZE: &str = "tracing.vivace.dev/finalize";
 pub const REBUILD: &str = "tracing.vivace.dev/rebuild-from-bucket";
-/// The suffix after the uid in the value of [`REBUILD`] where the copy of the catalog in the bucket cannot be used.
+/// Suffix of the uid in the value of [`REBUILD`] that makes the rebuild ignore the catalog checkpoint in the bucket.
 pub const REBUILD_WITHOUT_ROOT: &str = ",without-root";
 pub const RENEW_CA: &str = "tracing.vivace.dev/renew-ca";
 /// A new value rotates the tokens; the previous ones stay valid for a week.
@@ -68,7 +68,7 @@ pub const RENEW_TOKEN: &str = "tracing.vivace.dev/renew-token";
 /// A new value revokes the previous tokens at once.
 pub const REVOKE_TOKEN: &str = "tracing.vivace.dev/revoke-token";
 
-/// Value of the name label and of "part of".
+/// Value of the labels `name` and `part-of`.
 pub const APP: &str = "tracing";
 /// Component of the nodes.
 pub const STORAGE: &str = "storage";
@@ -121,36 +121,36 @@ pub fn nodes_selector(cluster: &str) -> String {
     format!("{},{COMPONENT}={STORAGE}", list_selector(cluster))
 }
 
-/// A StatefulSet's name, a dash and ten characters of revision are a label, which takes 63.
+/// Longest StatefulSet name: with a dash and a ten-character revision it must fit into a label value of 63 characters.
 const SET_MAX: usize = 52;
 
-/// The group of a zone: its name, or its beginning and a hash where that would be too long for a StatefulSet's name.
+/// The group name of a zone: the zone's name, or a prefix and a hash if the StatefulSet's name would be too long.
 pub fn group(cluster: &str, zone: &str) -> String {
-    let room = SET_MAX.saturating_sub(cluster.len() + 1);
-    if zone.len() <= room {
+    let length_max = SET_MAX.saturating_sub(cluster.len() + 1);
+    if zone.len() <= length_max {
         return zone.to_owned();
     }
     let hash = twox_hash::XxHash3_64::oneshot(zone.as_bytes()) & 0xffff;
     let kept = zone
-        .get(..room.saturating_sub(5))
+        .get(..length_max.saturating_sub(5))
         .unwrap_or_default()
         .trim_end_matches('-');
     format!("{kept}-{hash:04x}")
 }
 
-/// StatefulSet of a group, and of its pods the name before the ordinal.
+/// Name of a group's StatefulSet, which is also the prefix of its pod names.
 pub fn set(cluster: &str, group: &str) -> String {
     format!("{cluster}-{group}")
 }
 
-/// PromQL matchers for the pods of a cluster and no others. Its StatefulSets are named, since `main-.*` would be the pods of a
-/// cluster `main-eu` too.
+/// PromQL matchers for the pods of exactly one cluster. They list its StatefulSets, since `main-.*` would also match
+/// the pods of a cluster `main-eu`.
 pub fn promql_matchers<'a>(namespace: &str, cluster: &str, groups: impl IntoIterator<Item = &'a str>) -> String {
     let sets: Vec<String> = groups.into_iter().map(|group| set(cluster, group)).collect();
     format!("namespace=\"{namespace}\",pod=~\"({})-[0-9]+\"", sets.join("|"))
 }
 
-/// Longest name of an object that is no label.
+/// Longest object name (a DNS subdomain).
 const OBJECT_MAX: usize = 253;
 /// Longest value of a label.
 const LABEL_MAX: usize = 63;
@@ -186,7 +186,7 @@ pub fn pod(cluster: &str, group: &str, ordinal: u32) -> String {
     format!("{cluster}-{group}-{ordinal}")
 }
 
-/// The pod whose node founds a cluster: the first of the first zone, or of the pool where there are no zones.
+/// The pod whose node founds a cluster: ordinal 0 of the first zone, or of the only group if there are no zones.
 pub fn founder(cluster: &str, zones: &[String]) -> String {
     let group = zones
         .first()
@@ -202,7 +202,7 @@ pub fn claim(pod: &str) -> String {
 /// Ordinal of a pod of this group; `None` for any other pod.
 pub fn ordinal(cluster: &str, group: &str, pod: &str) -> Option<u32> {
     let ordinal = pod.strip_prefix(&set(cluster, group))?.strip_prefix('-')?;
-    // "00" would be another pod than "0".
+    // "00" parses as 0, but is not the name of pod 0.
     (ordinal == "0" || !ordinal.starts_with('0'))
         .then(|| ordinal.parse().ok())
         .flatten()
@@ -248,7 +248,7 @@ pub fn client_ca(cluster: &str) -> String {
     format!("{cluster}-client-ca")
 }
 
-/// Secret with the certificate that nodes show to clients.
+/// Secret with the certificate that nodes present to clients.
 pub fn client_tls(cluster: &str) -> String {
     format!("{cluster}-client-tls")
 }
@@ -258,17 +258,17 @@ pub fn service_ca(cluster: &str) -> String {
     format!("{cluster}-service-ca")
 }
 
-/// ConfigMap beside a cluster with the CA that its clients have to trust.
+/// ConfigMap in the cluster's namespace with the CA that its clients must trust.
 pub fn cluster_ca(cluster: &str) -> String {
     format!("trc-{cluster}-ca")
 }
 
-/// ConfigMap beside a TracingTenant with the CA that its clients have to trust.
+/// ConfigMap in a TracingTenant's namespace with the CA that its clients must trust.
 pub fn tenant_ca(tenant: &str) -> String {
     of_tenant(tenant, "ca")
 }
 
-/// Shortened if needed: a TracingTenant's name may already have the maximum length.
+/// Name of a tenant's object, shortened if needed: a TracingTenant's name may already have the maximum length.
 fn of_tenant(tenant: &str, what: &str) -> String {
     let name = format!("trt-{tenant}-{what}");
     if name.len() <= OBJECT_MAX {
@@ -283,7 +283,7 @@ pub fn access(cluster: &str) -> String {
     format!("{cluster}-access")
 }
 
-/// Secret with a token that is for the cluster and no tenant of its own.
+/// Secret with the token of a cluster-level grant, which belongs to no TracingTenant.
 pub fn cluster_token(cluster: &str, grant: &str) -> String {
     format!("trc-{cluster}-{grant}")
 }
@@ -298,7 +298,7 @@ pub fn span_metrics(cluster: &str) -> String {
     format!("{cluster}-span-metrics")
 }
 
-/// Secret with the tokens by which Prometheus fetches the metrics of several tenants.
+/// Secret with the per-tenant tokens with which Prometheus scrapes span metrics.
 pub fn span_metrics_tokens(cluster: &str) -> String {
     format!("{cluster}-span-metrics-tokens")
 }
@@ -310,12 +310,12 @@ pub fn host(pod: &str, cluster: &str, namespace: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Names in, ordinals out.
+    //! Tests of the validity and uniqueness of generated names.
 
     use super::*;
 
     #[test]
-    fn ordinals_are_those_of_the_group() {
+    fn ordinals_are_parsed_only_from_pods_of_the_group() {
         assert_eq!(ordinal("main", "a", "main-a-0"), Some(0));
         assert_eq!(ordinal("main", "a", "main-a-12"), Some(12));
         assert_eq!(ordinal("main", "a", &pod("main", "a", 7)), Some(7));

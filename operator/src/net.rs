@@ -1,4 +1,4 @@
-//! Dual-stack binding: `[::]` is every address of both families, and of IPv4 alone where this machine has no IPv6.
+//! Dual-stack binding: `[::]` listens on IPv4 and IPv6, and falls back to IPv4 if the machine has no IPv6.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 
 /// Binds an address.
 ///
-/// Errors: those of the address that was written.
+/// Errors: the error for `address` itself, even if the IPv4 fallback failed too.
 pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let error = match TcpListener::bind(address).await {
         Err(error) if address.is_ipv6() && address.ip().is_unspecified() => error,

@@ -1,11 +1,11 @@
 //! Builds the desired Kubernetes objects of a cluster.
 //!
-//! Owns [`Objects`] and [`build`]. Pure: a checked cluster and [`ObjectInputs`] in, objects out; golden files show
-//! them. **Always holds:** every object carries our labels and (inside the cluster's namespace) an owner reference, so
-//! that a list by label finds it and the garbage collector deletes it; no private key is in them, and tokens are in
-//! Secrets alone, as are copies of remote-write credentials; lists that are merged by key have their keys written out,
-//! protocol included. Not here: applying them, the CA's Secrets (`apply::ca`), and anything that depends on the nodes'
-//! state.
+//! Owns [`Objects`] and [`build`], a pure function of the validated cluster and [`ObjectInputs`]; golden files show its
+//! output. **Always holds:** every object carries our labels and (inside the cluster's namespace) an owner reference,
+//! so that a list by label finds it and the garbage collector deletes it; no object contains a private key, and only
+//! Secrets contain tokens or remote-write credentials; lists that are merged by key have their keys written out,
+//! protocol included. Not here: applying the objects, the CA's Secrets (`apply::ca`), and anything that depends on the
+//! nodes' state.
 
 mod account;
 pub mod client_tls;
@@ -113,9 +113,9 @@ pub struct ObjectInputs {
     pub tokens: BTreeMap<String, Token>,
     /// Ports of remote-write receivers and token issuers, with their pods if known.
     pub receivers: Vec<(i32, StorePods)>,
-    /// The CA that clients must trust; none while a pod does not speak TLS with them.
+    /// The CA that clients must trust; `None` while any pod serves only plaintext.
     pub client_ca: Option<ClientCa>,
-    /// Keys that sign the tokens of ServiceAccounts, where those are let in.
+    /// Public keys of the ServiceAccount token issuer, if a grant admits ServiceAccounts.
     pub service_account_keys: Option<String>,
 }
 
@@ -123,10 +123,10 @@ pub struct ObjectInputs {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Objects {
     pub service_account: Option<ServiceAccount>,
-    /// The nodes' settings first, then those labelled for Grafana's sidecar, then the authority for clients.
+    /// The nodes' settings first, then the ConfigMaps for Grafana's sidecar, then those with the CA for clients.
     pub config_maps: Vec<ConfigMap>,
-    /// Headers and provisioning files for Grafana, with tokens for queries, tokens for Prometheus, and remote-write
-    /// credentials. The store's keys and the nodes' certificates are not among them.
+    /// Headers and provisioning files for Grafana (with read tokens), tokens for Prometheus, and remote-write
+    /// credentials. The store's credentials and the nodes' certificates are not among them.
     pub secrets: Vec<Secret>,
     pub services: Vec<Service>,
     pub disruption_budget: Option<PodDisruptionBudget>,
@@ -139,7 +139,7 @@ pub struct Objects {
     pub pod_hashes: BTreeMap<String, String>,
     /// The parts of the pod overlay that were ignored.
     pub ignored: Ignored,
-    /// Kinds that were asked for with Always and are not served.
+    /// Kinds that the spec requires (`Always`) and the API server does not serve.
     pub missing: Vec<&'static str>,
     /// The desired data sources, for the status and for Grafana's HTTP API.
     pub datasources: Vec<grafana::Datasource>,

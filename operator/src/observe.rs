@@ -69,7 +69,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     };
     let nodes = Nodes::of(cluster, context.nodes.clone(), &observed);
     let has_ring = !cluster.is_single && observed.saved.bootstrapped;
-    observed.nodes = nodes::ask(cluster, &nodes, &observed.pods, has_ring).await;
+    observed.nodes = nodes::poll(cluster, &nodes, &observed.pods, has_ring).await;
     observed.lookups.smallest_volume = observed.smallest_volume();
     observed.lookups.stored_tenants = observed.stored_tenants();
     observed.lookups.client_tls_waits = must_defer_client_tls(&observed);

@@ -40,7 +40,7 @@ pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Res
     if context.has_cluster(&reference.name, namespace) {
         return Ok(Action::requeue(again));
     }
-    // The cluster may be newer than the cache, or have labels that are another operator's.
+    // The cluster may be newer than the cache, or have labels that another operator watches.
     let clusters = Api::<crds::TracingCluster>::namespaced(context.client.clone(), namespace);
     match clusters.get_metadata_opt(&reference.name).await {
         Ok(None) => {}

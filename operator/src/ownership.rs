@@ -1,9 +1,9 @@
 //! Object ownership: checked before anything is written to an object or deleted, here and nowhere else.
 //!
-//! Owns [`Owner`], the rule, and [`NameConflict`], the report of a name that is taken. **Always holds:** an object is a
-//! cluster's if the cluster is its controller, or if it has no controller and carries the cluster's label. So volumes,
-//! Secrets and objects that outlive a resource on purpose belong to the next resource of that name, and an object that
-//! carries neither is never touched.
+//! Owns [`Owner`], the rule, and [`NameConflict`], the report of a name that is taken. **Always holds:** an object
+//! belongs to a cluster if the cluster is its controller, or if it has no controller and carries the cluster's label.
+//! So volumes, Secrets and objects that outlive a resource on purpose belong to the next resource of that name, and an
+//! object with neither owner reference nor label is never touched.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::cluster::locator::Locator;
 use crate::cluster::{NAME, Problem};
 use crate::names;
 
-/// Most objects listed in one message.
+/// Maximum number of objects listed in one message.
 const NAMED_MAX: usize = 6;
 
 /// A cluster as the owner of objects.
@@ -75,7 +75,7 @@ pub struct NameConflict {
 }
 
 impl NameConflict {
-    /// `kind` may have its group and version before it.
+    /// `kind` may be prefixed with its group and version.
     pub(crate) fn new(kind: &str, name: &str, object: &ObjectMeta) -> Self {
         let label = |key: &str| object.labels.as_ref().and_then(|labels| labels.get(key));
         let holder = match controller(object) {
@@ -150,7 +150,7 @@ pub(crate) const CLAIM: &str = "v1/PersistentVolumeClaim";
 
 #[cfg(test)]
 mod tests {
-    //! Metadata in, whether it is ours out.
+    //! Tests whether an object belongs to a cluster, given its metadata.
 
     use super::*;
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_made_for_the_cluster_is_its_own() {
+    fn ownership_follows_the_controller_or_the_cluster_label() {
         let owner = Owner {
             name: "shop".to_owned(),
             namespace: "a".to_owned(),

@@ -1,9 +1,9 @@
 //! The third step of reconciliation: plans the writes and the next action. A pure function of desired and observed
 //! state; random tokens are passed in.
 //!
-//! Owns [`plan`], which gives a [`Plan`]: certificates ([`certificates`], [`client_certificates`]), access control
-//! ([`access`]), the desired objects, and a [`Decision`]. Disruptions are decided in [`decide`]: the state to save and
-//! at most one action. It sets the priority of the operations; each operation has its own file.
+//! Owns [`plan`], which returns a [`Plan`]: certificates ([`certificates`], [`client_certificates`]), access control
+//! ([`access`]), the desired objects, and a [`Decision`]. [`decide`] chooses the state to save and at most one
+//! disruptive action, and sets the priority of the operations. Each operation has its own file.
 //!
 //! | task | the nodes | the operator |
 //! |---|---|---|
@@ -66,7 +66,7 @@ use crate::token::Token;
 
 pub use cluster_view::{ClusterView, Hashes, Slot};
 pub use hibernate::applied_pods;
-pub use rebuild::asked as rebuild_asked;
+pub use rebuild::approved as approved_rebuild;
 
 /// The writes and the action of one reconciliation.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub struct Plan<'a> {
     pub decision: Decision,
 }
 
-/// Plans one reconciliation. `fresh` makes random tokens.
+/// Plans one reconciliation. `fresh` generates random tokens.
 ///
 /// Errors: access settings that the nodes would reject.
 pub fn plan<'a>(
@@ -132,7 +132,7 @@ pub enum PlannedAction {
         uid: String,
     },
     /// Delete an unbound claim. If it was bound meanwhile, its resource version differs and it stays.
-    RemakeClaim {
+    RecreateClaim {
         claim: String,
         uid: String,
         version: String,
@@ -246,8 +246,8 @@ impl Next {
 
 /// Requeue interval while an operation is in progress.
 const REQUEUE_BUSY: Duration = Duration::from_secs(5);
-/// Requeue interval when idle. It covers changes that watches cannot see, such as a bucket refusing the nodes, which
-/// must be reported within a minute.
+/// Requeue interval when idle. It covers changes that watches cannot see, such as a bucket that denies the nodes
+/// access, which must be reported within a minute.
 const REQUEUE_IDLE: Duration = Duration::from_secs(30);
 
 /// The pod whose node founds the cluster if the bucket has no owner: the first pod of the first group.
@@ -313,8 +313,8 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
     }
 }
 
-/// An operation that waits for all nodes yields the lock to the replacement of a node that lost its volume, or reports
-/// the manual step needed first: such a node never comes back, nor do its shards.
+/// An operation that waits for all nodes would wait forever for a node that lost its volume. So it yields the lock to
+/// the replacement of that node, or reports the manual step that is needed first.
 fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: Next) -> Next {
     let operation = &saved.operation;
     let waits_for_all = matches!(operation.kind, OperationKind::RotateCA | OperationKind::ScaleDown);
@@ -331,7 +331,7 @@ fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: Next) 
 /// With no operation running, starts the most urgent one that is due, if any.
 fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     let now = view.observed.now;
-    if let Some(restart) = upgrade::restart_asked(view) {
+    if let Some(restart) = upgrade::requested_restart(view) {
         saved.restarted_at = Some(restart);
         return save_only(saved, "restarting every node, as requested".to_owned());
     }
@@ -407,7 +407,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
 
 /// The requeue interval while waiting. Until a pod has an IP there is no node to poll, and the pod watch reports that.
 fn poll_interval(observed: &Observed) -> Duration {
-    if observed.has_nodes_to_ask() {
+    if observed.has_nodes_to_poll() {
         REQUEUE_BUSY
     } else {
         REQUEUE_IDLE
@@ -444,10 +444,10 @@ impl Due {
     }
 
     fn begin(kind: OperationKind, message: impl Into<String>) -> Self {
-        Self::about(kind, Target::default(), message)
+        Self::begin_on(kind, Target::default(), message)
     }
 
-    fn about(kind: OperationKind, target: Target, message: impl Into<String>) -> Self {
+    fn begin_on(kind: OperationKind, target: Target, message: impl Into<String>) -> Self {
         Self::Begin {
             kind,
             target,
@@ -464,8 +464,8 @@ fn save_only(saved: SavedState, message: String) -> Decision {
     }
 }
 
-/// Counts the attempt before the action runs. That changes the saved state, so the write conflicts for an operator with
-/// a stale version, and only one of two operators acts.
+/// A decision with an action. The attempt counter changes the saved state, so the status write conflicts for an
+/// operator with a stale resource version, and only one of two operators acts.
 fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, observed: &Observed) -> Decision {
     let mut saved = at_step(saved, step, observed);
     saved.operation.attempts += 1;
@@ -495,7 +495,7 @@ fn annotation<'a>(cluster: &'a Cluster, key: &str) -> Option<&'a str> {
         .filter(|value| !value.is_empty())
 }
 
-/// Whether an annotation allows removing this node and losing its data.
+/// Whether the `force-remove` annotation allows removing this node and losing its data.
 fn is_forced(cluster: &Cluster, pod: &str) -> bool {
     annotation(cluster, names::FORCE_REMOVE) == Some(pod)
 }

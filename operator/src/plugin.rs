@@ -1,4 +1,5 @@
-//! The output of `kubectl tracing`: a status as tables. Pure, except [`open`]; asking the API server is in the binary.
+//! The output of `kubectl tracing`: renders a status as tables. The Kubernetes API calls of most commands are in the
+//! binary.
 
 pub mod connect;
 pub mod copy;
@@ -85,14 +86,14 @@ pub fn status(cluster: &TracingCluster) -> String {
 /// Setup hint for exemplar links: they are configured in Grafana's metrics data source, which the operator does not
 /// own.
 fn exemplars(status: &TracingClusterStatus) -> String {
-    let are_made = status
+    let has_span_metrics = status
         .conditions
         .iter()
         .any(|condition| condition.type_ == "SpanMetricsWritten");
     let datasources = status.datasources.iter();
     // A data source may be in several Grafanas.
     let uids: BTreeSet<_> = datasources.map(|source| (&source.tenant, &source.uid)).collect();
-    if !are_made || uids.is_empty() {
+    if !has_span_metrics || uids.is_empty() {
         return String::new();
     }
     let mut text =
@@ -186,7 +187,7 @@ pub fn tenants(tenants: &[TracingTenant]) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! A resource in, text out.
+    //! Tests of the rendered tables.
 
     use super::*;
 

@@ -1,10 +1,11 @@
 //! Kubernetes quantities as numbers: CPU in thousandths, memory in bytes.
 //!
-//! Not here: lengths of time and sizes of our own fields (the resource types), and rounding for people.
+//! Not here: the durations and sizes of our own resource fields (crate `crds`).
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-/// Thousandths of the unit: 1500 for "1500m" and for "1.5". `None` for text that is no quantity and for more than 64 bits.
+/// Thousandths of the unit: 1500 for "1500m" and for "1.5". `None` if the text is not a quantity or the result
+/// overflows 64 bits.
 pub fn millis(quantity: &Quantity) -> Option<u64> {
     let text = quantity.0.trim();
     let digits = text
@@ -51,7 +52,7 @@ pub fn units(quantity: &Quantity) -> Option<u64> {
     millis(quantity).map(|millis| millis / 1_000)
 }
 
-/// Bytes as people write them: in the largest binary unit that needs no fraction.
+/// Formats bytes as an exact quantity, in the largest binary unit that needs no fraction.
 pub fn written(bytes: u64) -> String {
     let units = [(50, "Pi"), (40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")];
     let fits = |shift: u32| bytes > 0 && bytes.trailing_zeros() >= shift;
@@ -80,12 +81,12 @@ pub fn is_same(a: &Quantity, b: &Quantity) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, numbers out.
+    //! Tests of the parsing and formatting of quantities.
 
     use super::*;
 
     #[test]
-    fn bytes_are_written_as_people_do() {
+    fn bytes_are_formatted_in_binary_units() {
         for (bytes, exact, rough) in [
             (26_843_545_600, "25Gi", "25.0 GiB"),
             (1_610_612_736, "1536Mi", "1.5 GiB"),
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn quantities_are_numbers() {
+    fn quantities_are_parsed() {
         let thousandths = |text: &str| millis(&Quantity(text.to_owned()));
         assert_eq!(thousandths("250m"), Some(250));
         assert_eq!(thousandths("2"), Some(2_000));

@@ -22,8 +22,8 @@ pub(crate) fn tolerate<T>(codes: &[u16], result: Result<T, Error>) -> Result<Opt
     }
 }
 
-/// Whether a retry will fail too without manual intervention: the request is invalid, not allowed or over a quota, or a
-/// webhook stands in the way.
+/// Whether a retry will fail too without manual intervention: the request is invalid, forbidden or over a quota, or a
+/// webhook rejects it or fails.
 pub(crate) fn is_permanent(error: &Error) -> bool {
     let Error::Api(status) = error else {
         return false;
@@ -31,7 +31,7 @@ pub(crate) fn is_permanent(error: &Error) -> bool {
     [400, 403, 413, 422].contains(&status.code) || (status.code == 500 && status.message.contains("webhook"))
 }
 
-/// Whether something was refused because its namespace is being deleted.
+/// Whether a request was refused because its namespace is being deleted.
 pub(crate) fn is_namespace_terminating(error: &Error) -> bool {
     matches!(error, Error::Api(status) if status.code == 403 && status.message.contains("is being terminated"))
 }

@@ -1,11 +1,11 @@
 //! The fifth step of reconciliation: the cluster's status. Conditions, phase and numbers are pure; [`status_writer`]
 //! writes them.
 //!
-//! Owns [`after_apply`], which goes by the plan and the result of [`crate::apply::apply`], and [`refused`]. **Always
-//! holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused are present only
-//! while true, as kstatus expects; messages end with the remedy; load-dependent numbers are rounded, so that a quiet
-//! cluster's status does not change; unobservable values keep their last value and are marked as stale. Not here: the
-//! saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
+//! Owns [`after_apply`], which derives the status from the plan and the result of [`crate::apply::apply`], and
+//! [`refused`]. **Always holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused
+//! are present only while true, as kstatus expects; messages end with the remedy; load-dependent numbers are rounded,
+//! so that a quiet cluster's status does not change; unobservable values keep their last value and are marked as stale.
+//! Not here: the saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
 
 pub mod events;
 pub mod rollouts;
@@ -39,7 +39,7 @@ use numbers::{certificates, datasources, effective, endpoints, members, number, 
 pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) -> TracingClusterStatus {
     let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
     let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
-    stuck(resource, "Invalid", reason, &text.join("; "), now)
+    stalled_status(resource, "Invalid", reason, &text.join("; "), now)
 }
 
 /// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
@@ -47,11 +47,17 @@ pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) ->
     let text = format!(
         "{cause}. Nothing else is changed until that is corrected, in this resource or in the named object; the operator retries every minute"
     );
-    stuck(resource, "Stalled", "ObjectRefused", &text, now)
+    stalled_status(resource, "Stalled", "ObjectRefused", &text, now)
 }
 
-/// The previous status with the obstacle added.
-fn stuck(resource: &TracingCluster, phase: &str, reason: &str, text: &str, now: Timestamp) -> TracingClusterStatus {
+/// The previous status with `Ready` false and `Stalled` true for this reason.
+fn stalled_status(
+    resource: &TracingCluster,
+    phase: &str,
+    reason: &str,
+    text: &str,
+    now: Timestamp,
+) -> TracingClusterStatus {
     let mut status = resource.status.clone().unwrap_or_default();
     let generation = resource.metadata.generation;
     let mut conditions = Conditions::new(&status.conditions, generation, now);

@@ -1,6 +1,6 @@
 //! Bearer tokens for the nodes.
 //!
-//! Owns [`Token`]. Invariant: it is written into Secrets and requests alone; printing one for debugging shows nothing of it.
+//! Owns [`Token`]. Invariant: a token is written only into Secrets and requests; its `Debug` output hides the value.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use rand::distr::Alphanumeric;
 use serde::{Deserialize, Serialize};
 use settings::TokenDigest;
 
-/// As `vivace token` makes them: a prefix by which leaked ones are found, then 256 random bits.
+/// The format of `vivace token`: a prefix by which leaked tokens can be found, then 256 random bits.
 const PREFIX: &str = "vvt_";
 const RANDOM_CHARS: usize = 43;
-/// Token lengths that nodes accept: shorter ones can be guessed, longer ones fit into no header.
+/// Token lengths that nodes accept: shorter tokens can be guessed, longer ones do not fit into a header.
 const CHARS_MIN: usize = 32;
 const CHARS_MAX: usize = 8_000;
 
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_of_others_have_a_length_and_no_line_break() {
+    fn user_supplied_tokens_are_trimmed_and_validated() {
         let long = "x".repeat(CHARS_MIN);
         assert_eq!(Token::of(&format!("{long}\n")).unwrap().as_str(), long);
         for text in ["", &long[1..], &format!("{long} {long}"), &"x".repeat(CHARS_MAX + 1)] {
@@ -72,7 +72,7 @@ mod tests {
         assert_ne!(token, Token::random());
         assert_eq!(Token::of(token.as_str()).as_ref(), Some(&token));
         assert_eq!(format!("{token:?}"), "Token");
-        // As `sha256sum` has it.
+        // The expected digest is that of `sha256sum`.
         let known = Token("abc".to_owned()).digest().to_string();
         assert_eq!(
             known,

@@ -71,7 +71,7 @@ pub fn validate(
         volume: Quantity(volume.0),
         volume_bytes,
         // Volume expansion is slow and may fail; a WAL quota for the desired size would fill the present volumes.
-        room_bytes: lookups
+        disk_bytes: lookups
             .smallest_volume
             .map_or(volume_bytes, |bytes| bytes.min(volume_bytes)),
         prefix,
@@ -103,7 +103,7 @@ fn check_prefix_conflict(lookups: &Lookups, problems: &mut Vec<Problem>) {
     }
 }
 
-/// `spec.replicas`, `spec.replicationFactor` and `spec.raft`.
+/// Checks `spec.replicas` against `spec.replicationFactor` and `spec.raft`.
 fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCounts {
     let counts = NodeCounts::of(resource);
     let (replicas, copies, voters) = (counts.replicas, counts.replication_factor, counts.voters);
@@ -139,7 +139,7 @@ struct Compute {
     memory_bytes: u64,
 }
 
-/// `spec.resources`.
+/// Defaults and checks `spec.resources`.
 fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
     const MEMORY_LIMIT: &str = "spec.resources.limits.memory";
     let resources = sizes::resources(&spec.resources, &sizes::of(spec.size));
@@ -169,13 +169,13 @@ fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
     }
 }
 
-/// `spec.version`. A downgrade must not silently disable access control.
+/// Defaults and checks `spec.version`. A downgrade must not silently disable access control.
 fn version(spec: &TracingClusterSpec, environment: &Environment, problems: &mut Vec<Problem>) -> String {
     let version = spec.version.clone().unwrap_or_else(|| environment.version.clone());
     let is_protected = spec.auth.access_mode() != AccessMode::Open || spec.client_tls.mode != ClientTlsMode::Disabled;
     if is_protected && !supports_access_control(&version) {
         let message = format!(
-            "nodes of version {version} know neither tokens nor TLS for clients, and would let everybody in: write a later one, or \
+            "nodes of version {version} know neither tokens nor TLS for clients, and would admit every client: write a later one, or \
              auth.access.mode: Open and clientTls.mode: Disabled"
         );
         problems.push(Problem::new("spec.version", message));
@@ -183,7 +183,7 @@ fn version(spec: &TracingClusterSpec, environment: &Environment, problems: &mut 
     version
 }
 
-/// `spec.storage.prefix` and `spec.storage.restoreFrom`.
+/// Defaults `spec.storage.prefix` and checks `spec.storage.restoreFrom` against it.
 fn prefix(name: &str, namespace: &str, spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> String {
     let storage = &spec.storage;
     let prefix = storage.prefix.clone().unwrap_or_else(|| match storage.r#type {
@@ -226,7 +226,7 @@ fn hold_back_client_tls(cluster: &mut Cluster, lookups: &Lookups) {
 fn image(spec: &TracingClusterSpec, version: &str, environment: &Environment) -> String {
     let written = &spec.image;
     let is_default = written.repository.is_none() && written.tag.is_none() && written.digest.is_none();
-    // A colon behind the last slash is a tag, one before it a port.
+    // A colon after the last slash begins a tag; one before it begins a port.
     let (_, last) = environment
         .node_image
         .rsplit_once('/')

@@ -1,6 +1,6 @@
 //! Version skew policy: the permitted upgrades and downgrades.
 
-/// major, minor, patch of a version's text; a pre-release counts as its version. Unparsable text sorts first.
+/// The sort key of a version: major, minor, patch. A pre-release counts as its release. Unparsable text sorts first.
 pub fn order(text: &str) -> (u64, u64, u64) {
     parse(text).unwrap_or_default()
 }
@@ -17,7 +17,7 @@ pub fn is_same(a: &str, b: &str) -> bool {
     a.trim_start_matches('v') == b.trim_start_matches('v')
 }
 
-/// The first version whose nodes can ask for tokens and speak TLS with clients.
+/// The first version whose nodes support access control and client TLS.
 const PROTECTED_SINCE: (u64, u64, u64) = (0, 1, 0);
 
 /// Whether nodes of this version support access control and client TLS. True for text that does not parse as a version.
@@ -49,7 +49,7 @@ pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    //! Two versions in, yes or no out.
+    //! Tests of the version skew policy.
 
     use super::*;
 

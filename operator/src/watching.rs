@@ -43,7 +43,7 @@ pub async fn served(client: &Client) -> Result<DiscoveredKinds, kube::Error> {
     Ok(served)
 }
 
-/// Runs the loop over one namespace, or over all of them, until `stop`.
+/// Runs the controllers for one namespace, or for all namespaces, until `stop`.
 pub async fn run(
     context: Arc<Context>,
     namespace: Option<&str>,

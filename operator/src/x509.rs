@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject as _;
 use yasna::Tag;
 
 /// Certificates are backdated by this much to tolerate clock skew.
-pub(crate) const EARLY: Duration = Duration::from_secs(300);
+pub(crate) const BACKDATE: Duration = Duration::from_secs(300);
 
 /// Share of its lifetime after which a CA is renewed.
 const CA_RENEW_PER_CENT: i32 = 80;
@@ -20,8 +20,8 @@ pub struct Validity {
 }
 
 pub fn is_ca_due(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> bool {
-    let whole = not_after.duration_since(not_before);
-    now.duration_since(not_before) >= whole / 100 * CA_RENEW_PER_CENT
+    let lifetime = not_after.duration_since(not_before);
+    now.duration_since(not_before) >= lifetime / 100 * CA_RENEW_PER_CENT
 }
 
 pub fn is_leaf_due(not_after: Timestamp, renew_before: Duration, now: Timestamp) -> bool {
@@ -58,7 +58,7 @@ fn end_of(certificate: &[u8]) -> Option<Timestamp> {
     time_of(&end.ok()?)
 }
 
-/// UTCTime, whose years are of 1950 to 2049, or GeneralizedTime.
+/// Parses a DER UTCTime (years 1950 to 2049) or GeneralizedTime.
 fn time_of(der: &[u8]) -> Option<Timestamp> {
     const UTC_TIME: u8 = 0x17;
     const GENERALIZED_TIME: u8 = 0x18;
@@ -76,7 +76,7 @@ fn time_of(der: &[u8]) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    //! Times in, due or not out.
+    //! Tests of the parsing of certificate times and of the renewal thresholds.
 
     use super::*;
 
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_certificates_are_read_in_both_forms() {
+    fn utc_time_and_generalized_time_are_parsed() {
         for (tag, text, wanted) in [
             (0x17, "270222000000Z", Some("2027-02-22T00:00:00Z")),
             (0x17, "991231235959Z", Some("1999-12-31T23:59:59Z")),
@@ -100,14 +100,14 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn whatever_is_in_a_secret_is_read_without_harm(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic_the_parser(bytes: Vec<u8>) {
             end_of(&bytes);
             time_of(&bytes);
         }
     }
 
     #[test]
-    fn an_authority_is_due_after_four_fifths_of_its_time() {
+    fn a_ca_is_due_after_four_fifths_of_its_lifetime() {
         let (begin, end) = (at("01-01"), at("01-11"));
         for (now, wanted) in [
             ("01-01", false),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_due_so_long_before_its_end() {
+    fn a_certificate_is_due_within_renew_before_of_its_expiry() {
         let ten_days = Duration::from_secs(10 * 24 * 3_600);
         for (now, wanted) in [
             ("01-01", false),

@@ -12,13 +12,13 @@ use anyhow::Context as _;
 use aws_lc_rs::digest::SHA256;
 use serde_json::json;
 
-/// Where programs look for the authorities they trust, in the image and on most machines.
+/// Path of the system CA bundle, in the image and on most machines.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The user that the chart's pods run as.
 const USER: &str = "10001:10001";
 const BLOCK: usize = 512;
 
-/// An image: a name and the files in it, by their path there.
+/// A container image: its name, and the host files to include, keyed by their path in the image.
 #[derive(Debug, Clone)]
 pub struct Image {
     pub name: String,
@@ -154,7 +154,7 @@ fn end(tar: &mut Vec<u8>) {
     tar.resize(tar.len() + 2 * BLOCK, 0);
 }
 
-/// One ustar header. Names here are far below its hundred bytes.
+/// Appends a ustar header. The name field is limited to 100 bytes.
 fn header(tar: &mut Vec<u8>, name: &str, mode: u32, size: usize, kind: u8) {
     let mut block = [0_u8; BLOCK];
     let mut set = |at: usize, text: &str| block[at..at + text.len()].copy_from_slice(text.as_bytes());
@@ -176,7 +176,7 @@ fn header(tar: &mut Vec<u8>, name: &str, mode: u32, size: usize, kind: u8) {
 
 #[cfg(test)]
 mod tests {
-    //! Files in, a tar that tar reads out.
+    //! Tests of the parsing of `ldd` output and of the image archive.
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Nodes with an admin API: one resource to read, one to send commands to.
+//! HTTP client of a clustered node's admin API, which has one endpoint for the status and one for commands.
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
@@ -7,21 +7,22 @@ use super::tls_identity::TlsIdentity;
 use super::{AdminError, Command, NodeAddress, NodeStatus, TIMEOUT};
 use crate::names;
 
-/// Longest answer that is read. The leader of a ring names every tenant that has spans: 100,000, of up to 150 bytes each.
-const ANSWER_MAX: usize = 16 << 20;
+/// Size limit of a response body. The ring's leader lists every tenant that has spans: up to 100,000, of up to 150
+/// bytes each.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// The client for clustered nodes.
 #[derive(Debug, Clone)]
 pub struct HttpAdmin {
     http: reqwest::Client,
-    /// None where nodes have no certificates.
+    /// `None` if the nodes have no certificates.
     trust: Option<TlsIdentity>,
     port: u16,
 }
 
 impl HttpAdmin {
     pub fn new(http: reqwest::Client, trust: Option<TlsIdentity>) -> Self {
-        let port = u16::try_from(names::ADMIN).expect("a port");
+        let port = u16::try_from(names::ADMIN).expect("the admin port fits into u16");
         Self { http, trust, port }
     }
 
@@ -32,24 +33,24 @@ impl HttpAdmin {
 
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
         let (http, url) = self.endpoint(node, "status")?;
-        let answer = http.get(url).send().await;
-        let answer = answer
+        let response = http.get(url).send().await;
+        let response = response
             .and_then(reqwest::Response::error_for_status)
             .map_err(|error| unreachable(node, error))?;
-        let body = body(node, answer).await?;
+        let body = body(node, response).await?;
         serde_json::from_slice(&body).map_err(|error| unreachable(node, error))
     }
 
     /// Every command is idempotent.
     pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
         let (http, url) = self.endpoint(node, "command")?;
-        let answer = http.post(url).json(command).send().await;
-        let answer = answer.map_err(|error| unreachable(node, error))?;
-        let status = answer.status();
+        let response = http.post(url).json(command).send().await;
+        let response = response.map_err(|error| unreachable(node, error))?;
+        let status = response.status();
         if status.is_success() {
             return Ok(());
         }
-        let message = String::from_utf8_lossy(&body(node, answer).await?).into_owned();
+        let message = String::from_utf8_lossy(&body(node, response).await?).into_owned();
         Err(AdminError::Refused {
             pod: node.pod.clone(),
             message,
@@ -80,14 +81,14 @@ pub(super) fn unreachable(node: &NodeAddress, source: impl Error + Send + Sync +
     }
 }
 
-/// The body of an answer, at most [`ANSWER_MAX`] of it.
-pub(super) async fn body(node: &NodeAddress, mut answer: reqwest::Response) -> Result<Vec<u8>, AdminError> {
+/// Reads a response body. Errors: the body is longer than [`RESPONSE_BYTES_MAX`], or the connection fails.
+pub(super) async fn body(node: &NodeAddress, mut response: reqwest::Response) -> Result<Vec<u8>, AdminError> {
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(|error| unreachable(node, error))? {
-        if body.len() + chunk.len() > ANSWER_MAX {
+    while let Some(chunk) = response.chunk().await.map_err(|error| unreachable(node, error))? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
             return Err(AdminError::Refused {
                 pod: node.pod.clone(),
-                message: format!("its answer is longer than {ANSWER_MAX} bytes"),
+                message: format!("its answer is longer than {RESPONSE_BYTES_MAX} bytes"),
             });
         }
         body.extend_from_slice(&chunk);

@@ -1,4 +1,5 @@
-//! A standalone node has no ring and no admin API, so its status is read from its public API.
+//! Status client for a standalone node. Such a node has no ring and no admin API, so its status is read from its public
+//! API.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +17,7 @@ use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::token::Token;
 
-/// Tenants sampled to check whether new limits are loaded.
+/// Number of tenants sampled to check whether new limits are loaded.
 const SAMPLED_TENANTS_MAX: usize = 16;
 
 /// The client for a standalone node.
@@ -48,7 +49,7 @@ impl StandaloneAdmin {
         let (_, version) = self.get(node, "/status/version").await?;
         let (ready, _) = self.get(node, "/ready").await?;
         let (_, overview) = self.get(node, "/status").await?;
-        let (access, page) = self.ask(node, "/status/access").await?;
+        let (access, page) = self.fetch(node, "/status/access").await?;
         Ok(NodeStatus {
             version: version_in(&version).unwrap_or_default(),
             incarnation: self.cluster.clone(),
@@ -62,19 +63,22 @@ impl StandaloneAdmin {
         })
     }
 
-    async fn ask(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
+    async fn fetch(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
         let (http, url) = query_endpoint(&self.http, &self.ca, node, self.port)?;
         let mut request = http.get(format!("{url}{path}"));
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.as_str());
         }
-        let answer = request.send().await.map_err(|error| unreachable(node, error))?;
-        let status = answer.status();
-        Ok((status, String::from_utf8_lossy(&body(node, answer).await?).into_owned()))
+        let response = request.send().await.map_err(|error| unreachable(node, error))?;
+        let status = response.status();
+        Ok((
+            status,
+            String::from_utf8_lossy(&body(node, response).await?).into_owned(),
+        ))
     }
 
     async fn get(&self, node: &NodeAddress, path: &str) -> Result<(bool, String), AdminError> {
-        let (status, body) = self.ask(node, path).await?;
+        let (status, body) = self.fetch(node, path).await?;
         Ok((status.is_success(), body))
     }
 
@@ -96,7 +100,8 @@ impl StandaloneAdmin {
     /// default.
     async fn has_limits(&self, node: &NodeAddress, limits: &LimitSettings) -> Result<bool, AdminError> {
         let tenants = limits.tenants.keys().take(SAMPLED_TENANTS_MAX).map(String::as_str);
-        // A new query of `erase` must not be reported as done by a node that has not read it.
+        // Tenants with `erase` queries are always compared: a node that has not loaded a new query must not report it
+        // as done.
         let erasing = limits.tenants.iter().skip(SAMPLED_TENANTS_MAX);
         let erasing = erasing.filter_map(|(tenant, patch)| patch.erase.as_ref().map(|_| tenant.as_str()));
         let tenants: Vec<&str> = tenants.chain(erasing).chain(["any-other-tenant"]).collect();
@@ -170,7 +175,7 @@ fn bracketed(ip: &str) -> String {
     }
 }
 
-/// The access control of a node by its page `/status/access`, which older versions do not have.
+/// Parses a node's access policy from its page `/status/access`, which older versions do not have.
 fn access_in(status: StatusCode, page: &str) -> AccessView {
     let hash = page.lines().find_map(|line| line.strip_prefix("policy: "));
     match status {
@@ -181,7 +186,8 @@ fn access_in(status: StatusCode, page: &str) -> AccessView {
     }
 }
 
-/// "vivace 0.1.0 (abc)" or "vivace, version 0.1.0 ...": the first word that begins with a digit.
+/// Extracts the version from "vivace 0.1.0 (abc)" or "vivace, version 0.1.0 ...": the first dotted word that begins
+/// with a digit.
 fn version_in(text: &str) -> Option<String> {
     let mut words = text.split(|character: char| !(character.is_ascii_alphanumeric() || ".-+".contains(character)));
     words
@@ -232,7 +238,7 @@ pub fn client(timeout: Duration) -> Result<reqwest::Client, reqwest::Error> {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, a version and how the store is out.
+    //! Tests of the parsing of a standalone node's status pages.
 
     use axum::Router;
     use axum::extract::Query;
@@ -242,7 +248,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn tenants_are_read_page_by_page_from_nodes_that_name_them() {
+    async fn the_tenant_list_is_paginated_and_optional() {
         let page = async |Query(query): Query<BTreeMap<String, String>>| {
             let names = ["a", "b", "c"].into_iter();
             let rest = names.filter(|name| **name > *query["after"]).take(2);
@@ -275,11 +281,11 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_refuses_is_seen_on_a_node_that_serves() {
+    fn a_storage_error_is_parsed_even_from_a_ready_node() {
         let overview = "vivace 0.1.0 (abc)\ncluster a\nready\nstorage: object store: cannot read a/owner.json: the credentials are \
                         missing, wrong or expired (403)\n\n/status/config";
         let StorageView::Unusable { problem, message } = storage_in(overview, true) else {
-            panic!("it is not usable")
+            panic!("the storage must be reported as unusable")
         };
         assert_eq!(problem, StorageProblem::AccessDenied);
         assert!(message.starts_with("object store: cannot read"), "{message}");
@@ -291,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_says_which_policy_it_has() {
+    fn the_access_policy_is_parsed_from_the_access_page() {
         let policy = |hash: &str| AccessView::Policy(hash.to_owned());
         for (status, page, wanted) in [
             (200, "mode: open\n", AccessView::Absent),
@@ -304,10 +310,10 @@ mod tests {
     }
 
     #[test]
-    fn receivers_that_refuse_are_seen_in_the_overview() {
+    fn failing_receivers_are_parsed_from_the_overview() {
         let overview = "ready\nremote write: main of tenant acme: nothing is taken: 401 Unauthorized: no\nremote write: a:1: x: y\n";
         let receivers = span_metrics_in(overview).receivers;
-        let said: Vec<_> = receivers
+        let parsed: Vec<_> = receivers
             .iter()
             .map(|one| {
                 (
@@ -318,7 +324,7 @@ mod tests {
             })
             .collect();
         assert_eq!(
-            said,
+            parsed,
             [
                 ("main", Some("acme"), "nothing is taken: 401 Unauthorized: no"),
                 ("a:1", None, "x: y")

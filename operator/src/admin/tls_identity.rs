@@ -8,9 +8,9 @@ use k8s_openapi::api::core::v1::Secret;
 /// The CA of the nodes' certificates, and a certificate that nodes accept.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TlsIdentity {
-    /// PEM; several while the CA changes.
+    /// PEM bundle; holds several CAs during a rotation.
     ca: Vec<u8>,
-    /// PEM: certificate, then key. None where the Secret has none.
+    /// PEM: certificate, then key. `None` if the Secret lacks either.
     identity: Option<Vec<u8>>,
 }
 

@@ -26,7 +26,7 @@ pub enum ActionError {
     #[error(transparent)]
     Node(#[from] AdminError),
     #[error("{0} no longer has an IP address")]
-    Unseen(String),
+    NoAddress(String),
     #[error(transparent)]
     Authority(#[from] ca::CaError),
 }
@@ -48,7 +48,7 @@ pub enum Outcome {
     /// The target no longer exists or has been replaced.
     Late,
     /// A PodDisruptionBudget refused the eviction, with this message.
-    NotNow(String),
+    EvictionRefused(String),
 }
 
 pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction) -> Result<Outcome, ActionError> {
@@ -57,7 +57,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
     let pods = || Api::<Pod>::namespaced(client.clone(), namespace);
     let claims = || Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
     let sets = || Api::<StatefulSet>::namespaced(client.clone(), namespace);
-    let only = |uid: &str| DeleteParams {
+    let with_uid = |uid: &str| DeleteParams {
         preconditions: Some(Preconditions {
             uid: Some(uid.to_owned()),
             resource_version: None,
@@ -68,7 +68,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
     let result = match action {
         PlannedAction::SendCommand { pod, command } => {
             let ip = observed.pods.get(pod).and_then(|pod| pod.ip.clone());
-            let ip = ip.ok_or_else(|| ActionError::Unseen(pod.clone()))?;
+            let ip = ip.ok_or_else(|| ActionError::NoAddress(pod.clone()))?;
             let nodes = Nodes::of(cluster.locator(), context.nodes.clone(), observed);
             nodes
                 .send_command(&address(cluster.locator(), pod, &ip), command)
@@ -81,15 +81,15 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
         }
         PlannedAction::Evict { pod, uid } => {
             let params = EvictParams {
-                delete_options: Some(only(uid)),
+                delete_options: Some(with_uid(uid)),
                 ..EvictParams::default()
             };
             pods().evict(pod, &params).await.map(drop)
         }
-        PlannedAction::DeletePod { pod, uid } => pods().delete(pod, &only(uid)).await.map(drop),
-        PlannedAction::DeleteClaim { claim, uid } => claims().delete(claim, &only(uid)).await.map(drop),
-        PlannedAction::RemakeClaim { claim, uid, version } => {
-            let mut params = only(uid);
+        PlannedAction::DeletePod { pod, uid } => pods().delete(pod, &with_uid(uid)).await.map(drop),
+        PlannedAction::DeleteClaim { claim, uid } => claims().delete(claim, &with_uid(uid)).await.map(drop),
+        PlannedAction::RecreateClaim { claim, uid, version } => {
+            let mut params = with_uid(uid);
             if let Some(expected) = &mut params.preconditions {
                 expected.resource_version = Some(version.clone());
             }
@@ -116,7 +116,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
         PlannedAction::OrphanSet { set, uid } => {
             let params = DeleteParams {
                 propagation_policy: Some(PropagationPolicy::Orphan),
-                ..only(uid)
+                ..with_uid(uid)
             };
             sets().delete(set, &params).await.map(drop)
         }
@@ -124,7 +124,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
     match result {
         Ok(()) => Ok(Outcome::Done),
         Err(Error::Api(status)) if [404, 409].contains(&status.code) => Ok(Outcome::Late),
-        Err(Error::Api(status)) if status.code == 429 => Ok(Outcome::NotNow(status.message.clone())),
+        Err(Error::Api(status)) if status.code == 429 => Ok(Outcome::EvictionRefused(status.message.clone())),
         Err(error) => Err(error.into()),
     }
 }

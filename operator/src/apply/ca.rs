@@ -23,8 +23,8 @@ use crate::objects::{dns_names, kept_metadata, opaque_secret};
 use crate::observe::certificates::{
     CertificateSecrets, NOT_AFTER, NOT_BEFORE, RENEWED_FOR, SIGNED_BY, bundle, text, time,
 };
-use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafUpkeep};
-use crate::x509::EARLY;
+use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafAction};
+use crate::x509::BACKDATE;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
@@ -47,14 +47,14 @@ pub async fn maintain(
 ) -> Result<CertificateSecrets, CaError> {
     let api = Api::<Secret>::namespaced(client.clone(), &cluster.namespace);
     let CertificateSecrets { mut ca, leaf } = found.clone();
-    if renewal.makes_ca {
+    if renewal.creates_ca {
         // If the CA Secret was deleted, nodes still present the old CA's certificates and rotate as usual.
         let trusted = leaf.as_ref().and_then(|leaf| text(leaf, "ca.crt"));
         ca = Some(put(&api, None, new_ca(cluster, trusted, now)?).await?);
     }
     let leaf = match (renewal.leaf, leaf, &ca) {
-        (LeafUpkeep::Renew, leaf, Some(ca)) => Some(put(&api, leaf.as_ref(), new_leaf(cluster, ca, now)?).await?),
-        (LeafUpkeep::UpdateTrust, Some(leaf), Some(ca)) => Some(write_trust_bundle(&api, leaf, ca).await?),
+        (LeafAction::Renew, leaf, Some(ca)) => Some(put(&api, leaf.as_ref(), new_leaf(cluster, ca, now)?).await?),
+        (LeafAction::UpdateTrust, Some(leaf), Some(ca)) => Some(write_trust_bundle(&api, leaf, ca).await?),
         (_, leaf, _) => leaf,
     };
     Ok(CertificateSecrets { ca, leaf })
@@ -73,7 +73,7 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
     match step {
         // A late or repeated step does nothing: adding or removing another CA would break trust between some nodes.
         CertificateStep::NewCa if state.has_previous => {}
-        CertificateStep::ForgetPrevious if !state.is_leaf_of_current => {}
+        CertificateStep::RemovePrevious if !state.is_leaf_of_current => {}
         CertificateStep::NewCa => {
             let previous = text(&ca, "ca.crt");
             let ca = put(&api, Some(&ca), new_ca(cluster, previous, now)?).await?;
@@ -82,7 +82,7 @@ pub async fn step(client: &Client, cluster: &Cluster, step: CertificateStep, now
         CertificateStep::NewLeaf => {
             put(&api, Some(&leaf), new_leaf(cluster, &ca, now)?).await?;
         }
-        CertificateStep::ForgetPrevious => {
+        CertificateStep::RemovePrevious => {
             ca.data.get_or_insert_default().remove("previous.crt");
             let ca = api.replace(&ca.name_any(), &PostParams::default(), &ca).await?;
             write_trust_bundle(&api, leaf, &ca).await?;
@@ -131,7 +131,7 @@ pub(super) struct Authority {
 }
 
 impl Authority {
-    /// The parameters of a CA, from which its issuer is made again with its key.
+    /// The certificate parameters of the CA. Together with its key, they reconstruct the issuer for signing.
     fn params(&self, begin: Timestamp, end: Timestamp) -> CertificateParams {
         let mut params = CertificateParams::default();
         let name = format!("{} {}", self.title, begin.as_second());
@@ -143,10 +143,15 @@ impl Authority {
         params
     }
 
-    /// The Secret of a new CA, with the certificates that are still trusted beside it.
-    pub(super) fn make(&self, cluster: &Cluster, previous: Option<String>, now: Timestamp) -> Result<Secret, CaError> {
+    /// Generates a new CA and returns its Secret, which also keeps the `previous` certificates that are still trusted.
+    pub(super) fn generate(
+        &self,
+        cluster: &Cluster,
+        previous: Option<String>,
+        now: Timestamp,
+    ) -> Result<Secret, CaError> {
         let length = cluster.spec.tls.ca_duration.duration().unwrap_or_default();
-        let (begin, end) = (now - EARLY, now + length);
+        let (begin, end) = (now - BACKDATE, now + length);
         let key = KeyPair::generate()?;
         let certificate = self.params(begin, end).self_signed(&key)?;
         let mut data = vec![("ca.crt", certificate.pem()), ("ca.key", key.serialize_pem())];
@@ -155,7 +160,7 @@ impl Authority {
         Ok(secret(cluster, self.secret.clone(), "Opaque", data, annotations))
     }
 
-    /// The Secret `name` with a certificate of the CA in `ca` for these host names.
+    /// Issues a certificate for `hosts` from the CA in `ca`, and returns it as the Secret `name`.
     pub(super) fn sign(
         &self,
         cluster: &Cluster,
@@ -181,7 +186,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        params.not_before = date_time_ymd(1970, 1, 1) + seconds(now - EARLY);
+        params.not_before = date_time_ymd(1970, 1, 1) + seconds(now - BACKDATE);
         params.not_after = date_time_ymd(1970, 1, 1) + seconds(last);
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &issuer)?;
@@ -191,7 +196,7 @@ impl Authority {
             ("ca.crt", bundle(ca)),
         ];
         let annotations = vec![
-            (NOT_BEFORE, (now - EARLY).to_string()),
+            (NOT_BEFORE, (now - BACKDATE).to_string()),
             (NOT_AFTER, last.to_string()),
             (SIGNED_BY, trust_hash(&ca_pem)),
         ];
@@ -199,12 +204,12 @@ impl Authority {
     }
 }
 
-/// Seconds since 1970 of a time, for a certificate.
+/// The time since the Unix epoch, in whole seconds.
 fn seconds(at: Timestamp) -> Duration {
     Duration::from_secs(u64::try_from(at.as_second()).unwrap_or_default())
 }
 
-fn between_nodes(cluster: &Cluster) -> Authority {
+fn peer_ca(cluster: &Cluster) -> Authority {
     Authority {
         secret: names::ca(&cluster.name),
         title: format!("{}/{} tracing CA", cluster.namespace, cluster.name),
@@ -212,15 +217,15 @@ fn between_nodes(cluster: &Cluster) -> Authority {
 }
 
 fn new_ca(cluster: &Cluster, previous: Option<String>, now: Timestamp) -> Result<Secret, CaError> {
-    let mut ca = between_nodes(cluster).make(cluster, previous, now)?;
-    if let Some(asked) = cluster.annotations.get(names::RENEW_CA) {
-        ca.annotations_mut().insert(RENEWED_FOR.to_owned(), asked.clone());
+    let mut ca = peer_ca(cluster).generate(cluster, previous, now)?;
+    if let Some(requested) = cluster.annotations.get(names::RENEW_CA) {
+        ca.annotations_mut().insert(RENEWED_FOR.to_owned(), requested.clone());
     }
     Ok(ca)
 }
 
 fn new_leaf(cluster: &Cluster, ca: &Secret, now: Timestamp) -> Result<Secret, CaError> {
-    between_nodes(cluster).sign(
+    peer_ca(cluster).sign(
         cluster,
         ca,
         names::peer_tls(&cluster.name),

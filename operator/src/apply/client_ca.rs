@@ -1,7 +1,7 @@
 //! Creates and renews the operator's CA for clients and the nodes' server certificate, each in a Secret.
 //!
-//! The plan decides when ([`crate::plan::client_certificates`]). **Always holds:** it is never the CA between nodes,
-//! whose certificates open the admin port; a key never leaves its Secret.
+//! The plan decides when ([`crate::plan::client_certificates`]). **Always holds:** this CA is separate from the peer
+//! CA, whose certificates give access to the admin port; a key never leaves its Secret.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -36,7 +36,7 @@ pub async fn step(
             // If the CA Secret was deleted, clients still trust the bundle beside the certificate.
             let former = ca.as_ref().or(certificate.as_ref());
             let former = former.and_then(|secret| text(secret, CA_KEY));
-            put(&api, ca.as_ref(), authority.make(cluster, former, now)?)
+            put(&api, ca.as_ref(), authority.generate(cluster, former, now)?)
                 .await
                 .map(drop)
         }

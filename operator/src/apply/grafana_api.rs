@@ -19,9 +19,9 @@ use crate::objects::grafana::Datasource;
 const OWNER: &str = "vivaceCluster";
 /// Longest namespace, a slash, and the longest name of a cluster.
 const OWNER_CHARS_MAX: usize = 63 + 1 + 40;
-/// Key in jsonData with the beginning of the token's digest.
+/// Key in jsonData with a prefix of the token's digest.
 const TOKEN: &str = "vivaceToken";
-/// Key in jsonData with the hash of the authority of the nodes' certificate.
+/// Key in jsonData with the hash of the CA that issued the nodes' certificate.
 const AUTHORITY: &str = "vivaceAuthority";
 
 /// Why Grafana could not be configured; the text ends with the remedy.
@@ -111,7 +111,12 @@ struct Session {
 }
 
 impl Session {
-    async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(StatusCode, Value), Problem> {
+    async fn send_request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(StatusCode, Value), Problem> {
         let mut request = self
             .http
             .request(method, format!("{}{path}", self.url))
@@ -124,16 +129,16 @@ impl Session {
         }
         let unreachable =
             |error: reqwest::Error| format!("{} does not answer: {}; check the URL", self.url, error.without_url());
-        let answer = request.send().await.map_err(unreachable)?;
-        let status = answer.status();
-        let body = answer.bytes().await.map_err(unreachable)?;
+        let response = request.send().await.map_err(unreachable)?;
+        let status = response.status();
+        let body = response.bytes().await.map_err(unreachable)?;
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 
     fn refused(&self, status: StatusCode, body: &Value) -> Problem {
         let message = body["message"].as_str().unwrap_or_default();
         match status {
-            StatusCode::UNAUTHORIZED => format!("{} does not take the token: {message}; make a new one", self.url),
+            StatusCode::UNAUTHORIZED => format!("{} rejects the token: {message}; create a new one", self.url),
             StatusCode::FORBIDDEN => format!(
                 "{} forbids it: {message}; the data source is provisioned in another way, or the token may not write data sources",
                 self.url
@@ -147,9 +152,10 @@ impl Session {
     async fn put(&self, source: &Datasource) -> Result<(), Problem> {
         let wanted = wanted(&self.owner, source);
         let path = format!("/api/datasources/uid/{}", source.uid);
-        let (status, found) = self.ask(Method::GET, &path, None).await?;
+        let (status, found) = self.send_request(Method::GET, &path, None).await?;
         let (status, body) = if status == StatusCode::NOT_FOUND {
-            self.ask(Method::POST, "/api/datasources", Some(&wanted)).await?
+            self.send_request(Method::POST, "/api/datasources", Some(&wanted))
+                .await?
         } else if !status.is_success() {
             (status, found)
         } else if let Some(other) = found["jsonData"][OWNER].as_str().filter(|owner| *owner != self.owner) {
@@ -161,7 +167,7 @@ impl Session {
         } else if is_same(&wanted, &found) {
             return Ok(());
         } else {
-            self.ask(Method::PUT, &path, Some(&wanted)).await?
+            self.send_request(Method::PUT, &path, Some(&wanted)).await?
         };
         if status.is_success() {
             Ok(())
@@ -170,9 +176,9 @@ impl Session {
         }
     }
 
-    /// Removes data sources with our mark that are not wanted any more.
+    /// Deletes this cluster's data sources that are no longer desired.
     async fn prune(&self, datasources: &[Datasource]) -> Result<(), Problem> {
-        let (status, found) = self.ask(Method::GET, "/api/datasources", None).await?;
+        let (status, found) = self.send_request(Method::GET, "/api/datasources", None).await?;
         if !status.is_success() {
             return Err(self.refused(status, &found));
         }
@@ -181,9 +187,9 @@ impl Session {
             let is_ours = entry["jsonData"][OWNER].as_str() == Some(&self.owner);
             if is_ours && !datasources.iter().any(|source| source.uid == uid) {
                 let path = format!("/api/datasources/uid/{uid}");
-                let (status, answer) = self.ask(Method::DELETE, &path, None).await?;
+                let (status, response) = self.send_request(Method::DELETE, &path, None).await?;
                 if !status.is_success() && status != StatusCode::NOT_FOUND {
-                    return Err(self.refused(status, &answer));
+                    return Err(self.refused(status, &response));
                 }
             }
         }
@@ -191,7 +197,7 @@ impl Session {
     }
 }
 
-/// A data source as Grafana's API takes it; `owner` is the cluster's namespace and name.
+/// A data source in the format of Grafana's API; `owner` is the cluster's namespace and name.
 pub fn wanted(owner: &str, source: &Datasource) -> Value {
     let mut wanted = source.common_fields();
     wanted["uid"] = json!(source.uid);

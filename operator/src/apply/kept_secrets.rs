@@ -1,10 +1,10 @@
 //! Secrets that outlive their resource together with its volumes: the CAs, the tokens and the token ledger.
 //!
-//! Clients hold copies of their contents, so a resource that is deleted and applied again, or comes back after it was
-//! lost, has to find them. **Always holds:** no such Secret has a TracingCluster as owner, or the garbage collector
-//! would take it, whatever `spec.deletionPolicy` says; it goes by [`delete`] where the volumes go too. The next
-//! resource of the name takes it for its own by its labels ([`Owner::owns`]). Other Secrets of a cluster are
-//! regenerated and carry the label of applied objects.
+//! Clients hold copies of their contents, so a resource that is recreated after a deletion or a loss must find the same
+//! Secrets. **Always holds:** no such Secret has a TracingCluster as owner, or the garbage collector would delete it
+//! regardless of `spec.deletionPolicy`; [`delete`] removes it when the volumes are deleted. The next resource of the
+//! same name adopts it by its labels ([`Owner::owns`]). A cluster's other Secrets are regenerated and carry the label
+//! of applied objects.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams};
@@ -78,7 +78,7 @@ async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Se
     let elsewhere = format!("{},{}={}", selector(&owner.name), names::NAMESPACE, owner.namespace);
     let elsewhere = ListParams::default().labels(&elsewhere);
     let others = Api::<Secret>::all(client.clone()).list_metadata(&elsewhere).await;
-    // Where only some namespaces may be read, tenants of the others have no tokens.
+    // An operator that may read only some namespaces has issued no tokens in the others.
     let others = tolerate(&[403], others)?.into_iter().flatten();
     found.extend(others.filter(|secret| secret.namespace().as_ref() != Some(&owner.namespace)));
     Ok(found)

@@ -110,11 +110,15 @@ pub(super) async fn apply(
                 return Ok(WriteResult::Taken(taken));
             }
             let is_written = apply_one(&api, object, found.as_ref()).await?;
-            Ok(if is_written { WriteResult::Yes } else { WriteResult::No })
+            Ok(if is_written {
+                WriteResult::Written
+            } else {
+                WriteResult::Unchanged
+            })
         };
         match applying.await {
-            Ok(WriteResult::No) => {}
-            Ok(WriteResult::Yes) => applied.written.push(format!("{kind} {}", key.2)),
+            Ok(WriteResult::Unchanged) => {}
+            Ok(WriteResult::Written) => applied.written.push(format!("{kind} {}", key.2)),
             Ok(WriteResult::Taken(taken)) if is_optional(&kind, &namespace, cluster) => {
                 applied.failed.push(format!("{kind} {}: {}", key.2, advice(&[taken])));
             }
@@ -140,8 +144,8 @@ pub(super) async fn apply(
 }
 
 enum WriteResult {
-    No,
-    Yes,
+    Unchanged,
+    Written,
     /// Not written: a foreign object has the name.
     Taken(NameConflict),
 }

@@ -1,4 +1,4 @@
-//! The TracingTenant finalizer: a tenant that is deleted with its spans stays until they are gone.
+//! The TracingTenant finalizer: a tenant with `deletionPolicy: Delete` stays until its spans are deleted.
 //!
 //! Such a tenant gets the shortest retention ([`crate::cluster::tenants`]); the finalizer holds the resource until that
 //! has passed and the tenant has no spans left. **Always holds:** no finalizer stays on a tenant whose spans are not
@@ -150,7 +150,7 @@ mod tests {
             |tenant: &TracingTenant, now: &str| decide(tenant, Some(&verdict(true)), Some(&observed), at(now));
         assert_eq!(at_time(&held, "2026-11-22T01:14:59Z"), FinalizerStep::Keep);
         assert_eq!(at_time(&held, "2026-11-22T01:15:00Z"), FinalizerStep::Remove);
-        // Spans that are there hold it for longer, and so does a store that does not say.
+        // The finalizer stays longer while the tenant still has spans, or while no node responds.
         let mut unseen = observed.clone();
         unseen.saved.bootstrapped = true;
         let mut seen = unseen.clone();
@@ -169,7 +169,7 @@ mod tests {
             let step = decide(&held, Some(&verdict(true)), Some(observed), at("2026-11-23T00:00:00Z"));
             assert_eq!(step, wanted);
         }
-        // A clock that was put back is no reason to forget early.
+        // A clock that was set back does not release the finalizer early.
         assert_eq!(at_time(&held, "2026-11-21T00:00:00Z"), FinalizerStep::Keep);
         // A deleted cluster, and a changed deletion policy.
         assert_eq!(

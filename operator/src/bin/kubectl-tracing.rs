@@ -292,7 +292,7 @@ impl Session {
         let cluster = reference.map_or(name, |reference| &reference.name);
         let clusters = Api::<TracingCluster>::namespaced(self.client.clone(), &namespace);
         let spec = match clusters.get_opt(cluster).await {
-            // A team may see no more than its own namespace.
+            // A team may have read access only to its own namespace.
             Err(kube::Error::Api(status)) if status.code == 403 && tenant.is_some() => None,
             found => Some(found?.map(|cluster| cluster.spec).with_context(|| {
                 format!("there is no TracingTenant {name} and no TracingCluster {cluster} in {namespace}: try -n")
@@ -342,7 +342,7 @@ impl Session {
             self.patch(cluster, json!({"spec": {"retention": {"default": period}}}))
                 .await?;
             return Ok(format!(
-                "spans of {cluster} are kept for {period}; nodes take it up within a minute\n"
+                "spans of {cluster} are kept for {period}; nodes apply this within a minute\n"
             ));
         }
         let effective = self.get(cluster).await?.status.and_then(|status| status.effective);
@@ -417,7 +417,7 @@ impl Session {
         ))
     }
 
-    /// The logs of a cluster's nodes; those that are followed are printed as they come.
+    /// The merged logs of a cluster's nodes. With `follow`, lines are printed as they arrive instead.
     async fn logs(&self, cluster: &str, only: Option<String>, params: LogParams) -> anyhow::Result<String> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let nodes = ListParams::default().labels(&names::nodes_selector(cluster));

@@ -17,16 +17,16 @@ use crate::cluster::tenants::Rejection;
 /// Which tenants have spans, as far as that is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum StoredTenants {
-    /// No node has been asked yet, so the last decision holds.
+    /// No node has been polled yet, so the previous verdict holds.
     #[default]
-    NotAsked,
+    NotPolled,
     /// No node with a complete list has answered.
     Unknown,
     /// Exactly these tenants have spans.
     Known(BTreeSet<String>),
 }
 
-/// When a tenant was accepted first. Its namespace may have lost its label since.
+/// When a tenant was first accepted. Its namespace may have lost the required label since.
 pub fn accepted_at(status: &TracingTenantStatus) -> Option<Time> {
     let mut conditions = status.conditions.iter();
     // Earlier operators did not record `acceptedAt`.
@@ -74,7 +74,7 @@ pub(super) fn check(
         }
         StoredTenants::Known(_) => Ok(()),
         StoredTenants::Unknown => Err(status.and_then(last_refusal).unwrap_or_else(unseen)),
-        StoredTenants::NotAsked => status.and_then(last_refusal).map_or(Ok(()), Err),
+        StoredTenants::NotPolled => status.and_then(last_refusal).map_or(Ok(()), Err),
     }
 }
 

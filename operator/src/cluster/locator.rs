@@ -1,5 +1,5 @@
-//! The part of a resource that says where its objects and nodes are. It is needed before validation, which depends on
-//! what is read there.
+//! The fields of a resource that locate its objects and nodes. They are needed before validation, because validation
+//! depends on those objects and nodes.
 
 use crds::cluster::security::TlsMode;
 use crds::{TracingCluster, TracingClusterSpec};

@@ -1,7 +1,7 @@
 //! `thinAfter`, `keep`, `keepPercent` and `erase` of a TracingTenant, as the nodes' limits. Pure.
 //!
-//! The API server cannot parse TraceQL, and nodes refuse all limits for one wrong query. **Always holds:** a tenant's wrong rule
-//! deletes nothing, and leaves its retention, its other rules and other tenants as they are.
+//! The API server cannot parse TraceQL, and nodes reject all limits if one query is invalid. **Always holds:** a
+//! tenant's invalid rule deletes nothing, and does not affect its retention, its other rules or other tenants.
 
 use crds::tenant::TenantRetention;
 use query::TraceSelector;

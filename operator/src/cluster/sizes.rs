@@ -20,7 +20,7 @@ pub(crate) struct Sizes {
     pub(crate) memory: &'static str,
     pub(crate) memory_limit: &'static str,
     pub(crate) volume: &'static str,
-    /// At least; about two a CPU of the size's own replicas, rounded to a power of two.
+    /// Minimum shard count: about two per CPU of the preset's replicas, rounded to a power of two.
     pub(crate) shards: u32,
 }
 
@@ -34,8 +34,8 @@ pub(crate) fn of(size: ClusterSize) -> Sizes {
     }
 }
 
-/// The spec's resources, defaulting to the size's CPU and memory. A memory request that is written without a limit is
-/// its own limit: a node takes its budgets from the limit, and one that is below the request would be refused.
+/// The spec's resources, defaulting to the preset's CPU and memory. A memory request without a limit also becomes the
+/// limit: a node derives its budgets from the limit, and Kubernetes rejects a limit below the request.
 pub(crate) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequirements {
     let quantity = |text: &str| Quantity(text.to_owned());
     let mut requests: BTreeMap<String, Quantity> = written.requests.clone();

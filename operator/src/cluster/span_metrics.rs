@@ -34,13 +34,13 @@ const CLUSTER: &str = "_";
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SpanMetricsPlan {
     pub settings: SpanMetricsSettings,
-    /// Whether nodes mount our Secret.
+    /// Whether nodes need the Secret with the remote-write credentials.
     pub has_secrets: bool,
-    /// Receivers of tenants that are not used, and why, by tenant id.
+    /// Why a tenant's remote-write receivers were rejected, by tenant id.
     pub refused: BTreeMap<String, String>,
 }
 
-/// Where a file of our Secret is copied from.
+/// The source of one file in the Secret with the remote-write credentials.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Secret {
@@ -75,7 +75,7 @@ impl fmt::Debug for SecretFiles {
     }
 }
 
-/// The files that a receiver needs, by their names in our Secret.
+/// The credential files that a receiver needs, by their key in the operator's Secret.
 fn files(scope: &str, namespace: &str, receiver: &RemoteWrite) -> Vec<(String, Source)> {
     let file = |what: &str| format!("{scope}.{}.{what}", receiver.name);
     let secret = |what: &str, name: &str, key: &str| {
@@ -104,7 +104,7 @@ fn files(scope: &str, namespace: &str, receiver: &RemoteWrite) -> Vec<(String, S
     found
 }
 
-/// Every file that receivers of this cluster and its tenants name.
+/// The sources of all credential files for the receivers of this cluster and its tenants.
 pub fn sources(
     cluster: &str,
     namespace: &str,
@@ -113,8 +113,8 @@ pub fn sources(
 ) -> BTreeMap<String, Source> {
     let own = spec.span_metrics.remote_write.iter();
     let mut found: BTreeMap<_, _> = own.flat_map(|receiver| files(CLUSTER, namespace, receiver)).collect();
-    // Among resources with one tenant id, only the accepted one supplies credentials. Nodes are asked later, so a new
-    // resource waits one run: its Secret must not replace another's.
+    // Among resources with one tenant id, only the accepted one supplies credentials. Nodes are polled later, so a new
+    // resource waits one run: its Secret must not replace that of the accepted resource.
     let tenants = resolve(
         cluster,
         namespace,
@@ -242,7 +242,7 @@ pub(crate) fn plan(
         has_secrets: !wanted.tenant_targets.is_empty() || wanted.remote_write.iter().any(has_files),
         ..SpanMetricsPlan::default()
     };
-    let is_made = wanted.enabled == When::Always || !wanted.remote_write.is_empty();
+    let is_generated = wanted.enabled == When::Always || !wanted.remote_write.is_empty();
     let processors = processors(&wanted.processors);
     for verdict in tenants.verdicts.iter().filter(|verdict| verdict.outcome.is_ok()) {
         let Some(candidate) = candidates.iter().find(|candidate| verdict.is_about(&candidate.tenant)) else {
@@ -264,7 +264,7 @@ pub(crate) fn plan(
             plan.settings.tenants.insert(verdict.tenant_id.clone(), patch);
         }
     }
-    if !is_made && plan.settings.tenants.is_empty() {
+    if !is_generated && plan.settings.tenants.is_empty() {
         return plan;
     }
     let settings = &mut plan.settings;
@@ -338,12 +338,12 @@ fn tenant(
 
 #[cfg(test)]
 mod tests {
-    //! Hosts and patterns in, whether they match out.
+    //! Tests of the allowlist for the hosts of tenants' remote-write receivers.
 
     use super::is_allowed;
 
     #[test]
-    fn a_tenant_names_only_hosts_that_the_cluster_allows() {
+    fn tenant_receivers_are_limited_to_allowed_hosts() {
         let patterns = ["*.metrics.example", "prometheus.acme.svc", "10.1.*"].map(str::to_owned);
         for (url, expected) in [
             ("https://acme.metrics.example/api/v1/write", true),

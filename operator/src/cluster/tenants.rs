@@ -21,7 +21,7 @@ use crate::cluster::{Cluster, Problem, retention_rules};
 
 /// The tenant id of a single-tenant cluster.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
-/// The shortest retention that a node takes.
+/// The shortest retention that a node accepts.
 pub(crate) const SHORTEST: settings::Period = settings::limits::RETENTION_MIN;
 
 /// A TracingTenant that names the cluster, with the labels of its namespace.
@@ -40,7 +40,7 @@ pub enum Rejection {
     Conflict,
     /// The id is reserved or malformed.
     ReservedId,
-    /// The cluster knows one tenant only.
+    /// The cluster is single-tenant.
     SingleTenant,
     /// A requested value is not a valid quantity.
     Invalid,
@@ -62,7 +62,7 @@ pub struct Verdict {
     pub outcome: Result<TenantEffective, (Rejection, String)>,
     /// Describes values that were clamped to the cluster's bounds.
     pub note: Option<String>,
-    /// Whether it is being deleted together with its spans.
+    /// Whether the tenant is being deleted together with its spans.
     pub is_leaving: bool,
 }
 
@@ -80,7 +80,7 @@ pub struct Tenants {
     pub defaults: Limits,
     /// The TracingTenants' overrides, by tenant id.
     pub patches: BTreeMap<String, LimitsPatch>,
-    /// In the order of namespace and name.
+    /// Sorted by namespace and name.
     pub verdicts: Vec<Verdict>,
 }
 
@@ -96,8 +96,8 @@ pub fn names(tenant: &TracingTenant, cluster: &str, namespace: &str) -> bool {
     reference.name == cluster && reference.namespace.as_deref().unwrap_or(&own) == namespace
 }
 
-/// Tenants of a cluster; `stored` are those that have spans, and `problems` collects errors in the cluster's own
-/// limits.
+/// Resolves the tenants of a cluster. `stored` lists the tenants that have spans; `problems` collects errors in the
+/// cluster's own limits.
 pub(crate) fn resolve(
     cluster: &str,
     namespace: &str,
@@ -165,7 +165,7 @@ pub(crate) fn resolve(
         }
         let id = tenant_id(tenant);
         let own = tenant.namespace().unwrap_or_default();
-        // Before the id counts as taken: a refused TracingTenant blocks no other.
+        // Check before reserving the id, so that a rejected TracingTenant blocks no other.
         let admitted = admit(candidate, &own, namespace, &id, spec, selector.as_ref(), &taken)
             .and_then(|()| adoption::check(tenant, namespace, (&id, accepted.contains(&id)), spec, stored));
         let (outcome, note) = match admitted.and_then(|()| wanted(tenant, &tenants.defaults, maximum, is_leaving)) {

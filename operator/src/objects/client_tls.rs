@@ -1,6 +1,6 @@
 //! Client-facing TLS: host names, the server certificate, and the CA that clients trust. Pure.
 //!
-//! Owns [`ClientCa`]. **Always holds:** clients are told `https` only when every pod speaks it, so that switching TLS
+//! Owns [`ClientCa`]. **Always holds:** clients get `https` URLs only when every pod serves TLS, so that switching TLS
 //! on or off cuts no client off while nodes restart. Not here: the operator's CA (`apply::client_ca`), tokens
 //! ([`super::token`]).
 
@@ -24,9 +24,9 @@ use crate::names;
 
 /// The volume with the server certificate. Its presence shows that a pod serves client TLS.
 pub(crate) const VOLUME: &str = "client-tls";
-/// Folder of the Secret with the certificate in a node's container.
+/// Mount path of the server certificate in a node's container.
 pub(crate) const FOLDER: &str = "/etc/vivace/client-tls";
-/// The volume with the authorities of clients' certificates.
+/// The volume with the CAs that verify client certificates.
 pub(super) const CLIENT_CA: &str = "client-ca";
 /// Mount path of the client CA in a node's container.
 pub(super) const CLIENT_CA_FOLDER: &str = "/etc/vivace/client-ca";
@@ -34,7 +34,7 @@ pub(super) const CLIENT_CA_FOLDER: &str = "/etc/vivace/client-ca";
 pub const CA_KEY: &str = "ca.crt";
 /// Key under which OpenShift writes its CA.
 pub(crate) const SERVICE_CA_KEY: &str = "service-ca.crt";
-/// Where programs mount the Secret with their token, if it has to be a file.
+/// The path at which clients mount their token Secret if they need it as files.
 pub const CLIENT_FOLDER: &str = "/var/run/vivace";
 
 /// The CA that a cluster's clients must trust: PEM, or none for a publicly trusted CA.
@@ -65,7 +65,7 @@ fn client_ca_file(map: &ConfigMapKey) -> PathBuf {
     Path::new(CLIENT_CA_FOLDER).join(&map.name).join(&map.key)
 }
 
-/// The ConfigMap with the authorities of clients that nodes mount.
+/// The ConfigMap with the client CAs that nodes mount.
 pub(super) fn mounted_client_ca(cluster: &Cluster) -> Option<ConfigMapKey> {
     let file = cluster.settings.listen.tls.as_ref()?.client_ca_file.as_ref()?;
     let (name, key) = file.strip_prefix(CLIENT_CA_FOLDER).ok()?.to_str()?.split_once('/')?;
@@ -90,9 +90,9 @@ pub(crate) fn secret(cluster: Locator<'_>) -> String {
 /// Host names of Services, as clients in any namespace use them.
 #[derive(Debug, Clone)]
 pub struct Hosts {
-    /// For spans.
+    /// Host for sending spans.
     pub ingest: String,
-    /// For queries and metrics.
+    /// Host for queries and metrics.
     pub query: String,
 }
 
@@ -100,7 +100,8 @@ impl Hosts {
     pub fn of(cluster: &str, namespace: &str, mode: ClientTlsMode) -> Self {
         let host = |service: String| format!("{service}.{namespace}.svc");
         if mode == ClientTlsMode::OpenShift {
-            // OpenShift's certificate is good for one Service, and this one has every port.
+            // OpenShift's serving certificate is valid for one Service only, so use the Service that has both kinds of
+            // port.
             let host = host(cluster.to_owned());
             return Self {
                 ingest: host.clone(),
@@ -183,7 +184,8 @@ pub(super) fn certificate(cluster: &Cluster, optional: &mut OptionalObjects<'_>)
     add_certificate(cluster, &name, &host_names(cluster), &["server auth"], issuer, optional);
 }
 
-/// ConfigMaps with the CA: beside the cluster, and beside each TracingTenant for clients that need nothing secret.
+/// ConfigMaps with the CA: one for the cluster, and one in each TracingTenant's namespace for clients that need no
+/// Secret.
 pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap> {
     let mut maps = Vec::new();
     if cluster.spec.client_tls.mode == ClientTlsMode::OpenShift {

@@ -1,4 +1,4 @@
-//! The nodes' settings, written from the type that the node reads.
+//! The ConfigMap with the nodes' settings, serialized from the type that the node parses.
 //!
 //! Only values that differ from the node's defaults are written: a node of an older version refuses keys it does not
 //! know, and a default that changes with the operator's version must not restart every node.
@@ -14,7 +14,7 @@ use crate::names;
 /// Key of the settings file.
 pub(crate) const FILE: &str = "node.yaml";
 
-/// Key of the keys that sign the tokens of ServiceAccounts.
+/// Key of the JSON Web Key Set that verifies ServiceAccount tokens.
 pub(super) const SERVICE_ACCOUNT_KEYS: &str = "service-account-keys.json";
 
 pub(super) fn build(cluster: &Cluster, given: &ObjectInputs) -> ConfigMap {

@@ -1,4 +1,4 @@
-//! The dashboard about a cluster itself: a handful of panels from one table.
+//! The Grafana dashboard that monitors a cluster.
 
 use serde_json::{Value, json};
 

@@ -16,7 +16,7 @@ pub enum StorePods {
     Unseen { namespace: String },
 }
 
-/// Host and port of a URL that a resource names.
+/// Host and port of a URL in a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) host: String,

@@ -1,12 +1,12 @@
 //! Grafana data sources and dashboards, as objects for grafana-operator or for the sidecar.
 //!
-//! Owns [`Datasource`], which the third way (Grafana's HTTP API) uses too. **Always holds:** a data source has the same uid
-//! whichever way it goes, so that dashboards survive a change of way; headers are taken from a
-//! Secret; in a provisioning file, where Grafana replaces `$NAME` by its environment, `$` is written `$$`, and only
-//! there.
-//! Facts: keys of jsonData are those of Grafana's page on provisioning the Tempo data source; in a GrafanaDatasource
-//! `instanceSelector` and `uid` cannot be changed and `allowCrossNamespaceImport` cannot be taken back, so these three are
-//! in an annotation that makes the object be replaced (see apply).
+//! Owns [`Datasource`], which provisioning through Grafana's HTTP API uses too. **Always holds:** a data source has the
+//! same uid with every provisioning method, so that dashboards survive a change of method; header values come from a
+//! Secret; `$` is escaped as `$$` only in provisioning files, where Grafana expands `$NAME` from its environment.
+//!
+//! The keys of jsonData are those of Grafana's page on provisioning the Tempo data source. In a GrafanaDatasource,
+//! `instanceSelector` and `uid` are immutable and `allowCrossNamespaceImport` cannot be disabled again, so a change to
+//! any of the three recreates the object ([`IMMUTABLE`]).
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ const NAME_MAX: usize = 190;
 /// One data source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Datasource {
-    /// The tenant whose spans it shows; none where there is only one.
+    /// The tenant whose spans the data source shows; `None` unless there is one data source per tenant.
     pub tenant: Option<String>,
     pub uid: String,
     pub name: String,
@@ -52,8 +52,8 @@ pub struct Datasource {
 }
 
 impl Datasource {
-    /// Whether the token goes as password of basic auth and not as a header. Before version 13 Grafana streams by TLS only where
-    /// there is basic auth, and early ones of version 13 stream by plain text only where there is none.
+    /// Whether the token is sent as the basic auth password instead of a header. Before version 13, Grafana streams
+    /// over TLS only with basic auth; early 13.x versions stream over plaintext only without it.
     pub(crate) fn has_basic_auth(&self) -> bool {
         self.token.is_some() && self.ca.is_some()
     }
@@ -133,7 +133,7 @@ impl Datasource {
 
 /// One entry of a data source's `secureJsonData`.
 struct SecretField {
-    /// For a header, the field of jsonData with its name, and the name.
+    /// For a header: the jsonData field that holds the header's name, and that name.
     header: Option<(String, &'static str)>,
     /// Field of secureJsonData.
     field: String,
@@ -215,7 +215,7 @@ fn with_distinct_names(mut sources: Vec<Datasource>) -> Vec<Datasource> {
     for source in &mut sources {
         source.name = cut(&source.name, NAME_MAX);
     }
-    // The uid is for a name that was chosen to look like one with a tenant id.
+    // The second pass appends the uid, in case a tenant chose a name that equals another's name with its suffix.
     let suffixes: [fn(&Datasource) -> &str; 2] = [
         |source| source.tenant.as_deref().unwrap_or_default(),
         |source| &source.uid,
@@ -332,7 +332,7 @@ fn json_data(
         data["httpHeaderName1"] = json!("X-Scope-OrgID");
     }
     let Value::Object(mut data) = data else {
-        unreachable!("it was written as an object above");
+        unreachable!("jsonData is built as an object");
     };
     data.extend(overlay.iter().map(|(key, value)| {
         let mut value = value.clone();
@@ -359,8 +359,8 @@ fn each_text(value: &mut Value, replace: &dyn Fn(&str) -> String) {
     }
 }
 
-/// The text with `dollar` before each of Grafana's own variables (`$__tags`, `${__span.name}`), whether it was written with
-/// one `$` or, as for a provisioning file, with two.
+/// Replaces the `$` or `$$` (as in a provisioning file) before each of Grafana's own variables (`$__tags`,
+/// `${__span.name}`) with `dollar`.
 fn with_variables(text: &str, dollar: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -379,7 +379,7 @@ fn with_variables(text: &str, dollar: &str) -> String {
     out
 }
 
-/// Secret with the values of headers; none where there are no headers.
+/// The Secret with the data sources' header values and passwords; `None` if there are none.
 pub(super) fn headers(cluster: &Cluster, datasources: &[Datasource]) -> Option<Secret> {
     let secrets = datasources.iter().flat_map(Datasource::secrets);
     let data: Vec<_> = secrets.map(|secret| (secret.key, secret.value)).collect();
@@ -513,7 +513,8 @@ fn immutable(mut metadata: ObjectMeta, spec: &Value) -> ObjectMeta {
     metadata
 }
 
-/// Metadata of an object for the sidecar, which may live in another namespace: there it has no owner, and goes by label.
+/// Metadata of an object for the sidecar. In another namespace the object has no owner reference, and is found by its
+/// labels.
 fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
     let namespace = cluster
         .spec
@@ -536,8 +537,8 @@ fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, St
 
 /// Grafana's provisioning file. Data sources removed from it are pruned from Grafana.
 ///
-/// Only `overlay`, which is the cluster's owner's, may name variables of Grafana's environment: names and uids are a tenant's
-/// to choose.
+/// Only `overlay`, which the cluster's owner writes, may refer to Grafana's environment variables. Other strings are
+/// escaped, because tenants can choose some of them.
 fn provisioning(datasources: &[Datasource], overlay: &Map<String, Value>) -> String {
     let literal = |text: &str| text.replace('$', "$$");
     let sources: Vec<Value> = datasources

@@ -67,12 +67,12 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
     }
 }
 
-/// The page with a section for each alert, where a resource names no other.
+/// The runbook with a section for each alert, unless the resource names another.
 const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/OPERATIONS.md");
 /// The catalog checkpoint alerts when it is older than both this age and this many retention intervals.
 const COPY_AGE_MAX: Duration = Duration::from_secs(3_600);
 const COPY_INTERVALS_MAX: u32 = 3;
-/// A certificate that ends within this time was not renewed when it should have been.
+/// A certificate that expires within this time has missed its renewal.
 const EXPIRY_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// One alert. Its section in OPERATIONS.md is headed by its name.
@@ -123,7 +123,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceNodeDown",
             severity: "critical",
             held: "5m",
-            // Metrics from spans are a second target at each pod, and may be refused by a node that is well.
+            // Span metrics are a second scrape target on each pod, and a healthy node may refuse that scrape.
             expression: format!(
                 "up{{{of},job!=\"{}/{}\"}} == 0",
                 cluster.namespace,
@@ -241,7 +241,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
         cluster.namespace, cluster.name
     );
     // Two operators may be scraped, and a reason may change while the condition lasts.
-    let lasts = |condition: &str| format!("max(tracing_operator_cluster_condition{{{of},{condition}}}) > 0");
+    let has_condition = |condition: &str| format!("max(tracing_operator_cluster_condition{{{of},{condition}}}) > 0");
     let renew_before = cluster.spec.tls.renew_before.duration().unwrap_or_default();
     let expiry_min = EXPIRY_MIN.min(renew_before / 2).as_secs();
     vec![
@@ -249,7 +249,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceClusterStalled",
             severity: "critical",
             held: "5m",
-            expression: lasts("condition=\"Stalled\",status=\"True\""),
+            expression: has_condition("condition=\"Stalled\",status=\"True\""),
             summary: "The operator cannot go on by itself.",
             action: "Condition Stalled of the TracingCluster says why, and ends with what to do.",
         },
@@ -257,7 +257,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceClusterNotReady",
             severity: "warning",
             held: "30m",
-            expression: lasts("condition=\"Ready\",status!=\"True\",reason!~\"Hibernat.*|Paused\""),
+            expression: has_condition("condition=\"Ready\",status!=\"True\",reason!~\"Hibernat.*|Paused\""),
             summary: "A tracing store has not been ready for half an hour.",
             action: "Condition Ready of the TracingCluster says what is missing.",
         },
@@ -265,7 +265,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceQuorumLost",
             severity: "critical",
             held: "2m",
-            expression: lasts("condition=\"QuorumHealthy\",reason=\"NoLeader\""),
+            expression: has_condition("condition=\"QuorumHealthy\",reason=\"NoLeader\""),
             summary: "The nodes have no leader: a majority of those that vote is away.",
             action: "Bring nodes back; kubectl tracing ring shows which are missing.",
         },

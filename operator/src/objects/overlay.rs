@@ -1,8 +1,8 @@
 //! Merges the user's pod template overlay into the node pods.
 //!
-//! Maps are merged, lists of named things by name, other lists are appended to. **Always holds:** the overlay cannot
-//! change the node container's command, ports and probes, the volumes "data", "config" and "tls", our labels. Attempts
-//! to do so are named in [`Ignored`].
+//! Maps are merged, lists of named items are merged by name, and other lists are appended to. **Always holds:** the
+//! overlay cannot change the node container's command, ports and probes, the volumes "data", "config" and "tls", or our
+//! labels. Attempts to do so are listed in [`Ignored`].
 
 use crds::cluster::placement::PodTemplate;
 use k8s_openapi::api::core::v1::{Container, PodTemplateSpec};
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::names;
 
-/// Paths of the overlay that were not taken over, and why the overlay was left out as a whole, if so.
+/// Paths of the overlay that were ignored, or the error that made its whole `spec` invalid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ignored(pub Vec<String>);
 
@@ -23,12 +23,15 @@ pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplat
     let mut merged = ours.clone();
     if !overlay.spec.is_empty() {
         let mut spec = serde_json::to_value(&ours.spec).expect("a pod spec is plain data");
-        merge(&mut spec, Value::Object(without_ours(&overlay.spec, &mut ignored)));
+        merge(
+            &mut spec,
+            Value::Object(without_reserved_volumes(&overlay.spec, &mut ignored)),
+        );
         match serde_json::from_value(spec) {
             Ok(spec) => merged.spec = Some(spec),
             Err(error) => ignored.push(format!("spec: {error}")),
         }
-        put_back(&ours, &mut merged, &mut ignored);
+        restore_owned_fields(&ours, &mut merged, &mut ignored);
     }
     let metadata = merged.metadata.get_or_insert_default();
     let own = metadata.labels.get_or_insert_default();
@@ -50,8 +53,8 @@ pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplat
     (merged, Ignored(ignored))
 }
 
-/// The overlay without volumes of our names.
-fn without_ours(overlay: &Map<String, Value>, ignored: &mut Vec<String>) -> Map<String, Value> {
+/// The overlay without the volumes whose names are reserved ([`VOLUMES`]).
+fn without_reserved_volumes(overlay: &Map<String, Value>, ignored: &mut Vec<String>) -> Map<String, Value> {
     let mut overlay = overlay.clone();
     if let Some(Value::Array(volumes)) = overlay.get_mut("volumes") {
         volumes.retain(|volume| {
@@ -67,7 +70,7 @@ fn without_ours(overlay: &Map<String, Value>, ignored: &mut Vec<String>) -> Map<
 }
 
 /// Restores the operator-owned fields that the overlay changed.
-fn put_back(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ignored: &mut Vec<String>) {
+fn restore_owned_fields(ours: &PodTemplateSpec, merged: &mut PodTemplateSpec, ignored: &mut Vec<String>) {
     let node = |template: &PodTemplateSpec| {
         let mut containers = template.spec.iter().flat_map(|spec| &spec.containers);
         containers.find(|container| container.name == names::CONTAINER).cloned()

@@ -31,9 +31,10 @@ use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, TLS, ports};
 use crate::names;
 
-/// Group of the node's process in its image, to which its volume and its Secrets are given.
+/// Group id of the node's process in its image, and the `fsGroup` of its volume and Secrets.
 const GROUP: i64 = 10_001;
-/// Time for a node to hand over before it is killed: leadership, requests in flight, the log.
+/// Termination grace period, in which a node transfers its leaderships and finishes its in-flight requests and log
+/// writes.
 const GRACE_SECONDS: i64 = 300;
 /// The preStop delay, in which Services and load balancers drop a terminating pod.
 const PRE_STOP_SECONDS: i64 = 5;
@@ -45,7 +46,7 @@ pub(super) const PEER_TLS: &str = "tls";
 
 const CONFIG: &str = "/etc/vivace/config";
 const STORAGE_CA: &str = "/etc/vivace/storage-ca";
-/// Volume with the authorities of issuers, a file each.
+/// Volume with the CAs of token issuers, one file per issuer.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
 /// Volume with the remote-write credentials.

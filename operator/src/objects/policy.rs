@@ -131,7 +131,8 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
             ports: Some(DNS.into_iter().flat_map(|number| [udp(number), port(number)]).collect()),
         },
     ];
-    // A store has no fixed addresses; the rule can name only its port, and that of its pods where it has some here.
+    // An object store has no fixed addresses, so the rule names only ports: the endpoint's and, for an in-cluster
+    // store, its pods'.
     let mut ports: BTreeSet<i32> = [443].into();
     ports.extend(endpoint(cluster).map(|endpoint| endpoint.port));
     ports.extend(given.receivers.iter().map(|(port, _)| port));

@@ -79,7 +79,8 @@ pub fn build(cluster: &Cluster) -> Job {
     }
 }
 
-/// The Job's pod accepts no connections, and Secrets and ConfigMaps with certificates may go before it starts.
+/// Whether a volume holds certificates. The Job omits these: its pod accepts no connections, and their Secrets and
+/// ConfigMaps may be deleted before it starts.
 fn is_certificate(volume: &str) -> bool {
     [pod::PEER_TLS, pod::ISSUER_CA, client_tls::VOLUME, client_tls::CLIENT_CA].contains(&volume)
 }

@@ -1,4 +1,4 @@
-//! External access: an Ingress, routes of the Gateway API, or those of OpenShift.
+//! External access: an Ingress, Gateway API routes, or OpenShift Routes.
 
 use std::collections::BTreeMap;
 
@@ -68,9 +68,8 @@ pub(super) fn ingress(cluster: &Cluster) -> Option<Ingress> {
     })
 }
 
-/// Lets the proxies that have a limit of their own take the requests that nodes take. Both controllers for nginx refuse
-/// more than 1 MiB by default, and exporters drop a batch that is refused so. Other controllers do not read these
-/// annotations.
+/// Annotations that raise the proxy's request size limit to that of the nodes. Both nginx controllers reject more than
+/// 1 MiB by default, and exporters drop a rejected batch. Other controllers ignore these annotations.
 fn body_limits(cluster: &Cluster) -> BTreeMap<String, String> {
     let bytes = cluster.settings.listen.request_wire_bytes_max.0.to_string();
     [
@@ -81,8 +80,9 @@ fn body_limits(cluster: &Cluster) -> BTreeMap<String, String> {
     .into()
 }
 
-/// One HTTPRoute for queries and OTLP, over HTTP and gRPC. A GRPCRoute beside it would need host names of its own: of two routes
-/// of different kinds with one host name a gateway takes only the first. gRPC is HTTP/2 with a path, so paths tell it apart.
+/// One HTTPRoute for queries and OTLP, over HTTP and gRPC; gRPC is matched by its HTTP/2 path. A separate GRPCRoute
+/// would need its own host names, because a gateway accepts only the first of two routes of different kinds with the
+/// same host name.
 pub(super) fn gateway(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     let wanted = &cluster.spec.exposure.gateway;
     if !wanted.enabled || !optional.wants(When::Always, DiscoveredKinds::HTTP_ROUTE) {

@@ -1,10 +1,9 @@
-//! Services: one name for everything, one for spans, one for queries, one for each pod.
+//! A cluster's Services: a combined one, one for ingest, one for queries, and a headless one for the pods' DNS names.
 //!
-//! Queries are HTTP/1.1 and, where answers are streamed, gRPC, on one port of the node. Meshes and gateways go by a
-//! port's declared protocol (`appProtocol`, and Istio by the first part of its name), and one declaration cannot say
-//! both. So there are two ports of the Service for it: [`names::QUERY`] declares nothing, so that meshes look at the
-//! connection and gateways speak HTTP/1.1; [`names::QUERY_HTTP2`] declares HTTP/2, which the node takes for every
-//! request.
+//! A node serves queries over HTTP/1.1 and streaming gRPC on one port. Meshes and gateways rely on a port's declared
+//! protocol (`appProtocol`; Istio also on the first part of its name), and a port can declare only one. So the Services
+//! have two query ports: [`names::QUERY`] declares nothing, so that meshes detect the protocol and gateways use
+//! HTTP/1.1; [`names::QUERY_HTTP2`] declares HTTP/2, which the node accepts for every request.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +72,7 @@ fn with_protocols(cluster: &Cluster, mut ports: Vec<ServicePort>, others: Vec<Po
         let app_protocol = match other {
             Port::JaegerGrpc | Port::JaegerQueryGrpc => Some(H2C),
             Port::JaegerHttp | Port::JaegerSampling | Port::XrayTcp => Some("http"),
-            // The first two take both HTTP/1.1 and gRPC.
+            // The first two ports serve both HTTP/1.1 and gRPC.
             Port::Zipkin | Port::JaegerQuery | Port::JaegerCompact | Port::JaegerBinary | Port::XrayUdp => None,
         };
         ports.push(ServicePort {
@@ -121,7 +120,7 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let mut peers = service(cluster, &names::peers(&cluster.name), all);
     if let Some(spec) = &mut peers.spec {
         spec.cluster_ip = Some("None".to_owned());
-        // A learner must be found before it is ready.
+        // Peers must resolve a learner before it is ready.
         spec.publish_not_ready_addresses = Some(true);
     }
     let ingest = with_protocols(cluster, ingest_ports(cluster), ports::receiver_ports(cluster));

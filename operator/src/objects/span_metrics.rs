@@ -1,5 +1,5 @@
-//! The objects that span metrics need beside the nodes' settings: the Secret that nodes mount, and a PodMonitor with
-//! its tokens where Prometheus fetches them.
+//! The objects that span metrics need besides the nodes' settings: the Secret that nodes mount and, if Prometheus
+//! scrapes the metrics, a PodMonitor with its tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ use crate::cluster::span_metrics::all_receivers;
 use crate::ledger::READ;
 use crate::names;
 
-/// Copies of the remote-write credentials: only those that the settings name, since of several TracingTenants for one
-/// id only one counts.
+/// The Secret with copies of the remote-write credentials. It holds only the files that the settings name, since only
+/// one of several TracingTenants with the same id is accepted.
 pub(super) fn secret(cluster: &Cluster) -> Option<Secret> {
     if !cluster.span_metrics.has_secrets {
         return None;
@@ -35,7 +35,7 @@ pub(super) fn secret(cluster: &Cluster) -> Option<Secret> {
     ))
 }
 
-/// The tokens for queries of tenants whose metrics are made and go to no receivers of their own, by tenant id.
+/// The read tokens of the tenants that have span metrics and no remote-write receivers of their own, by tenant id.
 fn tokens(cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, String> {
     let settings = &cluster.settings.span_metrics;
     let tenants = cluster.tenants.verdicts.iter().filter(|verdict| {
@@ -43,17 +43,17 @@ fn tokens(cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, String> {
         own.is_none_or(|own| own.remote_write.is_none()) && settings.of(&verdict.tenant_id).makes_any()
     });
     let tokens = tenants.filter_map(|verdict| {
-        let place = format!("{}/{}", verdict.namespace, names::tenant_token(&verdict.name, READ));
-        let token = given.tokens.get(&place)?;
+        let secret_id = format!("{}/{}", verdict.namespace, names::tenant_token(&verdict.name, READ));
+        let token = given.tokens.get(&secret_id)?;
         Some((verdict.tenant_id.clone(), token.as_str().to_owned()))
     });
     tokens.collect()
 }
 
-/// Lets Prometheus fetch metrics from every pod, since each has counters of its own.
+/// Adds a PodMonitor that scrapes every pod, since each node has its own counters.
 ///
-/// With several tenants each has an endpoint: a PodMonitor sends no header that names a tenant, but nodes know whose token it shows.
-/// The tokens are copied, because a PodMonitor reads Secrets of its own namespace only.
+/// A multi-tenant cluster gets one endpoint per tenant: a PodMonitor cannot send a tenant header, but nodes derive the
+/// tenant from the token. The tokens are copied, because a PodMonitor reads only Secrets of its own namespace.
 pub(super) fn monitor(
     cluster: &Cluster,
     given: &ObjectInputs,
@@ -70,7 +70,7 @@ pub(super) fn monitor(
         return;
     }
     let interval = format!("{}s", settings.interval.duration().as_secs().max(1));
-    // With `traces_target_info` the labels job and instance are the service's.
+    // `honorLabels`, because the labels `job` and `instance` of `traces_target_info` identify the traced service.
     let mut endpoint =
         json!({"port": "http-query", "path": "/metrics/spans", "interval": interval, "honorLabels": true});
     let endpoints: Vec<Value> = if cluster.spec.auth.mode == AuthMode::Header {

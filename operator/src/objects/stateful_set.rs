@@ -36,7 +36,7 @@ pub(super) fn build(
         spec: Some(StatefulSetSpec {
             service_name: Some(names::peers(&cluster.name)),
             replicas: Some(i32::try_from(pods).unwrap_or(i32::MAX)),
-            // Waiting for one pod before the next is made would keep a broken first pod from being healed by the others.
+            // With `OrderedReady`, a broken first pod would block the creation of the pods that it needs to recover.
             pod_management_policy: Some("Parallel".to_owned()),
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),

@@ -16,8 +16,8 @@ use crate::token::Token;
 /// Key of the token.
 pub const KEY: &str = "token";
 
-/// The Secret of a grant. With one for writing, `envFrom` is all that an SDK needs while nodes take plain text; after that it has to
-/// be mounted too, for the authority.
+/// The Secret of a grant. With a write token, an SDK needs only `envFrom` while nodes accept plaintext; once they
+/// require TLS, the Secret must also be mounted for its CA file.
 pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option<&ClientCa>) -> Secret {
     let mut data = BTreeMap::from([(KEY, token.as_str().to_owned())]);
     let pem = ca.and_then(|ca| ca.0.clone());
@@ -32,7 +32,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         data.extend([
             ("OTEL_EXPORTER_OTLP_ENDPOINT", url),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", protocol.to_owned()),
-            // Some SDKs refuse a space in there; nodes take both.
+            // Some SDKs reject a space in this variable; nodes accept both a space and `%20`.
             (
                 "OTEL_EXPORTER_OTLP_HEADERS",
                 format!("Authorization=Bearer%20{}", token.as_str()),

@@ -29,7 +29,7 @@ pub(crate) const RENEWED_FOR: &str = "tracing.vivace.dev/renewed-for";
 /// The Secrets as they were read.
 #[derive(Clone, Default, PartialEq)]
 pub struct CertificateSecrets {
-    /// The cluster's own CA; none where there is none yet, and where certificates are issued externally.
+    /// The cluster's own CA; `None` if it does not exist yet, or if certificates are issued externally.
     pub ca: Option<Secret>,
     /// The nodes' certificate and trust bundle.
     pub leaf: Option<Secret>,
@@ -115,13 +115,13 @@ impl CertificateSecrets {
         };
         let (begin, end) = (time(ca, NOT_BEFORE), time(ca, NOT_AFTER));
         let is_old = matches!((begin, end), (Some(begin), Some(end)) if is_ca_due(begin, end, now));
-        let asked = cluster.annotations.get(names::RENEW_CA);
-        let asked = asked.filter(|value| !value.is_empty());
-        let is_asked = asked.is_some_and(|asked| ca.annotations().get(RENEWED_FOR) != Some(asked));
+        let requested = cluster.annotations.get(names::RENEW_CA);
+        let requested = requested.filter(|value| !value.is_empty());
+        let is_requested = requested.is_some_and(|requested| ca.annotations().get(RENEWED_FOR) != Some(requested));
         CertificateState {
             ca_not_after: end,
             leaf_not_after,
-            is_ca_due: is_old || is_asked,
+            is_ca_due: is_old || is_requested,
             has_previous: text(ca, "previous.crt").is_some(),
             is_leaf_of_current: leaf.annotations().get(SIGNED_BY)
                 == text(ca, "ca.crt").map(|pem| trust_hash(&pem)).as_ref(),
@@ -142,7 +142,7 @@ pub(crate) fn time(secret: &Secret, annotation: &str) -> Option<Timestamp> {
     Timestamp::from_second(at.as_second()).ok()
 }
 
-/// The trust bundle: the CA, and the one before it for as long as it is kept.
+/// The trust bundle: the current CA and, during a rotation, the previous one.
 pub(crate) fn bundle(ca: &Secret) -> String {
     let both = [text(ca, "ca.crt"), text(ca, "previous.crt")];
     both.into_iter().flatten().collect()

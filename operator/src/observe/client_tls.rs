@@ -18,7 +18,7 @@ use crate::objects::SETTINGS_FILE;
 use crate::objects::client_tls::{self, CA_KEY, SERVICE_CA_KEY};
 use crate::observe::ObserveError;
 use crate::observe::certificates::{NOT_AFTER, NOT_BEFORE, bundle, own, text, time};
-use crate::x509::{EARLY, Validity, not_after};
+use crate::x509::{BACKDATE, Validity, not_after};
 
 /// Annotation with the certificate's subject alternative names, comma-separated.
 pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
@@ -26,7 +26,7 @@ pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
 /// The observed Secrets; empty if clients use plaintext.
 #[derive(Clone, Default, PartialEq)]
 pub struct ClientTlsSecrets {
-    /// The operator's own CA for clients, where it keeps one.
+    /// The operator's own CA for clients, in mode SelfSigned.
     pub ca: Option<Secret>,
     /// The server certificate, from any issuer.
     pub certificate: Option<Secret>,
@@ -61,14 +61,14 @@ pub struct ClientTlsState {
     pub not_after: Option<Timestamp>,
 }
 
-/// The certificate that nodes show to clients.
+/// The certificate that nodes present to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCertificate {
     pub validity: Validity,
     /// The certificate's subject alternative names.
     pub names: Vec<String>,
     /// Whether the certificate's Secret has the current CA bundle, which is passed on to clients.
-    pub is_with_ca: bool,
+    pub has_current_bundle: bool,
 }
 
 /// The existing CA and server certificate.
@@ -122,7 +122,7 @@ impl ClientTlsSecrets {
     pub fn certificates(&self) -> ClientCertificates {
         let validity = |secret: &Secret| {
             // The time of issue, without the backdating.
-            let begin = time(secret, NOT_BEFORE)? + EARLY;
+            let begin = time(secret, NOT_BEFORE)? + BACKDATE;
             let end = time(secret, NOT_AFTER)?;
             Some(Validity { begin, end })
         };
@@ -131,7 +131,7 @@ impl ClientTlsSecrets {
             Some(ClientCertificate {
                 validity: validity(secret)?,
                 names: names.map(str::to_owned).collect(),
-                is_with_ca: text(secret, CA_KEY) == self.ca.as_ref().map(bundle),
+                has_current_bundle: text(secret, CA_KEY) == self.ca.as_ref().map(bundle),
             })
         };
         ClientCertificates {

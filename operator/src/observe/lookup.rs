@@ -217,7 +217,7 @@ pub(super) async fn external_state(
 
 #[cfg(test)]
 mod tests {
-    //! A resource and names in; which of them matter out.
+    //! Tests of a cluster's dependencies on Secrets, and of the Secrets' hashes.
 
     use super::*;
 

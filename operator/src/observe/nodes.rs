@@ -67,58 +67,58 @@ pub(super) fn client_address(cluster: Locator<'_>, name: &str, pod: &ObservedPod
 }
 
 /// Attempts before a node counts as unreachable or the ring as leaderless. Enough to outlast a load spike or an
-/// election, so that the status does not flap with every late answer.
+/// election, so that the status does not flap with every late response.
 const ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(700);
 
-/// The nodes' status, by pod.
-pub(super) async fn ask(
+/// Polls the nodes and returns their status, by pod.
+pub(super) async fn poll(
     cluster: Locator<'_>,
     nodes: &Nodes,
     pods: &BTreeMap<String, ObservedPod>,
     has_ring: bool,
 ) -> BTreeMap<String, NodeStatus> {
-    let mut answers: BTreeMap<String, NodeStatus> = BTreeMap::new();
-    let mut asked: Vec<&String> = pods.keys().collect();
+    let mut responses: BTreeMap<String, NodeStatus> = BTreeMap::new();
+    let mut to_poll: Vec<&String> = pods.keys().collect();
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            asked = missed(pods, &answers, has_ring);
-            if asked.is_empty() {
+            to_poll = pods_to_retry(pods, &responses, has_ring);
+            if to_poll.is_empty() {
                 break;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        let asking = asked.iter().filter_map(|name| {
+        let requests = to_poll.iter().filter_map(|name| {
             let pod = &pods[*name];
             let address = client_address(cluster, name, pod).filter(|_| !pod.is_terminating)?;
             Some(async move { (*name, nodes.status(&address).await) })
         });
-        for (pod, answer) in futures::future::join_all(asking).await {
-            match answer {
-                Ok(status) => drop(answers.insert(pod.clone(), status)),
+        for (pod, response) in futures::future::join_all(requests).await {
+            match response {
+                Ok(status) => drop(responses.insert(pod.clone(), status)),
                 Err(error) => tracing::debug!(%error, pod, "a node did not answer"),
             }
         }
     }
-    answers
+    responses
 }
 
 /// The pods to poll again: ready ones that did not answer, or all of them if there is a ring and no node reported being
 /// its leader.
-fn missed<'a>(
+fn pods_to_retry<'a>(
     pods: &'a BTreeMap<String, ObservedPod>,
-    answers: &BTreeMap<String, NodeStatus>,
+    responses: &BTreeMap<String, NodeStatus>,
     has_ring: bool,
 ) -> Vec<&'a String> {
     let leads = |node: &NodeStatus| node.view.as_ref().is_some_and(|view| view.has_quorum);
     let ready = || pods.iter().filter(|(_, pod)| pod.is_ready && !pod.is_terminating);
-    let is_leaderless = has_ring && !answers.values().any(leads);
-    let missed = ready().filter(|(name, _)| is_leaderless || !answers.contains_key(*name));
-    missed.map(|(name, _)| name).collect()
+    let is_leaderless = has_ring && !responses.values().any(leads);
+    let pods_to_retry = ready().filter(|(name, _)| is_leaderless || !responses.contains_key(*name));
+    pods_to_retry.map(|(name, _)| name).collect()
 }
 
 /// Adds the limits and the erasure report to the status of a standalone node. Such a node reports no hash of its limits,
-/// so the operator compares them with the validated ones. As in [`ask`], a node that does not answer is removed.
+/// so the operator compares them with the validated ones. As in [`poll`], a node that does not answer is removed.
 pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Client, observed: &mut Observed) {
     let Nodes::Standalone(admin) = Nodes::of(cluster.locator(), http, observed) else {
         return;
@@ -144,7 +144,7 @@ pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Cl
 
 #[cfg(test)]
 mod tests {
-    //! Tests which nodes are polled again, given the pods and their answers.
+    //! Tests which nodes are polled again, given the pods and their responses.
 
     use k8s_openapi::api::core::v1::Pod;
 
@@ -181,7 +181,7 @@ mod tests {
         let pods: BTreeMap<String, ObservedPod> = [("a", true), ("b", true), ("c", false)]
             .map(|(name, is_ready)| (name.to_owned(), pod(is_ready)))
             .into();
-        for (answers, has_ring, wanted) in [
+        for (responses, has_ring, wanted) in [
             (vec![("a", true), ("b", false)], true, vec![]),
             // Only ready pods are retried.
             (vec![("a", true)], true, vec!["b"]),
@@ -189,8 +189,10 @@ mod tests {
             (vec![("a", false), ("b", false)], true, vec!["a", "b"]),
             (vec![("a", false), ("b", false)], false, vec![]),
         ] {
-            let answers = answers.into_iter().map(|(name, leads)| (name.to_owned(), node(leads)));
-            assert_eq!(missed(&pods, &answers.collect(), has_ring), wanted);
+            let responses = responses
+                .into_iter()
+                .map(|(name, leads)| (name.to_owned(), node(leads)));
+            assert_eq!(pods_to_retry(&pods, &responses.collect(), has_ring), wanted);
         }
     }
 }

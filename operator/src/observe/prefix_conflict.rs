@@ -100,10 +100,10 @@ mod tests {
             ("type: GCS, gcs: {bucket: b}, prefix: x/y".to_owned(), false),
             ("type: Filesystem".to_owned(), false),
         ] {
-            let young = cluster("young", "2026-01-02T00:00:00Z", &storage);
-            let both = [old.clone(), young.clone()];
+            let newer = cluster("young", "2026-01-02T00:00:00Z", &storage);
+            let both = [old.clone(), newer.clone()];
             assert_eq!(
-                conflicting_cluster(&young, &both).as_deref(),
+                conflicting_cluster(&newer, &both).as_deref(),
                 wanted.then_some("a/old"),
                 "{storage}"
             );
@@ -122,16 +122,16 @@ mod tests {
     fn a_bootstrapped_cluster_wins_over_an_older_one() {
         let storage = "type: S3, s3: {bucket: b}, prefix: x";
         let old = cluster("old", "2026-01-01T00:00:00Z", storage);
-        let mut young = cluster("young", "2026-01-02T00:00:00Z", storage);
-        young.status = Some(crds::TracingClusterStatus {
+        let mut newer = cluster("young", "2026-01-02T00:00:00Z", storage);
+        newer.status = Some(crds::TracingClusterStatus {
             bootstrapped: true,
             ..Default::default()
         });
-        let both = [old.clone(), young.clone()];
+        let both = [old.clone(), newer.clone()];
         assert_eq!(
             (
                 conflicting_cluster(&old, &both).as_deref(),
-                conflicting_cluster(&young, &both)
+                conflicting_cluster(&newer, &both)
             ),
             (Some("a/young"), None)
         );

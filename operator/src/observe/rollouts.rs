@@ -1,10 +1,10 @@
-//! Finds the rollouts of workloads that a cluster or a tenant names, and asks a node for their verdicts.
+//! Finds the rollouts of the workloads that a cluster or a tenant lists, and queries a node for their verdicts.
 //!
-//! Only the metadata of ReplicaSets is read. A rollout is a workload's ReplicaSet of the highest revision, in the hour after it
-//! was created. The status remembers verdicts and when they were asked for.
+//! Only the metadata of ReplicaSets is read. A rollout is a workload's ReplicaSet of the highest revision, in the hour
+//! after it was created. The status stores each verdict and the time of its query.
 //!
-//! **Always holds:** nothing here fails a run, or holds it up for longer than one list and one query may take: the store's own
-//! health comes first. A tenant is asked about with its own id and token, and only for its own namespace.
+//! **Always holds:** nothing here fails a run, or delays it by more than the timeouts of one list and one query: the
+//! store's own health comes first. A tenant's queries use its own id and token, and cover only its own namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,15 +31,15 @@ use crate::observe::nodes::client_address;
 use crate::observe::state::Observed;
 use crate::token::Token;
 
-/// An hour, and time for the pods to start.
+/// How long a rollout is watched: an hour, plus time for the pods to start.
 const WATCHED_FOR: SignedDuration = SignedDuration::from_mins(65);
-const ASKED_EVERY: SignedDuration = SignedDuration::from_mins(1);
-/// Queries of one run, which are sent together; the rollouts that have waited longest come first.
+const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
+/// Maximum concurrent queries in one run; the least recently checked rollouts come first.
 const QUERIES_MAX: usize = 8;
-const LISTS_AT_ONCE: usize = 8;
-/// For all lists together, and for each query.
+const CONCURRENT_LISTS_MAX: usize = 8;
+/// Timeout of all list calls together, and of each query.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// An event's note may have 1 KiB.
+/// Size limit of a verdict's message: an event's note is limited to 1 KiB.
 const MESSAGE_BYTES_MAX: usize = 800;
 
 /// A resource with `spec.rollouts.workloads`.
@@ -47,11 +47,11 @@ const MESSAGE_BYTES_MAX: usize = 800;
 pub struct Subscriber {
     /// Uid of the TracingCluster or TracingTenant.
     pub uid: String,
-    /// Namespace, and name or `*`.
+    /// The watched workloads, as namespace and name (or `*`).
     pub workloads: Vec<(String, String)>,
     pub tenant: Option<String>,
     pub token: Option<Token>,
-    /// The worst first.
+    /// Sorted with the worst verdict first.
     pub rollouts: Vec<RolloutStatus>,
     /// Why the ReplicaSets of a namespace could not be listed.
     pub problem: Option<String>,
@@ -142,17 +142,17 @@ pub async fn update(subscribers: &mut [Subscriber], client: &Client, endpoint: O
         .into_iter()
         .map(|namespace| latest_revisions(client, namespace))
         .collect();
-    let lists = futures::stream::iter(lists).buffer_unordered(LISTS_AT_ONCE);
+    let lists = futures::stream::iter(lists).buffer_unordered(CONCURRENT_LISTS_MAX);
     let revisions: Revisions = lists.take_until(tokio::time::sleep(TIMEOUT)).collect().await;
 
     let mut due = Vec::new();
     for subscriber in &mut *subscribers {
-        subscriber.follow(&revisions, now);
+        subscriber.track_revisions(&revisions, now);
         for rollout in &mut subscriber.rollouts {
             let is_due = rollout
                 .checked_at
                 .as_ref()
-                .is_none_or(|checked| now.duration_since(checked.0) >= ASKED_EVERY);
+                .is_none_or(|checked| now.duration_since(checked.0) >= CHECK_INTERVAL);
             if is_due && rollout.verdict != RolloutVerdict::Fail {
                 due.push((rollout, subscriber.tenant.as_deref(), subscriber.token.as_ref()));
             }
@@ -164,7 +164,7 @@ pub async fn update(subscribers: &mut [Subscriber], client: &Client, endpoint: O
         let (Some((http, url)), Some(Ok(neighbours))) = (endpoint, revisions.get(&rollout.namespace)) else {
             continue;
         };
-        // Names and label values of Kubernetes need no escapes.
+        // Kubernetes names and label values need no URL escaping.
         let mut url = format!("{url}/api/compare?new={}&namespace={}", rollout.hash, rollout.namespace);
         // Flagger runs the old version in a Deployment of this name.
         let primary = format!("{}-primary", rollout.workload);
@@ -235,8 +235,8 @@ fn revision(set: &PartialObjectMeta<ReplicaSet>) -> Option<Revision> {
 }
 
 impl Subscriber {
-    /// Adds rollouts that have begun and drops those that are over. Where nothing could be listed, nothing changes.
-    fn follow(&mut self, revisions: &Revisions, now: Timestamp) {
+    /// Adds new rollouts and drops finished ones. The rollouts of a namespace that could not be listed stay unchanged.
+    fn track_revisions(&mut self, revisions: &Revisions, now: Timestamp) {
         let before = std::mem::take(&mut self.rollouts);
         let is_named = |rollout: &RolloutStatus| {
             let mut workloads = self.workloads.iter();
@@ -287,8 +287,8 @@ async fn verdict(request: reqwest::RequestBuilder) -> anyhow::Result<(RolloutVer
     let response = request.send().await.map_err(reqwest::Error::without_url)?;
     let (status, text) = (response.status(), response.text().await?);
     anyhow::ensure!(status.is_success(), "{status}: {text}");
-    let answer: Value = serde_json::from_str(&text)?;
-    let text = |path| answer.pointer(path).and_then(Value::as_str).unwrap_or_default();
+    let body: Value = serde_json::from_str(&text)?;
+    let text = |path| body.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let message = text("/result/message").to_owned();
     Ok(match text("/result/verdict") {
         "pass" => (RolloutVerdict::Pass, message),

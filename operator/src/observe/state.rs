@@ -1,4 +1,4 @@
-//! The observed state as plain data: the cluster's objects, its nodes' answers, and the state saved in the status.
+//! The observed state as plain data: the cluster's objects, its nodes' status, and the state saved in the status.
 //!
 //! Owns [`Observed`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only explicit
 //! evidence (a ring with a quorum, a claim that is lost) supports a conclusion. Not here: reading (`observe`).
@@ -37,17 +37,18 @@ pub struct SavedState {
     pub operation: Operation,
     /// Ids of permanently removed members.
     pub retired: Vec<RaftId>,
-    /// Since when a pod has been seen without its volume.
+    /// The time at which each pod was first seen without its volume.
     pub lost_since: BTreeMap<String, Timestamp>,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
-    /// Version whose formats are switched on.
+    /// The version whose formats are enabled.
     pub finalized_version: Option<String>,
     /// The autoscaler's state; `None` if the operator never autoscaled this cluster.
     pub autoscaling: Option<AutoscalingStatus>,
 }
 
-/// Most retired ids in the status; the oldest are dropped. Ids only grow, so a dropped one is never reused.
+/// Maximum number of retired ids in the status; the oldest are dropped. Ids only grow, so a dropped one is never
+/// reused.
 const RETIRED_MAX: usize = 500;
 
 impl SavedState {
@@ -152,7 +153,7 @@ pub struct Observed {
     pub certificate_secrets: CertificateSecrets,
     pub client_tls: ClientTlsState,
     pub client_tls_secrets: Box<ClientTlsSecrets>,
-    /// None where the cluster has no access control.
+    /// `None` if the cluster has no access control.
     pub token_secrets: Option<TokenSecrets>,
     /// `None` if no grant admits ServiceAccounts, or the issuer cannot be read.
     pub service_accounts: Option<ServiceAccountIssuer>,
@@ -182,9 +183,9 @@ pub struct ObservedSet {
     pub uid: String,
     pub created_at: Option<Timestamp>,
     pub replicas: u32,
-    /// Bytes that its claim template asks for.
+    /// Storage request of the claim template.
     pub template_bytes: Option<u64>,
-    /// Hash of its pod template.
+    /// Hash of the pod template.
     pub pod_hash: Option<String>,
     pub is_terminating: bool,
     /// The latest `FailedCreate` event, if a pod is missing.
@@ -194,11 +195,11 @@ pub struct ObservedSet {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedPod {
     pub uid: String,
-    /// Hash of the template it was made from.
+    /// Hash of the template from which the pod was created.
     pub hash: Option<String>,
     /// Hash of the object store's credentials when the pod was created.
     pub credentials: Option<String>,
-    /// Restart annotation that it carries.
+    /// Value of the pod's restart annotation.
     pub restarted_at: Option<String>,
     pub is_ready: bool,
     pub ready_since: Option<Timestamp>,
@@ -226,7 +227,7 @@ pub struct ObservedClaim {
     pub has_volume: bool,
     /// Why the claim is unbound.
     pub pending: Option<Pending>,
-    /// The volume behind it is gone.
+    /// The claim's phase is `Lost`: its volume no longer exists.
     pub is_lost: bool,
     /// The volume has grown; its file system grows when the pod restarts.
     pub is_resize_pending: bool,
@@ -247,11 +248,11 @@ pub enum Pending {
 
 impl ObservedClaim {
     /// The file system's capacity once a node has started on it.
-    fn room(&self) -> Option<u64> {
-        let is_there = self.has_volume && !self.is_lost && !self.is_terminating;
+    fn usable_bytes(&self) -> Option<u64> {
+        let is_live = self.has_volume && !self.is_lost && !self.is_terminating;
         let grown = self.is_resize_pending.then_some(self.requested_bytes);
         self.capacity_bytes
-            .filter(|_| is_there)
+            .filter(|_| is_live)
             .map(|bytes| bytes.max(grown.unwrap_or(0)))
     }
 }
@@ -260,11 +261,11 @@ impl Observed {
     /// Capacity of the smallest volume in use, if any.
     pub fn smallest_volume(&self) -> Option<u64> {
         let used = self.claims.values().filter(|claim| claim.retired.is_none());
-        used.filter_map(ObservedClaim::room).min()
+        used.filter_map(ObservedClaim::usable_bytes).min()
     }
 
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.
-    pub fn has_nodes_to_ask(&self) -> bool {
+    pub fn has_nodes_to_poll(&self) -> bool {
         self.pods.values().any(|pod| pod.ip.is_some())
     }
 
@@ -274,7 +275,7 @@ impl Observed {
         versions.filter(|version| !version.is_empty())
     }
 
-    /// Pods that speak TLS with clients.
+    /// Number of pods that serve client TLS.
     pub fn pods_with_client_tls(&self) -> usize {
         self.pods.values().filter(|pod| pod.has_client_tls).count()
     }

@@ -119,14 +119,14 @@ async fn pods_behind(client: &Client, cluster: &Cluster, endpoint: &Endpoint) ->
 
 #[cfg(test)]
 mod tests {
-    //! URLs and Services in, ports of pods out.
+    //! Tests of the resolution of hosts to Services, and of Service ports to pod ports.
 
     use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
-    fn a_host_of_this_kubernetes_is_a_service() {
+    fn in_cluster_hosts_resolve_to_services() {
         let service =
             |name: &str, namespace: &str, is_certain| Some((name.to_owned(), namespace.to_owned(), is_certain));
         for (host, wanted) in [
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_those_of_the_pods() {
+    fn service_ports_resolve_to_pod_ports() {
         let slice = json!({"addressType": "IPv4", "endpoints": [], "ports": [{"name": "api", "port": 9000}, {"name": "console", "port": 9001}]});
         let slices: Vec<EndpointSlice> = vec![serde_json::from_value(slice).unwrap()];
         let app = json!({"app": "minio"});
@@ -157,7 +157,7 @@ mod tests {
                 json!({"selector": app, "ports": [{"name": "api", "port": 80, "targetPort": "http"}]}),
                 &[9000],
             ),
-            // Addresses written by hand may have any port.
+            // Manually managed endpoints may have any port.
             (
                 json!({"ports": [{"name": "api", "port": 80, "targetPort": 80}]}),
                 &[9000],

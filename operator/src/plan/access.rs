@@ -1,7 +1,7 @@
 //! Plans a cluster's access control: the nodes' settings, the token ledger, and the Secrets that publish tokens. Pure;
 //! random tokens are passed in.
 //!
-//! The life of one token is in [`crate::ledger`]. **Always holds:** a Secret publishes a new token only after every
+//! The lifecycle of a token is in [`crate::ledger`]. **Always holds:** a Secret publishes a new token only after every
 //! node accepts it; objects refer only to Secrets that already hold a token.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,9 +31,9 @@ pub struct AccessState {
     pub of: usize,
     /// Secrets whose token the nodes accept.
     pub issued: BTreeSet<String>,
-    /// By `namespace/name` of the Secret.
+    /// Token problems, by `namespace/name` of the Secret.
     pub problems: BTreeMap<String, TokenProblem>,
-    /// Secrets whose new token is not accepted by every node yet.
+    /// Number of Secrets whose new token is not accepted by every node yet.
     pub waiting: usize,
     /// Configured JWT grants that cannot work.
     pub jwt: jwt::AccessProblems,
@@ -59,7 +59,8 @@ pub struct TokenWrites {
     pub ledger: Ledger,
     /// By `namespace/name`.
     pub secrets: BTreeMap<String, Secret>,
-    /// Every node has the policy, so the Secrets carry the new tokens. The ledger records each after its write.
+    /// Every node has the policy, so the Secrets carry the new tokens. The ledger records a token as published after
+    /// its Secret is written.
     pub is_in_force: bool,
 }
 
@@ -112,13 +113,14 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
         ..AccessState::default()
     };
     state.count(&ledger);
-    let shown = grants.iter().filter_map(|grant| {
+    let published = grants.iter().filter_map(|grant| {
         let secret_id = grant.secret_id();
         let (ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))) = found.get(&secret_id)? else {
             return None;
         };
-        let is_good = ledger.shown(&secret_id, false) == Some(token) && !state.problems.contains_key(&secret_id);
-        is_good.then(|| (secret_id, token.clone()))
+        let is_published =
+            ledger.token_for_secret(&secret_id, false) == Some(token) && !state.problems.contains_key(&secret_id);
+        is_published.then(|| (secret_id, token.clone()))
     });
     let ca = observed.client_ca();
     let secrets = grants.iter().filter_map(|grant| {
@@ -127,11 +129,11 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
             found.get(&secret_id),
             Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken)
         );
-        let token = ledger.shown(&secret_id, is_in_force).filter(|_| is_ours)?;
+        let token = ledger.token_for_secret(&secret_id, is_in_force).filter(|_| is_ours)?;
         Some((secret_id, token::secret(cluster, grant, token, ca.as_ref())))
     });
     AccessPlan {
-        tokens: shown.collect(),
+        tokens: published.collect(),
         writes: Some(TokenWrites {
             secrets: secrets.collect(),
             ledger,
@@ -157,10 +159,11 @@ fn had_policy(cluster: &Cluster, read: &TokenSecrets, found: &BTreeMap<String, E
 impl AccessState {
     /// Recomputes `issued` and `waiting` from the ledger.
     pub(crate) fn count(&mut self, ledger: &Ledger) {
-        let sound = ledger
+        let without_problems = ledger
             .secret_ids()
             .filter(|secret_id| !self.problems.contains_key(*secret_id));
-        let (issued, waiting): (Vec<&String>, Vec<&String>) = sound.partition(|secret_id| ledger.is_settled(secret_id));
+        let (issued, waiting): (Vec<&String>, Vec<&String>) =
+            without_problems.partition(|secret_id| ledger.is_settled(secret_id));
         self.waiting = waiting.len();
         self.issued = issued.into_iter().cloned().collect();
     }

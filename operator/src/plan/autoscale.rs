@@ -15,13 +15,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
 
-/// Older load signals are ignored.
+/// Load signals older than this are ignored.
 const FRESH_SECONDS: u64 = 45;
 /// Tolerance around the target, in percent.
 const DEAD_BAND: u64 = 10;
 /// Highest projected load of the remaining nodes after a scale-down, in percent of the target.
 const PROJECTED_MAX: u64 = 80;
-/// Most recommendations in the status.
+/// Maximum number of recommendations kept in the status.
 const RECOMMENDATIONS_MAX: usize = 64;
 
 /// One signal: name, load per node, target.
@@ -34,12 +34,12 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         return None;
     }
     let count = |number: i32| u64::try_from(number).unwrap_or(1).max(1);
-    let least = count(scaling.min_replicas).max(u64::from(cluster.floor()));
-    let most = count(scaling.max_replicas).max(least);
+    let min_nodes = count(scaling.min_replicas).max(u64::from(cluster.floor()));
+    let max_nodes = count(scaling.max_replicas).max(min_nodes);
     let now = observed.now;
     let mut state = observed.saved.autoscaling.clone().unwrap_or_default();
     let known = u64::try_from(state.desired_replicas).unwrap_or_default();
-    let nodes = if known == 0 { u64::from(cluster.replicas) } else { known }.clamp(least, most);
+    let nodes = if known == 0 { u64::from(cluster.replicas) } else { known }.clamp(min_nodes, max_nodes);
     state.desired_replicas = replicas(nodes);
     let pods = u64::from(observed.saved.pods());
     if observed.saved.operation.kind != OperationKind::None || pods != nodes {
@@ -51,15 +51,20 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
         state.reason = Some(format!("{fresh} of {nodes} nodes report fresh load signals"));
         return Some(state);
     }
-    let asked = signals
+    let recommended = signals
         .iter()
-        .map(|(_, load, target)| asked(nodes, *load, *target))
+        .map(|(_, load, target)| recommended(nodes, *load, *target))
         .max()
         .unwrap_or(nodes);
-    let asked = if refused { asked.max(nodes + 1) } else { asked }.clamp(least, most);
+    let recommended = if refused {
+        recommended.max(nodes + 1)
+    } else {
+        recommended
+    }
+    .clamp(min_nodes, max_nodes);
     record(
         &mut state.recommendations,
-        asked,
+        recommended,
         now,
         longest(&scaling.scale_up.stabilization, &scaling.scale_down.stabilization),
     );
@@ -81,8 +86,8 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     let has_cooled = |cooldown: &Period, last: Option<SignedDuration>| last.is_none_or(|last| last >= length(cooldown));
     let up = &scaling.scale_up;
     // Recommendations from before the first observation are unknown.
-    let covers = |window: SignedDuration, kept: &[Recommendation]| {
-        let first = kept.first().and_then(|first| first.at.as_ref());
+    let covers = |window: SignedDuration, history: &[Recommendation]| {
+        let first = history.first().and_then(|first| first.at.as_ref());
         first.is_some_and(|at| now.duration_since(at.0) >= window)
     };
     let sustained = if covers(length(&up.stabilization), &state.recommendations) {
@@ -92,9 +97,9 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     } else {
         nodes
     };
-    let wants_up = if refused { asked } else { sustained };
+    let wants_up = if refused { recommended } else { sustained };
     if wants_up > nodes && has_cooled(&up.cooldown, since(&state.last_scale_up_time)) {
-        let next = wants_up.min(nodes + count(up.max_step)).min(most);
+        let next = wants_up.min(nodes + count(up.max_step)).min(max_nodes);
         state.desired_replicas = replicas(next);
         state.last_scale_time = Some(Time(now));
         state.last_scale_up_time = Some(Time(now));
@@ -109,7 +114,7 @@ pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatu
     let window = length(&down.stabilization);
     let is_covered = covers(window, &state.recommendations);
     let highest = within(&state.recommendations, now, window).max().unwrap_or(nodes);
-    let next = nodes.saturating_sub(count(down.max_step)).max(highest).max(least);
+    let next = nodes.saturating_sub(count(down.max_step)).max(highest).max(min_nodes);
     let fits = signals
         .iter()
         .all(|(_, load, target)| load * nodes * 100 <= target * PROJECTED_MAX * next);
@@ -140,7 +145,7 @@ fn damped_load(load: u64, target: u64, before: Option<&SignalStatus>) -> u64 {
     let known = before
         .filter(|signal| signal.target == number(target))
         .and_then(|signal| u64::try_from(signal.current).ok());
-    // All in twentieths.
+    // All values are multiplied by 20, to compare twentieths of the target as integers.
     let is_near = |known: &u64| load * 20 + target >= known * 20 && load * 20 < known * 20 + 3 * target;
     match known.filter(is_near) {
         Some(known) => known,
@@ -165,7 +170,7 @@ fn longest(a: &Period, b: &Period) -> SignedDuration {
 }
 
 /// The node count that brings one signal to its target.
-fn asked(nodes: u64, load: u64, target: u64) -> u64 {
+fn recommended(nodes: u64, load: u64, target: u64) -> u64 {
     let target = target.max(1);
     let is_near = load * 100 <= target * (100 + DEAD_BAND) && load * 100 >= target * (100 - DEAD_BAND);
     if is_near {
@@ -220,35 +225,35 @@ fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
 }
 
 /// Records the current recommendation; each entry holds until the next one begins.
-fn record(kept: &mut Vec<Recommendation>, asked: u64, now: Timestamp, window: SignedDuration) {
-    let asked = replicas(asked);
-    if kept.last().is_none_or(|last| last.high != asked) {
-        kept.push(Recommendation {
+fn record(history: &mut Vec<Recommendation>, recommended: u64, now: Timestamp, window: SignedDuration) {
+    let recommended = replicas(recommended);
+    if history.last().is_none_or(|last| last.high != recommended) {
+        history.push(Recommendation {
             at: Some(Time(now)),
-            low: asked,
-            high: asked,
+            low: recommended,
+            high: recommended,
         });
     }
     // Keep the entry that is in effect at the start of the window.
     let is_old = |entry: &Recommendation| entry.at.as_ref().is_none_or(|at| now.duration_since(at.0) > window);
-    while kept.len() > 1 && is_old(&kept[1]) {
-        kept.remove(0);
+    while history.len() > 1 && is_old(&history[1]) {
+        history.remove(0);
     }
     // Merge the two oldest entries into one that covers both.
-    while kept.len() > RECOMMENDATIONS_MAX {
-        let second = kept.remove(1);
-        kept[0].low = kept[0].low.min(second.low);
-        kept[0].high = kept[0].high.max(second.high);
+    while history.len() > RECOMMENDATIONS_MAX {
+        let second = history.remove(1);
+        history[0].low = history[0].low.min(second.low);
+        history[0].high = history[0].high.max(second.high);
     }
 }
 
 /// The recommendations in effect at any time in the window.
-fn within(kept: &[Recommendation], now: Timestamp, window: SignedDuration) -> impl DoubleEndedIterator<Item = u64> {
-    let begin = kept
+fn within(history: &[Recommendation], now: Timestamp, window: SignedDuration) -> impl DoubleEndedIterator<Item = u64> {
+    let begin = history
         .iter()
         .rposition(|entry| entry.at.as_ref().is_some_and(|at| now.duration_since(at.0) >= window))
         .unwrap_or(0);
-    kept[begin..]
+    history[begin..]
         .iter()
         .flat_map(|entry| [entry.low, entry.high])
         .map(|value| u64::try_from(value).unwrap_or(1))

@@ -103,7 +103,7 @@ fn adopt(view: &ClusterView<'_>, saved: &SavedState, id: &String) -> Next {
             saved.bootstrapped = true;
             Next::Save("Adopt", Box::new(saved))
         }
-        // A node that has not joined by now joins later; waiting for it here would hold up its replacement.
+        // Do not wait for the remaining nodes to join: holding the lock would block their replacement.
         _ => Next::done(saved),
     }
 }

@@ -12,29 +12,29 @@ use crate::x509::is_leaf_due;
 /// One step of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
-    /// A new CA; the old one is still trusted and still signs.
+    /// Create a new CA. The old CA stays trusted, and nodes still present its certificate.
     NewCa,
     /// Issue the nodes' certificate from the current CA.
     NewLeaf,
     /// Stop trusting the old CA.
-    ForgetPrevious,
+    RemovePrevious,
 }
 
 /// Missing or expiring certificates. Written even during other operations, since nodes reload them without a restart.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CertificateRenewal {
     /// The CA Secret is missing.
-    pub makes_ca: bool,
-    pub leaf: LeafUpkeep,
+    pub creates_ca: bool,
+    pub leaf: LeafAction,
 }
 
 /// The action for the nodes' leaf certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum LeafUpkeep {
+pub enum LeafAction {
     #[default]
     Keep,
-    /// The trust bundle beside the certificate differs from the CA's Secret: the operator was killed between the two
-    /// writes.
+    /// The trust bundle in the certificate's Secret differs from the one in the CA's Secret: the operator was killed
+    /// between the two writes.
     UpdateTrust,
     /// The certificate is missing or expires soon.
     Renew,
@@ -53,14 +53,14 @@ pub fn renewal(cluster: &Cluster, secrets: &CertificateSecrets, now: Timestamp) 
     // A leaf of the current CA is trusted by all nodes, even while the previous CA is still in the bundle.
     let is_trusted = !state.has_previous || state.is_leaf_of_current;
     let leaf = match (&secrets.leaf, &secrets.ca) {
-        (None, _) => LeafUpkeep::Renew,
-        (Some(_), None) => LeafUpkeep::UpdateTrust,
-        (Some(_), Some(_)) if is_due && is_trusted => LeafUpkeep::Renew,
-        (Some(leaf), Some(ca)) if text(leaf, "ca.crt").as_deref() != Some(&bundle(ca)) => LeafUpkeep::UpdateTrust,
-        _ => LeafUpkeep::Keep,
+        (None, _) => LeafAction::Renew,
+        (Some(_), None) => LeafAction::UpdateTrust,
+        (Some(_), Some(_)) if is_due && is_trusted => LeafAction::Renew,
+        (Some(leaf), Some(ca)) if text(leaf, "ca.crt").as_deref() != Some(&bundle(ca)) => LeafAction::UpdateTrust,
+        _ => LeafAction::Keep,
     };
     CertificateRenewal {
-        makes_ca: secrets.ca.is_none(),
+        creates_ca: secrets.ca.is_none(),
         leaf,
     }
 }

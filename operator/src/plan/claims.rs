@@ -29,7 +29,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
             return Some(PlannedAction::OrphanSet { set: set_name, uid });
         }
         let claim = claim.filter(|claim| !claim.is_terminating && claim.created_at < set.created_at)?;
-        Some(PlannedAction::RemakeClaim {
+        Some(PlannedAction::RecreateClaim {
             claim: names::claim(&slot.pod),
             uid: claim.uid.clone(),
             version: claim.version.clone(),
@@ -50,7 +50,7 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
     })
 }
 
-/// A missing storage class needs manual intervention.
+/// The stall for a claim whose storage class does not exist.
 pub(super) fn stall(view: &ClusterView<'_>) -> Option<Stall> {
     let mut slots = view.slots().iter();
     let slot = slots.find(|slot| {

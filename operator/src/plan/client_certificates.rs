@@ -1,13 +1,13 @@
 //! Plans the renewal of the operator's client-facing CA and of the server certificate that nodes present. Pure.
 //!
 //! The operator cannot know which clients trust a new CA: many load their trust bundle only at startup. So a CA is
-//! replaced long before its end, and clients have most of a certificate's life to follow:
+//! replaced long before it expires, and clients have most of a certificate's lifetime to load the new one:
 //!
 //! ```text
 //! CA due ─► its last certificate ─► new CA, both trusted ─► that certificate due ─► certificate of the new CA
 //! ```
 //!
-//! Not here: making keys (`apply::client_ca`), the certificates between nodes ([`super::certificates`]).
+//! Not here: key generation (`apply::client_ca`), the certificates between nodes ([`super::certificates`]).
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::x509::{is_ca_due, is_leaf_due};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientCertificateStep {
-    /// A new CA. The previous one, and those that clients already trust, stay in the trust bundle.
+    /// Create a new CA. The CAs that clients already trust stay in the trust bundle.
     Ca,
     /// Issue a server certificate from the current CA.
     Certificate,
@@ -31,19 +31,21 @@ pub enum ClientCertificateStep {
 }
 
 impl ClientCertificates {
-    /// The next renewal step, for clients that use these names.
+    /// The next renewal step for a server certificate that must cover the host names in `names`.
     pub fn next(&self, names: &[String], renew_before: Duration, now: Timestamp) -> Option<ClientCertificateStep> {
         let Some(ca) = self.ca else {
             return Some(ClientCertificateStep::Ca);
         };
         let current = self.certificate.as_ref().filter(|current| current.names == names);
         let Some(ClientCertificate {
-            validity, is_with_ca, ..
+            validity,
+            has_current_bundle,
+            ..
         }) = current
         else {
             return Some(ClientCertificateStep::Certificate);
         };
-        if !is_with_ca {
+        if !has_current_bundle {
             return Some(ClientCertificateStep::Trust);
         }
         let is_due = |at| is_ca_due(ca.begin, ca.end, at);
@@ -96,13 +98,13 @@ mod tests {
             ca_days in 400_u32..2_000,
             days in 30_u32..91,
             renew_days in 1_u32..30,
-            looks in 1_u32..20,
+            reload_days in 1_u32..20,
         ) {
             let names = ["a".to_owned()];
             let mut now: Timestamp = "2026-12-01T00:00:00Z".parse().unwrap();
             // A CA is identified by its creation time.
-            let (mut bundle, mut shown, mut signed_by) = (Vec::new(), Vec::new(), now);
-            let mut believed = Vec::new();
+            let (mut bundle, mut published, mut signed_by) = (Vec::new(), Vec::new(), now);
+            let mut trusted = Vec::new();
             let mut state = ClientCertificates::default();
             for day in 0..4 * ca_days {
                 let mut steps = 0;
@@ -113,30 +115,30 @@ mod tests {
                             bundle.truncate(2);
                             state.ca = Some(until(now, ca_days));
                             if let Some(certificate) = &mut state.certificate {
-                                certificate.is_with_ca = false;
+                                certificate.has_current_bundle = false;
                             }
                         }
                         ClientCertificateStep::Trust => {
-                            shown.clone_from(&bundle);
-                            state.certificate.as_mut().unwrap().is_with_ca = true;
+                            published.clone_from(&bundle);
+                            state.certificate.as_mut().unwrap().has_current_bundle = true;
                         }
                         ClientCertificateStep::Certificate => {
                             let ca = state.ca.unwrap();
                             signed_by = ca.begin;
                             let mut validity = until(now, days);
                             validity.end = validity.end.min(ca.end);
-                            shown.clone_from(&bundle);
+                            published.clone_from(&bundle);
                             let names = names.to_vec();
-                            state.certificate = Some(ClientCertificate { validity, names, is_with_ca: true });
+                            state.certificate = Some(ClientCertificate { validity, names, has_current_bundle: true });
                         }
                     }
                     steps += 1;
-                    assert!(steps < 5, "it does not come to an end");
+                    assert!(steps < 5, "the renewal steps do not terminate");
                 }
-                if day % looks.min(days / 3) == 0 {
-                    believed.clone_from(&shown);
+                if day % reload_days.min(days / 3) == 0 {
+                    trusted.clone_from(&published);
                 }
-                assert!(believed.contains(&signed_by), "day {day}");
+                assert!(trusted.contains(&signed_by), "day {day}");
                 assert!(state.certificate.as_ref().unwrap().validity.end > now, "day {day}");
                 now += SignedDuration::from_hours(24);
             }
@@ -145,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn other_names_need_another_certificate() {
+    fn changed_host_names_need_a_new_certificate() {
         let begin: Timestamp = "2026-12-01T00:00:00Z".parse().unwrap();
         let state = ClientCertificates {
             ca: Some(until(begin, 1_825)),
             certificate: Some(ClientCertificate {
                 validity: until(begin, 90),
                 names: vec!["a".to_owned()],
-                is_with_ca: true,
+                has_current_bundle: true,
             }),
         };
         let next = |names: &[&str]| {

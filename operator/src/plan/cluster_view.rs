@@ -117,7 +117,7 @@ impl<'a> ClusterView<'a> {
         self.observed.claims.get(&names::claim(pod))
     }
 
-    /// Why a pod is not there or does not run, as Kubernetes or the node reports it.
+    /// Why a pod is missing or not running, as Kubernetes or the node reports it.
     pub fn not_running_reason(&self, slot: &Slot) -> Option<String> {
         let Some(pod) = self.pod(&slot.pod) else {
             // An unbound claim does not prevent pod creation, so a refusal of the pod takes precedence.
@@ -160,7 +160,7 @@ impl<'a> ClusterView<'a> {
         self.ring.into_iter().flat_map(|ring| &ring.members)
     }
 
-    /// Whether the ring lists a member in this pod, with whichever disk.
+    /// Whether the ring lists a member in this pod, regardless of its incarnation.
     pub fn has_member_in(&self, pod: &str) -> bool {
         self.members().any(|member| member.pod == pod)
     }
@@ -169,7 +169,8 @@ impl<'a> ClusterView<'a> {
         self.members().find(|member| member.raft_id == id)
     }
 
-    /// The member in a pod: the one with the node's incarnation or, if the node does not answer, the newest one there.
+    /// The member in a pod: the one with the node's incarnation or, if the node does not respond, the pod's member with
+    /// the highest raft id.
     pub fn member_in(&self, pod: &str) -> Option<&'a Member> {
         let mut members = self.members().filter(|member| member.pod == pod);
         match self.node(pod) {
@@ -178,7 +179,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Members whose pod answers with another disk, including members that are already marked as lost.
+    /// Members whose pod now reports a different disk, including members that are already marked as lost.
     pub fn members_without_disk(&self) -> impl Iterator<Item = &'a Member> + '_ {
         self.members().filter(|member| !self.has_disk(member))
     }
@@ -197,7 +198,7 @@ impl<'a> ClusterView<'a> {
         self.members().filter(|member| member.role == Role::Voter)
     }
 
-    /// False only if the member's pod answers with another disk.
+    /// False only if the member's pod reports a different disk.
     pub fn has_disk(&self, member: &Member) -> bool {
         self.node(&member.pod)
             .is_none_or(|node| node.incarnation == member.incarnation)
@@ -238,7 +239,7 @@ impl<'a> ClusterView<'a> {
         self.unsettled().is_none() && self.slots.iter().all(|slot| self.is_current(slot) == Some(true))
     }
 
-    /// The first pod that is not ready or whose node is not a member that keeps up, with the reason.
+    /// Describes the first pod that is not ready or whose node is not a caught-up member.
     pub(crate) fn unsettled(&self) -> Option<String> {
         self.slots.iter().find_map(|slot| {
             let name = &slot.pod;
@@ -265,7 +266,7 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// The view of this cluster's leader with a quorum. If two claim to lead, the later term wins.
+/// The view of this cluster's leader with a quorum. If two nodes claim to be the leader, the later term wins.
 fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     // Until an id is saved, any cluster id is accepted.
     let is_unknown = observed.saved.cluster_id.is_none() || was_standalone(cluster, observed);

@@ -42,7 +42,7 @@ pub(super) fn blocker(view: &ClusterView<'_>, except: Option<&str>) -> Option<St
             None => return Some(format!("node {} does not answer", member.pod)),
             Some(node) if node.drain != Drain::None => return Some(format!("node {} is draining", member.pod)),
             Some(node) => {
-                // Rejected keys are fixed by restarting nodes with new ones, so they must not close the gate.
+                // Rejected credentials are fixed by restarting nodes with new ones, so they must not close the gate.
                 if let StorageView::Unusable { problem, message } = &node.storage
                     && *problem != StorageProblem::AccessDenied
                 {

@@ -38,10 +38,10 @@ pub enum AccessProblem {
         "the operator cannot read the issuer of ServiceAccount tokens: bind ClusterRole system:service-account-issuer-discovery to its ServiceAccount"
     )]
     NoKeys,
-    /// The API server is an entry of `auth.access.issuers`, under this name.
+    /// The API server is also listed in `auth.access.issuers`, under this name.
     #[error(
         "{0:?} in auth.access.issuers of the TracingCluster is the API server, which is known as {KUBERNETES:?} already: \
-         take it out there"
+         remove that entry"
     )]
     IssuerTwice(String),
     #[error("{0:?} is no issuer in auth.access.issuers of the TracingCluster")]
@@ -49,7 +49,7 @@ pub enum AccessProblem {
     #[error("a claim of a JWT has no name, or is too long")]
     Unusable,
     #[error(
-        "there is room for {} KiB of grants by tenant, and {} KiB for all tenants: write \"*\" for all ServiceAccounts of a \
+        "grants are limited to {} KiB per tenant and {} KiB for all tenants: write \"*\" for all ServiceAccounts of a \
          namespace, or use the tokens in Secrets",
         TENANT_BYTES_MAX >> 10,
         TENANTS_BYTES_MAX >> 10
@@ -90,14 +90,14 @@ pub(super) fn add(
     service_accounts: Option<&ServiceAccountIssuer>,
 ) -> AccessProblems {
     let mut problems = AccessProblems::default();
-    let Some(written) = &cluster.spec.auth.access else {
+    let Some(configured) = &cluster.spec.auth.access else {
         return problems;
     };
-    let issuers = written.issuers.iter();
+    let issuers = configured.issuers.iter();
     settings
         .issuers
         .extend(issuers.map(|issuer| (issuer.name.clone(), in_settings(issuer))));
-    let without_kubernetes = match kubernetes(cluster, &written.issuers, service_accounts) {
+    let without_kubernetes = match kubernetes(cluster, &configured.issuers, service_accounts) {
         Ok(issuer) => {
             settings.issuers.insert(KUBERNETES.to_owned(), issuer);
             None
@@ -113,18 +113,18 @@ pub(super) fn add(
     };
 
     let tls = cluster.settings.listen.tls.as_ref();
-    let asks_certificates = tls.is_some_and(|tls| tls.client_ca_file.is_some());
-    for grant in &written.grants {
+    let requests_certificates = tls.is_some_and(|tls| tls.client_ca_file.is_some());
+    for grant in &configured.grants {
         let jwt = grant.jwt.as_ref().map(proof);
-        let certificate = grant.certificate.as_ref().map(|written| CertificateProof {
-            dns: written.dns.clone(),
-            uri: written.uri.clone(),
+        let certificate = grant.certificate.as_ref().map(|configured| CertificateProof {
+            dns: configured.dns.clone(),
+            uri: configured.uri.clone(),
         });
         let checked = match &jwt {
             Some(jwt) => check(jwt),
             // This grant uses an operator-issued token.
             None if certificate.is_none() => continue,
-            None if asks_certificates => Ok(()),
+            None if requests_certificates => Ok(()),
             None => Err(AccessProblem::CertificatesNotAsked),
         };
         if let Err(problem) = checked {
@@ -144,10 +144,10 @@ pub(super) fn add(
     }
 
     let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
-    let mut room = TENANTS_BYTES_MAX;
+    let mut bytes_left = TENANTS_BYTES_MAX;
     for (verdict, tenant) in oldest_first(cluster, candidates) {
-        let mut own_room = room.min(TENANT_BYTES_MAX);
-        for (name, jwt, opens) in named_by(verdict, &tenant.spec.access) {
+        let mut tenant_bytes_left = bytes_left.min(TENANT_BYTES_MAX);
+        for (name, jwt, granted_role) in tenant_identities(verdict, &tenant.spec.access) {
             let checked = check(&jwt);
             // Object names cannot contain `@`, so this name collides with no other grant.
             let grant = Grant {
@@ -155,15 +155,15 @@ pub(super) fn add(
                 jwt: Some(jwt),
                 // Grants of a single-tenant cluster name no tenant.
                 tenants: is_multitenant.then(|| verdict.tenant_id.clone()).into_iter().collect(),
-                roles: vec![opens],
+                roles: vec![granted_role],
                 ..Grant::default()
             };
             let bytes = serde_json::to_string(&grant).map_or(usize::MAX, |text| text.len());
-            let rest = own_room.checked_sub(bytes).ok_or(AccessProblem::TooMany);
+            let rest = tenant_bytes_left.checked_sub(bytes).ok_or(AccessProblem::TooMany);
             match checked.and(rest) {
                 Ok(rest) => {
-                    own_room = rest;
-                    room -= bytes;
+                    tenant_bytes_left = rest;
+                    bytes_left -= bytes;
                     settings.grants.push(grant);
                 }
                 Err(problem) => {
@@ -189,12 +189,12 @@ fn in_settings(issuer: &access::AccessIssuer) -> IssuerSettings {
 /// The issuer settings for ServiceAccount tokens.
 fn kubernetes(
     cluster: &Cluster,
-    written: &[access::AccessIssuer],
+    configured: &[access::AccessIssuer],
     service_accounts: Option<&ServiceAccountIssuer>,
 ) -> Result<IssuerSettings, AccessProblem> {
     let found = service_accounts.ok_or(AccessProblem::NoKeys)?;
     // Nodes reject an issuer that is listed twice.
-    if let Some(same) = written.iter().find(|issuer| issuer.issuer == found.issuer) {
+    if let Some(same) = configured.iter().find(|issuer| issuer.issuer == found.issuer) {
         return Err(AccessProblem::IssuerTwice(same.name.clone()));
     }
     Ok(IssuerSettings {
@@ -205,9 +205,9 @@ fn kubernetes(
     })
 }
 
-/// The identities that a tenant names, each with a name for the grant: ServiceAccounts of its own namespace to write,
-/// others to read.
-fn named_by(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Role)> {
+/// The identities in a tenant's `spec.access`, each with a name for its grant: ServiceAccounts of the tenant's
+/// namespace get the write role, `readers` the read role.
+fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Role)> {
     let accounts = access.service_accounts.iter().map(|account| {
         let jwt = JwtProof {
             issuer: KUBERNETES.to_owned(),
@@ -222,10 +222,10 @@ fn named_by(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, 
     accounts.chain(readers).collect()
 }
 
-fn proof(written: &access::JwtProof) -> JwtProof {
+fn proof(configured: &access::JwtProof) -> JwtProof {
     JwtProof {
-        issuer: written.issuer.clone(),
-        subject: written.subject.clone(),
-        claims: written.claims.clone(),
+        issuer: configured.issuer.clone(),
+        subject: configured.subject.clone(),
+        claims: configured.claims.clone(),
     }
 }

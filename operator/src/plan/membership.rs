@@ -7,7 +7,7 @@
 use super::{ClusterView, PlannedAction};
 use crate::admin::{Command, Drain, MemberState};
 
-/// Cancels a drain that no operation wants: after a restart, a late command, or a cancelled operation.
+/// Cancels a drain that no operation needs, left by a restart, a late command or a cancelled operation.
 pub(super) fn stray_drain(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let ring = view.ring()?;
     ring.members.iter().find_map(|member| {

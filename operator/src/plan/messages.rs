@@ -24,7 +24,7 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
         PlannedAction::Evict { pod, .. } => format!("{pod} restarts"),
         PlannedAction::DeletePod { pod, .. } => format!("{pod} is created again"),
         PlannedAction::DeleteClaim { claim, .. } => format!("volume claim {claim} is deleted"),
-        PlannedAction::RemakeClaim { claim, .. } => {
+        PlannedAction::RecreateClaim { claim, .. } => {
             format!("volume claim {claim} never got a volume and is created again")
         }
         PlannedAction::RetireClaim { claim, .. } => format!("volume claim {claim} is marked as retired"),
@@ -34,7 +34,7 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
         PlannedAction::Certificates(step) => match step {
             CertificateStep::NewCa => "a new certificate authority is created",
             CertificateStep::NewLeaf => "the nodes get a certificate of the new authority",
-            CertificateStep::ForgetPrevious => "the old certificate authority is removed from the trust bundle",
+            CertificateStep::RemovePrevious => "the old certificate authority is removed from the trust bundle",
         }
         .to_owned(),
     }

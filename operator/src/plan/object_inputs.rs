@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::access::AccessPlan;
-use super::{applied_pods, rebuild_asked};
+use super::{applied_pods, approved_rebuild};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::ObjectInputs;
@@ -43,7 +43,7 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         restarted_at: saved.restarted_at.clone(),
         store: external_state.store,
         access: access.settings.clone(),
-        rebuild: rebuild_asked(cluster, observed),
+        rebuild: approved_rebuild(cluster, observed),
         tokens: access.tokens.clone(),
         receivers: external_state.receivers,
         client_ca: observed.client_ca(),

@@ -1,8 +1,8 @@
 //! Disaster recovery: on request, rebuilds a cluster that has lost all volumes from its bucket.
 //!
-//! The founder does the rebuild (`cluster.rebuild` in its settings). It starts empty, finds that the bucket belongs to
-//! a cluster whose nodes do not answer, logs that and exits. A user approves with the uid of the founder's new volume
-//! claim, so that the approval covers this loss and no later one.
+//! The founder does the rebuild (`cluster.rebuild` in its settings). Without approval it starts empty, finds that the
+//! bucket belongs to a cluster whose nodes do not respond, logs that and exits. A user approves with the uid of the
+//! founder's new volume claim, so that the approval covers this loss and no later one.
 
 use crds::cluster::status::OperationKind;
 
@@ -20,7 +20,7 @@ const REBUILD_ADVICE: &str = "vivace catalog rebuild";
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 
 /// The approved rebuild: the annotation names the uid of the founder's claim, and no node belongs to a cluster.
-pub fn asked(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
+pub fn approved(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::annotation(cluster, names::REBUILD)?;
     let (uid, without_root) = match written.strip_suffix(names::REBUILD_WITHOUT_ROOT) {
@@ -47,7 +47,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if view.ring().is_some() || !is_lost(view, &founder(view.cluster)) {
         return Due::No;
     }
-    match asked(view.cluster, view.observed) {
+    match approved(view.cluster, view.observed) {
         Some(_) => Due::begin(OperationKind::Bootstrap, "the cluster is rebuilt from its bucket"),
         None => Due::Blocked(stall(view)),
     }
@@ -59,10 +59,10 @@ pub(super) fn step(view: &ClusterView<'_>) -> Option<Next> {
     if !is_lost(view, &founder) {
         return None;
     }
-    match asked(view.cluster, view.observed) {
+    match approved(view.cluster, view.observed) {
         None => return Some(Next::Stall(stall(view))),
         Some(Rebuild { without_root: false }) if has_logged(view, &founder, WITHOUT_ROOT) => {
-            return Some(Next::Stall(damaged(view)));
+            return Some(Next::Stall(catalog_damaged(view)));
         }
         Some(_) => {}
     }
@@ -78,7 +78,7 @@ fn uid<'a>(view: &'a ClusterView<'_>) -> &'a str {
 }
 
 /// The stall for a catalog checkpoint that was lost or damaged together with the volumes.
-fn damaged(view: &ClusterView<'_>) -> Stall {
+fn catalog_damaged(view: &ClusterView<'_>) -> Stall {
     Stall {
         reason: "CatalogDamaged",
         message: format!(

@@ -21,7 +21,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             member,
             uid: view.claim(pod).map(|claim| claim.uid.clone()),
         };
-        Due::about(OperationKind::Replace, target, format!("{pod} {why}"))
+        Due::begin_on(OperationKind::Replace, target, format!("{pod} {why}"))
     };
     let mut blocked = None;
     for member in view.members_without_disk().chain(without_volume(view)) {
@@ -156,7 +156,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     };
     let node = view.node(pod);
     if node.is_some_and(|node| node.incarnation == old.incarnation) {
-        // The volume has come back by itself.
+        // The original volume is back, so no replacement is needed.
         return Next::done(saved);
     }
     let new = view
@@ -184,8 +184,8 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             if new.state == MemberState::Joining || !new.is_caught_up() {
                 return Next::Wait("CatchingUp", format!("{pod} catches up, {} entries behind", new.lag));
             }
-            // The old id no longer votes. Other lost voters may be waiting their turn, so a majority of the remaining
-            // ones must be healthy.
+            // The old id no longer votes. Other lost voters may still await replacement, so only a majority of the
+            // remaining voters must be caught up.
             let others = view.voters().filter(|voter| voter.raft_id != id).count();
             let caught_up = view
                 .voters()

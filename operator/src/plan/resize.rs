@@ -33,9 +33,9 @@ fn growing<'a>(view: &'a ClusterView<'_>) -> Option<&'a str> {
     slots.find(|pod| {
         view.claim(pod).is_some_and(|claim| {
             // A terminating or lost claim is not expanded; its replacement gets the new size.
-            let is_there = !claim.is_terminating && !view.is_volume_lost(pod);
+            let is_live = !claim.is_terminating && !view.is_volume_lost(pod);
             let is_small = claim.capacity_bytes.is_some_and(|capacity| capacity < bytes);
-            is_there && is_small && !claim.is_resize_pending
+            is_live && is_small && !claim.is_resize_pending
         })
     })
 }

@@ -1,5 +1,5 @@
-//! CA certificate rotation without loss of trust: first all nodes trust both CAs, then all present a certificate of the
-//! new one, then the old one is removed. Nodes reload certificates without a restart.
+//! CA certificate rotation without loss of trust: first all nodes trust both CAs, then all nodes present a certificate
+//! of the new CA, then the old CA is removed. Nodes reload certificates without a restart.
 
 use crds::cluster::status::OperationKind;
 
@@ -17,7 +17,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     Due::begin(OperationKind::RotateCA, "the certificate authority is renewed")
 }
 
-/// The answering nodes whose reported hash differs from `wanted`.
+/// The pods of the responding nodes whose reported hash differs from `wanted`.
 fn behind<'a>(
     view: &'a ClusterView<'_>,
     reported: impl Fn(&crate::admin::NodeStatus) -> Option<&String>,
@@ -51,11 +51,11 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let Some(ring) = view.ring() else {
         return Next::wait_for_leader();
     };
-    // A member that does not answer holds this up: it would come back trusting only the old CA. A recreated or
+    // An unresponsive member blocks the rotation, because it would come back trusting only the old CA. A recreated or
     // never-started pod begins with the current Secret.
-    let is_silent = |pod: &str| view.pod(pod).is_some() && view.node(pod).is_none();
+    let is_unresponsive = |pod: &str| view.pod(pod).is_some() && view.node(pod).is_none();
     let mut members = ring.members.iter().filter(|member| member.state != MemberState::Lost);
-    if let Some(member) = members.find(|member| is_silent(&member.pod)) {
+    if let Some(member) = members.find(|member| is_unresponsive(&member.pod)) {
         return Next::Wait("WaitingForNodes", format!("{} does not answer", member.pod));
     }
     if !is_leaf_of_current {
@@ -71,6 +71,6 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     }
     Next::Do(
         "ForgetOld",
-        PlannedAction::Certificates(CertificateStep::ForgetPrevious),
+        PlannedAction::Certificates(CertificateStep::RemovePrevious),
     )
 }

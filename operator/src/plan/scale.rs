@@ -131,7 +131,7 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
         "from {pods} to {} nodes: {} is drained and removed",
         view.replicas, slot.pod
     );
-    Due::about(OperationKind::ScaleDown, target, message)
+    Due::begin_on(OperationKind::ScaleDown, target, message)
 }
 
 /// The pod to remove: the last pod of the largest group. On a tie, a pod with the `retire` annotation wins, then the
@@ -252,14 +252,14 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, saved: &SavedState) -> Option
         let name = names::set(&cluster.name, &group.name);
         let set = view.observed.sets.get(&name)?;
         let pods = saved.groups.get(&group.name).copied()?;
-        let mut going = (pods..set.replicas).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
+        let mut surplus = (pods..set.replicas).map(|ordinal| names::pod(&cluster.name, &group.name, ordinal));
         // A ready pod counts as a member, because the ring view may be older than the pod, unless its claim is retired.
         let has_joined = |pod: &str| {
             let claim = view.claim(pod).and_then(|claim| claim.retired.as_deref());
             claim.is_none_or(str::is_empty) && view.is_pod_ready(pod)
         };
         let is_empty = match view.ring() {
-            Some(_) => going.all(|pod| !has_joined(&pod) && !view.has_member_in(&pod)),
+            Some(_) => surplus.all(|pod| !has_joined(&pod) && !view.has_member_in(&pod)),
             None => cluster.is_single,
         };
         (set.replicas > pods && is_empty).then(|| PlannedAction::ShrinkSet {

@@ -21,7 +21,7 @@ use crate::version;
 const HAND_OVER_MAX: Duration = Duration::from_secs(60);
 
 /// The restart requested by annotation, if it differs from the saved one.
-pub(super) fn restart_asked(view: &ClusterView<'_>) -> Option<String> {
+pub(super) fn requested_restart(view: &ClusterView<'_>) -> Option<String> {
     let ours = annotation(view.cluster, names::RESTART);
     let kubectl = annotation(view.cluster, names::KUBECTL_RESTART);
     // Both values are usually timestamps, and the later one wins; any other text works as long as it changes.
@@ -110,7 +110,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         member: None,
         uid: view.pod(&next.pod).map(|pod| pod.uid.clone()),
     };
-    Due::about(kind(view), target, format!("{} is brought up to date", next.pod))
+    Due::begin_on(kind(view), target, format!("{} is brought up to date", next.pod))
 }
 
 /// `Upgrade` if the version changes, otherwise `Restart`.
@@ -244,7 +244,7 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
     )
 }
 
-/// Waits until an updated pod is healthy and has stayed so for a while.
+/// Waits until an updated pod is healthy and has been ready for `minReadySeconds`.
 fn wait_until_ready(
     view: &ClusterView<'_>,
     saved: &SavedState,

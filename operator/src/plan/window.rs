@@ -15,13 +15,13 @@ type Field = u64;
 
 /// Whether the window is open; an error if it is invalid.
 pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, String> {
-    let wrong = |what: &str| format!("spec.upgrade.maintenanceWindow.{what}");
+    let invalid = |what: &str| format!("spec.upgrade.maintenanceWindow.{what}");
     let fields: Vec<&str> = window.cron.split(' ').collect();
     let [minute, hour, day, month, weekday] = fields.as_slice() else {
-        return Err(wrong("cron: write five fields, as in \"0 2 * * 6\""));
+        return Err(invalid("cron: write five fields, as in \"0 2 * * 6\""));
     };
     let field = |text: &str, least: u32, most: u32| {
-        parse(text, least, most).ok_or_else(|| wrong(&format!("cron: {text:?} is not understood")))
+        parse(text, least, most).ok_or_else(|| invalid(&format!("cron: {text:?} is not understood")))
     };
     let (minutes, hours, months) = (field(minute, 0, 59)?, field(hour, 0, 23)?, field(month, 1, 12)?);
     let days = field(day, 1, 31)?;
@@ -31,7 +31,7 @@ pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, Strin
     let length = window
         .duration
         .duration()
-        .map_err(|error| wrong(&format!("duration: {error}")))?;
+        .map_err(|error| invalid(&format!("duration: {error}")))?;
     let length = SignedDuration::try_from(length).unwrap_or(LONGEST).min(LONGEST);
 
     let is_begin = |at: Timestamp| {
@@ -88,7 +88,7 @@ fn parse(text: &str, least: u32, most: u32) -> Option<Field> {
 
 #[cfg(test)]
 mod tests {
-    //! A window and a time in, open or not out.
+    //! Tests whether a maintenance window is open at a given time.
 
     use super::*;
 

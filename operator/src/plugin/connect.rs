@@ -36,18 +36,18 @@ pub enum Encryption {
 #[derive(Debug)]
 pub struct Target {
     pub cluster: String,
-    /// Where the cluster is.
+    /// The cluster's namespace.
     pub namespace: String,
     pub hosts: Hosts,
     /// Port of OTLP over HTTP.
     pub otlp_http: i32,
     pub encryption: Encryption,
-    /// Namespace and name of the TracingTenant; none where the cluster has a single tenant.
+    /// Namespace and name of the TracingTenant; `None` for a single-tenant cluster.
     pub tenant: Option<(String, String)>,
 }
 
 impl Target {
-    /// Namespace and name of the Secret for a purpose.
+    /// Namespace and name of the Secret with the token of `grant`.
     pub(super) fn secret(&self, grant: &str) -> (&str, String) {
         match &self.tenant {
             Some((namespace, tenant)) => (namespace, names::tenant_token(tenant, grant)),
@@ -79,7 +79,7 @@ pub fn text(target: &Target, client: Client) -> String {
     }
 }
 
-/// Mounts a Secret, in the spec of a pod.
+/// The pod spec snippet that mounts a Secret.
 fn mount(secret: &str) -> String {
     format!(
         "  - volumeMounts: [{{name: vivace, mountPath: {CLIENT_FOLDER}, readOnly: true}}]
@@ -145,7 +145,7 @@ fn grafana(target: &Target) -> String {
     let (namespace, secret) = target.secret(READ);
     let url = format!("{}://{}:{}", target.scheme(), target.hosts.query, names::QUERY);
     let streaming = "streamingEnabled: {search: true, metrics: true}";
-    // As the operator does it: Grafana's streaming wants a header without TLS, and basic auth with it.
+    // As in the operator's data sources: Grafana's streaming needs a header without TLS, and basic auth with TLS.
     let (field, value, how, json_data) = match target.encryption {
         Encryption::None => (
             "httpHeaderValue1",
@@ -227,7 +227,7 @@ fn curl(target: &Target) -> String {
     let Target { cluster, namespace, .. } = target;
     let (read_in, read) = target.secret(READ);
     let port = names::QUERY;
-    // The forwarded port has another name than those in the certificate.
+    // The certificate is not valid for localhost, so curl keeps the Service's name and uses `--connect-to`.
     let (url, options) = match target.encryption {
         Encryption::None => (format!("http://localhost:{port}"), String::new()),
         Encryption::Known | Encryption::Own => {
@@ -252,7 +252,7 @@ kubectl get secret -n {read_in} {read} -o go-template='header = \"Authorization:
 
 #[cfg(test)]
 mod tests {
-    //! A client in; YAML that names the right Secret out.
+    //! Tests that each client's configuration is valid YAML and refers to the right Secret.
 
     use crds::cluster::client_tls::ClientTlsMode;
     use serde_json::Value;
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_client_is_led_to_its_own_secret() {
+    fn each_client_configuration_refers_to_its_own_secret() {
         let of = |encryption: Encryption, tenant: Option<(&str, &str)>| Target {
             cluster: "main".to_owned(),
             namespace: "tracing".to_owned(),
@@ -285,10 +285,10 @@ mod tests {
                 let text = text(&target, client);
                 assert!(text.contains(secret), "{text}");
                 let is_encrypted = target.encryption != Encryption::None;
-                // The Secret has the address for an SDK, unless that has to be given a file too.
-                let says_https = text.contains("https:") || text.contains("scheme: https");
+                // An SDK takes its endpoint from the Secret, unless it also needs a CA file.
+                let uses_https = text.contains("https:") || text.contains("scheme: https");
                 assert_eq!(
-                    says_https,
+                    uses_https,
                     is_encrypted && (client, target.encryption) != (Client::Sdk, Encryption::Known)
                 );
                 assert_eq!(text.contains("ca.crt"), target.encryption == Encryption::Own, "{text}");

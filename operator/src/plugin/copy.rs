@@ -32,12 +32,12 @@ pub fn restored_copy(cluster: &TracingCluster, name: &str, is_drill: bool) -> Re
     if is_drill {
         spec.deletion_policy = DeletionPolicy::DeleteAll;
     }
-    let mut beside = TracingCluster::new(name, spec);
-    beside.metadata.namespace = cluster.namespace();
-    Ok(beside)
+    let mut copy = TracingCluster::new(name, spec);
+    copy.metadata.namespace = cluster.namespace();
+    Ok(copy)
 }
 
-/// A resource as a person would write it: unset fields are absent, not null.
+/// A resource as JSON in which unset fields are absent instead of null.
 pub fn written(cluster: &TracingCluster) -> Value {
     let mut value = serde_json::to_value(cluster).unwrap_or_default();
     drop_nulls(&mut value);
@@ -57,7 +57,7 @@ fn drop_nulls(value: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    //! A resource in, the one beside it out.
+    //! Tests of the resource that `restore --as` creates.
 
     use crds::admission::Admission;
 
@@ -97,7 +97,7 @@ mod tests {
             let [definition, _] = crds::definitions();
             assert!(
                 Admission::of(&definition).admit(written(&found), None).is_ok(),
-                "an API server takes it"
+                "the API server must admit the copy"
             );
             assert_eq!(
                 (found.spec.replicas, found.spec.deletion_policy),

@@ -1,9 +1,9 @@
 //! `kubectl tracing restore --as`: waits until the source cluster has flushed its recent spans to the bucket.
 //!
-//! A shard's leader cuts and uploads a block when its oldest unflushed span is `flush.tail_age` old, and a restore finds
-//! uploaded blocks even if the catalog checkpoint does not name them yet. Nodes have no flush command and do not report
-//! their watermarks, so the wait goes by time and by the condition `Ready`. A new leader starts the age again; if it
-//! takes over without a restart or a failure, the status does not show that.
+//! A shard's leader cuts and uploads a block when its oldest unflushed span is `flush.tail_age` old, and a restore
+//! finds uploaded blocks even if the catalog checkpoint does not name them yet. Nodes have no flush command and do not
+//! report their watermarks, so the wait relies on elapsed time and on the condition `Ready`. A new leader restarts the
+//! age timer; if it takes over without a restart or a failure, the status does not show that.
 
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ pub fn obstacle(cluster: &TracingCluster) -> Option<String> {
 
 /// Waits for [`duration`], reading the cluster with `get`. Returns why spans may still be unflushed, or `None`.
 ///
-/// An [`obstacle`] ends the wait at once. A cluster that serves but is not ready flushes most shards, so the wait goes on.
+/// An [`obstacle`] ends the wait at once. A cluster that serves but is not ready flushes most shards, so the wait
+/// continues.
 pub async fn wait(
     cluster: &TracingCluster,
     get: impl AsyncFn() -> anyhow::Result<TracingCluster>,
@@ -52,7 +53,7 @@ pub async fn wait(
     }
 }
 
-/// Tells the user which spans of `source` the copy has; `problem` is the result of [`wait`].
+/// The message that explains which spans of `source` the copy has; `problem` is the result of [`wait`].
 pub fn summary(source: &str, problem: Option<&str>) -> String {
     match problem {
         None => format!(

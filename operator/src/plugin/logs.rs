@@ -1,9 +1,9 @@
-//! The logs of several nodes as one. Pure.
+//! `kubectl tracing logs`: merges the logs of several nodes by time. Pure.
 
 use jiff::Timestamp;
 
-/// Lines of several pods in the order of their times, each behind its pod's name. Each line in `logs` begins with its time, as
-/// the API server writes it; one without belongs to the line before.
+/// Merges the pods' log lines by timestamp, and prefixes each with its pod's name. Lines in `logs` begin with the
+/// timestamp that the API server adds; a line without one takes the time of the line before it.
 pub fn merged(logs: &[(String, String)]) -> String {
     let width = logs.iter().map(|(pod, _)| pod.len()).max().unwrap_or(0);
     let mut lines: Vec<(Timestamp, &str, &str)> = Vec::new();
@@ -18,7 +18,7 @@ pub fn merged(logs: &[(String, String)]) -> String {
             lines.push((time, pod, rest));
         }
     }
-    // Lines of one pod stay in their order.
+    // The sort is stable, so one pod's lines with equal timestamps keep their order.
     lines.sort_by_key(|(time, ..)| *time);
     let lines = lines.iter().map(|(_, pod, line)| format!("{pod:<width$}  {line}\n"));
     lines.collect()
@@ -26,14 +26,14 @@ pub fn merged(logs: &[(String, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Logs in, one log out.
+    //! Tests of log merging.
 
     use super::*;
 
     #[test]
-    fn lines_come_in_the_order_of_their_times() {
+    fn lines_are_merged_by_timestamp() {
         let log = |pod: &str, text: &str| (pod.to_owned(), text.to_owned());
-        let told = merged(&[
+        let text = merged(&[
             log(
                 "main-node-0",
                 "2026-11-22T10:00:00.5Z one\n2026-11-22T10:00:02Z three\n  below three\n",
@@ -44,7 +44,7 @@ mod tests {
             ),
         ]);
         assert_eq!(
-            told,
+            text,
             "a-1          zero\nmain-node-0  one\na-1          two\nmain-node-0  three\nmain-node-0    below three\n"
         );
     }

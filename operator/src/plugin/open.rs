@@ -1,4 +1,4 @@
-//! The page of a cluster in a browser on this machine, through `kubectl port-forward`.
+//! `kubectl tracing open`: makes a cluster's web UI reachable locally through `kubectl port-forward`.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -8,9 +8,9 @@ use anyhow::{Context as _, bail};
 
 use crate::names;
 
-/// Forwards a port of this machine to the cluster's queries for as long as the caller runs, and prints the page's address.
+/// Forwards a local port to the cluster's query Service until the process ends, and prints the web UI's address.
 ///
-/// Errors: kubectl cannot be started, or ends.
+/// Errors: kubectl cannot be started, or exits.
 pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> {
     let is_free = TcpListener::bind(format!("127.0.0.1:{}", names::QUERY)).is_ok();
     let mut kubectl = Command::new("kubectl")
@@ -31,7 +31,7 @@ pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> 
     bail!("kubectl port-forward has ended: {status}")
 }
 
-/// The usual port if it is free, else any.
+/// The arguments of `kubectl port-forward`. The local port is the query port if that is free, otherwise a random one.
 pub(super) fn arguments(namespace: &str, cluster: &str, is_free: bool) -> [String; 5] {
     let port = names::QUERY;
     let here = if is_free { port.to_string() } else { String::new() };
@@ -55,17 +55,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_port_leads_to_the_service_for_queries() {
-        let said = |is_free| arguments("tracing", "main", is_free).join(" ");
+    fn the_query_service_is_forwarded_to_its_own_port_if_free() {
+        let command = |is_free| arguments("tracing", "main", is_free).join(" ");
         assert_eq!(
-            said(true),
+            command(true),
             "port-forward --namespace tracing service/main-query 3200:3200"
         );
-        assert_eq!(said(false), "port-forward --namespace tracing service/main-query :3200");
+        assert_eq!(
+            command(false),
+            "port-forward --namespace tracing service/main-query :3200"
+        );
     }
 
     #[test]
-    fn the_port_is_read_from_what_kubectl_says() {
+    fn the_port_is_parsed_from_kubectl_output() {
         for (line, expected) in [
             ("Forwarding from 127.0.0.1:41234 -> 3200", Some(41234)),
             ("Forwarding from [::1]:3200 -> 3200", Some(3200)),

@@ -1,9 +1,9 @@
 //! The support bundle of `kubectl tracing report`, redacted for sharing: no bucket, host, address or key. Pure.
 //!
-//! Owns [`report`]. **Always holds:** of the spec a text is shown only where it is known to be harmless: one of the
-//! words that the schema lists, an amount, or the value of a field in [`SHOWN`]. So a new field is hidden until it is
-//! allowlisted. Metadata written by others (annotations, managed fields) is left out as a whole. Texts of the status,
-//! of pods and of events may repeat hidden values; those are redacted, with every address and every host of a URL.
+//! Owns [`report`]. **Always holds:** a string of the spec is shown only if it is known to be harmless: an enum value
+//! of the schema, a quantity, or the value of a field in [`SHOWN`]. So a new field is hidden until it is allowlisted.
+//! Metadata written by others (annotations, managed fields) is left out entirely. Messages in the status, pods and
+//! events may repeat hidden values; these are redacted too, as are IP addresses and the hosts of URLs.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 const REDACTED: &str = "REDACTED";
 
-/// Fields of the spec whose texts name objects of Kubernetes, versions and zones.
+/// Allowlist of the spec fields whose values name Kubernetes objects, versions and zones.
 const SHOWN: [&str; 13] = [
     "className",
     "digest",
@@ -32,7 +32,8 @@ const SHOWN: [&str; 13] = [
     "zones",
 ];
 
-/// Fields of the spec whose texts are names that may be in a message without a dot or a scheme that would give them away.
+/// Spec fields whose values must be redacted from messages even if they contain no dot or colon that marks them as a
+/// host.
 const NAMES: [&str; 4] = ["account", "bucket", "container", "host"];
 
 /// The redacted support report of a cluster.
@@ -147,7 +148,7 @@ impl Hidden {
         self.0.extend(names.map(str::to_owned));
     }
 
-    /// Records the registry of an image. Without one the first part is a folder, which has no dot and no port.
+    /// Records the registry of an image. The first path component is a registry only if it has a dot or a port.
     fn add_registry(&mut self, image: &str) {
         if let Some((registry, _)) = image.split_once('/')
             && registry.contains(['.', ':'])
@@ -156,7 +157,7 @@ impl Hidden {
         }
     }
 
-    /// Redacts the recorded names, and whatever looks like an address, in every string.
+    /// Redacts the recorded names, IP addresses and URL hosts in every string.
     fn remove_from(&self, value: &mut Value) {
         match value {
             Value::Object(fields) => fields.values_mut().for_each(|field| self.remove_from(field)),
@@ -167,7 +168,7 @@ impl Hidden {
     }
 
     fn without_names(&self, text: &str) -> String {
-        // Longer ones first: one may be a part of another.
+        // Longest names first, because one name may contain another.
         let mut names: Vec<&String> = self.0.iter().collect();
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
         names
@@ -176,7 +177,7 @@ impl Hidden {
     }
 }
 
-/// The text without a name where it stands alone: a bucket `main` is not in `main-node-0`.
+/// Redacts `name` where it occurs as a whole word: a bucket `main` does not match in `main-node-0`.
 fn without(text: &str, name: &str) -> String {
     let is_part = |character: char| character.is_alphanumeric() || character == '-' || character == '_';
     let (mut out, mut rest) = (String::new(), text);
@@ -192,7 +193,7 @@ fn without(text: &str, name: &str) -> String {
     out + rest
 }
 
-/// The text without IP addresses and without hosts of URLs, but for Services of this Kubernetes.
+/// Redacts IP addresses and the hosts of URLs, except for in-cluster Services.
 fn without_addresses(text: &str) -> String {
     let is_end = |character: char| character.is_whitespace() || "\"'`(),;<>[]{}=".contains(character);
     let words = text.split_inclusive(is_end).map(|word| {
@@ -227,7 +228,7 @@ mod tests {
 
     use super::*;
 
-    /// Everything that has the word `secret` in it names something.
+    /// Every value that must be redacted contains the word `secret`.
     const CLUSTER: &str = r#"
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
@@ -265,7 +266,7 @@ status:
         'cannot write secret-bucket/a at https://secret-bucket.s3.secret-host.example:9000/x (10.1.2.3:9000, fd00::7): main-node-0'}
 "#;
 
-    fn said() -> String {
+    fn report_text() -> String {
         let cluster = serde_saphyr::from_str(CLUSTER).unwrap();
         let pod = serde_json::from_value(json!({
             "metadata": {"name": "main-node-0"},
@@ -288,7 +289,7 @@ status:
 
     #[test]
     fn the_report_names_no_bucket_host_or_address() {
-        let text = said();
+        let text = report_text();
         let found: Vec<&str> = text
             .lines()
             .filter(|line| line.contains("secret") && !line.contains("secretRef"))
@@ -302,7 +303,7 @@ status:
     /// A report without these values would be useless.
     #[test]
     fn harmless_values_are_not_redacted() {
-        let text = said();
+        let text = report_text();
         for shown in [
             "\"small\"",
             "\"30d\"",

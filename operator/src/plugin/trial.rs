@@ -1,4 +1,5 @@
-//! `kubectl tracing retention --try`: asks a node, through `kubectl port-forward`, for the effect of a file's rules.
+//! `kubectl tracing retention --try`: queries a node, through `kubectl port-forward`, for the effect of a file's
+//! retention rules.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::Ipv4Addr;
@@ -19,11 +20,11 @@ use crate::objects::token;
 /// The parts of a request that a [`Target`] does not name.
 #[derive(Debug)]
 pub struct QueryAccess {
-    /// Absent where the cluster has a single tenant.
+    /// `None` for a single-tenant cluster.
     pub tenant_id: Option<String>,
     /// The cluster's own certificate authority, as PEM.
     pub authority: Option<String>,
-    /// Whether the cluster is known to ask for no token.
+    /// Whether the cluster is known to require no token.
     pub is_open: bool,
 }
 
@@ -44,7 +45,7 @@ impl Drop for PortForward {
     }
 }
 
-/// The node's table for the rules in `file`.
+/// Dry-runs the rules in `file` on a node, and returns the node's table of results.
 pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &Path) -> anyhow::Result<String> {
     let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
     let rules = RetentionRules::read(file, tenant)?;
@@ -78,9 +79,9 @@ pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &P
             request = request.bearer_auth(String::from_utf8_lossy(&token.0).trim());
         }
     }
-    let answer = request.send().await?;
-    let status = answer.status();
-    let text = answer.text().await?;
+    let response = request.send().await?;
+    let status = response.status();
+    let text = response.text().await?;
     ensure!(status.is_success(), "{status}: {}", text.trim());
     Ok(text)
 }

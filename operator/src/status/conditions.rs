@@ -29,7 +29,7 @@ mod storage;
 
 /// Longest message of a condition.
 const MESSAGE_MAX: usize = 1_000;
-/// The reason if no node that could know has answered.
+/// The condition reason if the nodes that could report the state have not responded.
 pub(super) const UNSEEN: &str = "NodesUnseen";
 
 /// Builds the conditions of one object.
@@ -118,7 +118,8 @@ impl<'a> Conditions<'a> {
 /// Prefix of a message that refers to another condition.
 const SEE: &str = "see condition ";
 
-/// How specific a condition is to its message. Tools that wait show the text of Stalled or Reconciling.
+/// The precedence of a condition for keeping a shared message. Tools that wait for readiness show the message of
+/// Stalled or Reconciling.
 fn rank(kind: &str) -> u8 {
     match kind {
         "Available" | "Bootstrapped" => 0,

@@ -1,7 +1,7 @@
 //! The condition `Erased` of a cluster and of a tenant. Pure.
 //!
-//! The condition is absent without an `erase`, and true only if every node has the present limits and reports nothing
-//! pending, and one of them has checked the bucket. Earlier observations are not used.
+//! The condition is absent without `erase` queries. It is true only if every node has the current limits and reports
+//! nothing pending, and one node has checked the bucket. Earlier observations are not used.
 
 use super::conditions::UNSEEN;
 use super::{Conditions, synced};
@@ -10,7 +10,7 @@ use crate::observe::state::Observed;
 
 pub(super) const ERASED: &str = "Erased";
 
-/// Sets the condition of one tenant, or of all.
+/// Sets the condition for one tenant or, with `None`, for the whole cluster.
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: Option<&str>) {
     let limits = &cluster.settings.limits;
     let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();

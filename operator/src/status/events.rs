@@ -13,7 +13,7 @@ use crate::status::conditions::{UNSEEN, text_of};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewEvent {
     pub is_warning: bool,
-    /// CamelCase, for machines.
+    /// The event's `reason` field, in CamelCase.
     pub reason: String,
     /// The event's `action` field: the operation in progress.
     pub action: String,
@@ -178,7 +178,7 @@ pub fn of_tenant(before: Option<&TracingTenantStatus>, after: &TracingTenantStat
 
 #[cfg(test)]
 mod tests {
-    //! Two statuses in, reasons out.
+    //! Tests of the events between two statuses.
 
     use crds::cluster::status::MemberStatus;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_is_named_also_where_events_are_merged() {
+    fn each_member_event_refers_to_its_pod() {
         let mut before = status(OperationKind::ScaleDown, None);
         if let Some(operation) = &mut before.operation {
             operation.target_id = Some("7".to_owned());

@@ -17,15 +17,15 @@ pub(super) fn set_conditions(
     observed: &Observed,
     decision: &Decision,
 ) -> &'static str {
-    let is_asleep = observed.pods.is_empty() && decision.action.is_none();
-    let phase = if is_asleep { "Hibernated" } else { "Hibernating" };
+    let is_hibernated = observed.pods.is_empty() && decision.action.is_none();
+    let phase = if is_hibernated { "Hibernated" } else { "Hibernating" };
     let message = decision.message.as_str();
     conditions.set("Ready", false, phase, message);
     conditions.set("Available", false, phase, message);
-    conditions.set("Hibernated", is_asleep, phase, message);
+    conditions.set("Hibernated", is_hibernated, phase, message);
     if cluster.is_paused() {
         conditions.set("Paused", true, "Asked", message);
-    } else if !is_asleep {
+    } else if !is_hibernated {
         conditions.set("Reconciling", true, phase, message);
     }
     let saved = &decision.saved;

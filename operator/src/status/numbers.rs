@@ -1,4 +1,4 @@
-//! The numbers and names in a status. Pure.
+//! The status fields other than conditions: members, ring, endpoints, effective values. Pure.
 
 use crds::cluster::exposure::Otlp;
 use crds::cluster::status::{
@@ -26,7 +26,7 @@ pub(super) fn number(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-pub(super) fn whole(bytes: u64) -> i64 {
+pub(super) fn saturating_i64(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
@@ -118,11 +118,11 @@ pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[Mem
                     if member.lag < admin::LAG_MAX {
                         0
                     } else {
-                        whole(member.lag)
+                        saturating_i64(member.lag)
                     }
                 }),
                 shards: member.map(|member| i32::try_from(member.shards).unwrap_or(i32::MAX)),
-                wal_bytes: member.map(|member| whole(member.wal_bytes / WAL_STEP * WAL_STEP)),
+                wal_bytes: member.map(|member| saturating_i64(member.wal_bytes / WAL_STEP * WAL_STEP)),
                 pvc,
                 lost_since,
             }
@@ -147,7 +147,7 @@ pub(super) fn certificates(applied: &Applied<'_>, clients: &ClientTlsState) -> V
         .collect()
 }
 
-/// Data sources that Grafana was given; `by_api` are those that were written by its own API.
+/// The status of the provisioned data sources; `by_api` are those written through Grafana's HTTP API.
 pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec<DatasourceStatus> {
     let mut kinds = objects.foreign.iter().filter_map(|object| object.types.as_ref());
     let by_operator = kinds.any(|types| types.kind == "GrafanaDatasource");
@@ -208,7 +208,7 @@ pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, no
     voters.sort();
     status.raft = Some(RaftStatus {
         leader: view.leader().map(str::to_owned),
-        term: Some(whole(ring.term)),
+        term: Some(saturating_i64(ring.term)),
         // The commit index changes with every entry; the term is enough for comparison.
         commit_index: None,
         learners: number(ring.members.len() - voters.len()),
@@ -218,7 +218,7 @@ pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, no
     let count = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
     let shards = &ring.shards;
     status.ring = Some(RingStatus {
-        epoch: whole(shards.epoch),
+        epoch: saturating_i64(shards.epoch),
         shards: count(shards.total),
         healthy: count(shards.healthy),
         under_replicated: count(shards.under_replicated),
@@ -245,7 +245,7 @@ pub(super) fn storage(observed: &Observed, before: Option<&StorageStatus>) -> Op
         _ => None,
     });
     let used = used
-        .map(|bytes| whole(bytes >> 30 << 30))
+        .map(|bytes| saturating_i64(bytes >> 30 << 30))
         .or(before.and_then(|before| before.used_bytes));
     used.map(|bytes| StorageStatus {
         last_probe: None,

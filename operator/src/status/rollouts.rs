@@ -1,6 +1,6 @@
 //! Verdicts on rollouts as `status.rollouts`, the condition `RolloutsPass` and the event `RolloutDiffers`.
 //!
-//! A failed rollout is the application's matter, so it has no effect on `Ready`.
+//! A failed rollout is a problem of the application, not of the store, so it has no effect on `Ready`.
 
 use crds::cluster::rollouts::{RolloutStatus, RolloutVerdict};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -54,7 +54,8 @@ pub fn report(
     subscriber.rollouts.clone()
 }
 
-/// The tenants' rollouts for the cluster's status, from which the metric is made. Messages stay with the tenants.
+/// The tenants' rollouts for the cluster's status, from which the metric is derived. Messages appear only in the
+/// tenants' own statuses.
 pub(super) fn of_tenants(subscribers: &[Subscriber]) -> Vec<RolloutStatus> {
     let tenants = subscribers.iter().filter(|subscriber| subscriber.tenant.is_some());
     let rollouts = tenants.flat_map(|tenant| tenant.rollouts.iter().cloned());

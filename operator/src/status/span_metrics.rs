@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use settings::span_metrics::remote_write::RemoteWriteSettings;
 
 use super::conditions::Conditions;
-use super::numbers::whole;
+use super::numbers::saturating_i64;
 use crate::admin::ReceiverView;
 use crate::cluster::Cluster;
 use crate::observe::state::Observed;
@@ -17,10 +17,10 @@ use crate::observe::state::Observed;
 const CONDITION: &str = "SpanMetricsWritten";
 /// Granularity of the time of the last write, so that a settled cluster's status does not change.
 const STEP_SECONDS: i64 = 600;
-/// Granularity of the time in a tenant's status: there may be a thousand, and each is a write.
+/// Granularity of that time in a tenant's status: there may be a thousand tenants, and each change costs a write.
 const TENANT_STEP: SignedDuration = SignedDuration::from_hours(1);
 
-/// Receivers as the nodes see them, of all tenants or of one.
+/// The nodes' reports on one tenant's receivers or, with `None`, on the cluster's own, each with its pod.
 fn receivers<'a>(observed: &'a Observed, tenant: Option<&'a str>) -> impl Iterator<Item = (&'a str, &'a ReceiverView)> {
     let nodes = observed.nodes.iter();
     let all = nodes.flat_map(|(pod, node)| {
@@ -39,7 +39,8 @@ fn missing(cluster: &Cluster, receivers: &[RemoteWriteSettings]) -> Option<Strin
     ))
 }
 
-/// Whether nodes cannot know whose metrics a PodMonitor wants: it sends no header that names a tenant, only a token.
+/// Whether a multi-tenant cluster lacks the tokens that scraping needs: a PodMonitor can identify a tenant only by its
+/// token.
 fn lacks_tokens(cluster: &Cluster) -> bool {
     let auth = &cluster.spec.auth;
     auth.mode == AuthMode::Header && auth.access_mode() == AccessMode::Open
@@ -127,14 +128,16 @@ pub(super) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluste
     }
 }
 
-/// Numbers of all nodes together.
+/// The cluster's span metrics status, summed over all nodes.
 pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Option<SpanMetricsStatus> {
     if !cluster.settings.span_metrics.is_used() {
         return None;
     }
     let views = || observed.nodes.values().filter_map(|node| node.span_metrics.as_ref());
     let written = receivers(observed, None).filter_map(|(_, receiver)| receiver.last_written_ms);
-    let written = written.max().and_then(|ms| Timestamp::from_millisecond(whole(ms)).ok());
+    let written = written
+        .max()
+        .and_then(|ms| Timestamp::from_millisecond(saturating_i64(ms)).ok());
     Some(rounded(
         views().map(|view| view.label_sets).sum(),
         views().map(|view| view.overflowed).sum(),
@@ -177,7 +180,7 @@ pub(super) fn tenant_status(
 /// flap.
 fn keep_while_close(reported: &mut i64, before: i64, number: u64) {
     let step = step(before.unsigned_abs());
-    if step > 1 && whole(number).abs_diff(before) < 2 * step {
+    if step > 1 && saturating_i64(number).abs_diff(before) < 2 * step {
         *reported = before;
     }
 }
@@ -192,10 +195,11 @@ fn rounded(label_sets: u64, overflowed: u64, written: Option<Timestamp>) -> Span
     }
 }
 
-/// Rounds down to two digits, and between 10 and 100 to tens: label sets come and go with every deployment.
+/// Rounds down to two significant digits, and between 10 and 100 to tens: the number of label sets changes with every
+/// deployment.
 fn two_digits(number: u64) -> i64 {
     let step = step(number);
-    whole(number / step * step)
+    saturating_i64(number / step * step)
 }
 
 fn step(number: u64) -> u64 {

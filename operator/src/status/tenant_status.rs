@@ -17,7 +17,7 @@ use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
-use crate::status::numbers::whole;
+use crate::status::numbers::saturating_i64;
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
@@ -50,7 +50,7 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     }
     let [write, read] = names;
     Some(if wait {
-        let text = format!("Secrets {write} and {read} follow when every node takes their tokens");
+        let text = format!("Secrets {write} and {read} are written once every node accepts their tokens");
         (false, "Issuing", text)
     } else {
         (
@@ -141,12 +141,12 @@ pub fn of_tenant(
             if let Some((are_ready, reason, text)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, text.clone());
             }
-            let wrong_rule = retention_rules::problem(&tenant.spec.retention);
-            match &wrong_rule {
+            let invalid_rule = retention_rules::problem(&tenant.spec.retention);
+            match &invalid_rule {
                 Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
             }
-            match wrong_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
+            match invalid_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
                 // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
                 Some((false, reason, text)) if is_synced => conditions.set("Ready", false, reason, text),
                 _ if is_synced => conditions.set("Ready", true, "Synced", "every node has the tenant's settings"),
@@ -171,8 +171,8 @@ pub fn of_tenant(
         .filter(|usage| **usage != TenantUse::default());
     let usage = uses.max_by_key(|usage| usage.stored_bytes).map(|usage| TenantUsage {
         // Rounded, so that a quiet tenant's status does not change.
-        ingest_bytes_per_second: Some(whole(usage.ingest_bytes_per_second >> 16 << 16)),
-        stored_bytes: Some(whole(usage.stored_bytes >> 26 << 26)),
+        ingest_bytes_per_second: Some(saturating_i64(usage.ingest_bytes_per_second >> 16 << 16)),
+        stored_bytes: Some(saturating_i64(usage.stored_bytes >> 26 << 26)),
     });
     TracingTenantStatus {
         observed_generation: generation,

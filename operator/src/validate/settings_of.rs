@@ -1,4 +1,4 @@
-//! The settings of the nodes, from the same type that the node parses.
+//! Derives the nodes' settings from the spec, in the same type that the node parses.
 //!
 //! **Always holds:** the result has passed the node's own validation; a pod's wiring (folders, addresses, the bucket)
 //! is never taken from the raw overlay.
@@ -115,7 +115,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     // Current nodes would compute the same memory budgets, but older versions need them written out.
     let summaries = settings.memory.summaries;
     let mut settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
-    // Released nodes refuse this key, and every node that knows it computes its share.
+    // Released nodes reject this key, and newer nodes compute the budget themselves.
     settings.memory.summaries = summaries;
     let rules = settings.limits.query_problems(query::TraceSelector::parse);
     problems.extend(rules.into_iter().map(|problem| Problem {
@@ -140,7 +140,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
 /// The clustering settings. A node's own name, address and zone come from its pod's environment.
 fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
     let listen = |port: i32| {
-        let port = u16::try_from(port).expect("a port");
+        let port = u16::try_from(port).expect("port constants fit into u16");
         Some((EVERY_ADDRESS, port).into())
     };
     let host = |pod: &str| names::host(pod, &cluster.name, &cluster.namespace);
@@ -164,7 +164,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
         certificate_file: PathBuf::from(format!("{TLS}/tls.crt")),
         key_file: PathBuf::from(format!("{TLS}/tls.key")),
         ca_file: PathBuf::from(format!("{TLS}/ca.crt")),
-        // A name that the certificate is for and that no pod has.
+        // A name that the wildcard certificate covers and that no pod has.
         peer_name: host("peers"),
     });
 }
@@ -200,13 +200,13 @@ fn spec_field(field: &str) -> String {
 /// Derives the disk budgets from one node's volume.
 fn budgets(settings: &mut NodeSettings, cluster: &Cluster) {
     let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
-    // The log shares the volume with blocks that wait for the bucket, and with the bucket itself where it is a folder.
+    // The log shares the volume with blocks that await upload and, with filesystem storage, with the bucket itself.
     let per_cent = if cluster.spec.storage.r#type == StorageType::Filesystem {
         30
     } else {
         60
     };
-    let quota = mib(cluster.room_bytes / 100 * per_cent);
+    let quota = mib(cluster.disk_bytes / 100 * per_cent);
     settings.wal.quota_bytes = quota;
     settings.wal.segment_bytes = mib((quota.0 / 8).min(settings.wal.segment_bytes.0));
     settings.flush.tail_bytes = ByteSize(settings.flush.tail_bytes.0.min(quota.0 / 2));

@@ -26,7 +26,7 @@ fn valid(spec: &str) -> Cluster {
     validate(&cluster(spec, "{}"), &Lookups::default(), &environment()).unwrap()
 }
 
-/// field: start of the message, one per problem.
+/// The problems of a spec, each as `field: message`.
 fn problems(spec: &str) -> Vec<String> {
     match validate(&cluster(spec, "{}"), &Lookups::default(), &environment()) {
         Ok(_) => Vec::new(),
@@ -37,9 +37,9 @@ fn problems(spec: &str) -> Vec<String> {
     }
 }
 
-/// A downgrade must not open a store.
+/// A downgrade must not disable access control or client TLS.
 #[test]
-fn versions_that_would_let_everybody_in_are_refused() {
+fn versions_without_access_control_are_refused_for_protected_clusters() {
     for (spec, is_refused) in [
         ("auth: {access: {mode: Required}}", true),
         ("auth: {access: {mode: Observe}}", true),
@@ -48,11 +48,11 @@ fn versions_that_would_let_everybody_in_are_refused() {
         ("clientTls: {mode: Disabled}", false),
     ] {
         let found = problems(&format!("version: 0.0.9, {spec}"));
-        let is_said = found
+        let is_reported = found
             .iter()
             .any(|problem| problem.starts_with("spec.version: nodes of version 0.0.9 know neither tokens nor TLS"));
         assert_eq!(
-            (found.len(), is_said),
+            (found.len(), is_reported),
             (usize::from(is_refused), is_refused),
             "{spec}: {found:?}"
         );
@@ -61,7 +61,7 @@ fn versions_that_would_let_everybody_in_are_refused() {
 }
 
 #[test]
-fn sizes_fill_in_what_is_not_written() {
+fn size_presets_supply_the_defaults() {
     for (spec, replicas, factor, voters, memory) in [
         ("size: demo", 1, 1, 1, 1 << 30),
         ("size: small", 3, 3, 3, 2 << 30),
@@ -110,17 +110,17 @@ fn the_autoscaling_mode_selects_the_source_of_replicas() {
             .unwrap()
             .replicas
     };
-    let wish = "{autoscaling: {desiredReplicas: 7}}";
-    assert_eq!(replicas("replicas: 4", wish), 4);
+    let autoscaled = "{autoscaling: {desiredReplicas: 7}}";
+    assert_eq!(replicas("replicas: 4", autoscaled), 4);
     assert_eq!(replicas("autoscaling: {mode: Operator}", "{}"), 3);
-    assert_eq!(replicas("autoscaling: {mode: Operator}", wish), 7);
-    assert_eq!(replicas("autoscaling: {mode: Operator, maxReplicas: 5}", wish), 5);
-    assert_eq!(replicas("autoscaling: {mode: External, minReplicas: 4}", wish), 4);
-    assert_eq!(replicas("autoscaling: {mode: External}, replicas: 9", wish), 9);
+    assert_eq!(replicas("autoscaling: {mode: Operator}", autoscaled), 7);
+    assert_eq!(replicas("autoscaling: {mode: Operator, maxReplicas: 5}", autoscaled), 5);
+    assert_eq!(replicas("autoscaling: {mode: External, minReplicas: 4}", autoscaled), 4);
+    assert_eq!(replicas("autoscaling: {mode: External}, replicas: 9", autoscaled), 9);
 }
 
 #[test]
-fn images_are_put_together() {
+fn the_image_is_composed_from_spec_and_defaults() {
     assert_eq!(valid("size: demo").image, "registry:5000/vivace/vivace:0.4.1@sha256:0");
     assert_eq!(valid("version: 0.5.0").image, "registry:5000/vivace/vivace:0.5.0");
     assert_eq!(valid("image: {repository: 'mine:5000/v'}").image, "mine:5000/v:0.4.1");
@@ -132,7 +132,7 @@ fn images_are_put_together() {
 }
 
 #[test]
-fn shards_become_more_and_never_fewer() {
+fn the_shard_count_grows_with_the_size_and_never_shrinks() {
     let shards = |spec: &str, status: &str| {
         validate(&cluster(spec, status), &Lookups::default(), &environment())
             .unwrap()
@@ -157,7 +157,7 @@ fn nodes_are_spread_evenly() {
 }
 
 #[test]
-fn what_needs_arithmetic_is_refused_with_its_field() {
+fn errors_beyond_the_schema_name_their_field() {
     for (spec, wanted) in [
         (
             "autoscaling: {mode: External}, replicas: 2",
@@ -212,6 +212,6 @@ fn what_needs_arithmetic_is_refused_with_its_field() {
             "{spec}: {found:#?}"
         );
     }
-    // The least that the schema lets through is enough for a node.
+    // The smallest volume that the schema allows is enough for a node.
     assert_eq!(problems("persistence: {size: 1Gi}"), Vec::<String>::new());
 }

@@ -19,7 +19,7 @@ use vivace_operator::plan::jwt::{AccessProblem, AccessProblems};
 use vivace_operator::token::Token;
 
 use crate::objects::{Input, hash_of, input, validated};
-use crate::sim::at_rest;
+use crate::sim::converged;
 
 const CLUSTER: &str = "# pods=3 served=all sidecar=yes
 apiVersion: tracing.vivace.dev/v1alpha1
@@ -38,7 +38,7 @@ metadata: {name: shop, namespace: tracing, uid: t}
 spec: {clusterRef: {name: main}, tenantId: web}
 ";
 
-/// The cluster with its policy, as it is when every token is handed out.
+/// A cluster with access control, in the state after every token was published.
 fn protected(more: &str) -> (Cluster, Input) {
     let mut input = input(&format!("{CLUSTER}{more}"));
     let cluster = validated(&input);
@@ -57,9 +57,9 @@ fn protected(more: &str) -> (Cluster, Input) {
 }
 
 fn foreign<'a>(objects: &'a Objects, kind: &str) -> &'a Value {
-    let is_it = |types: &kube::core::TypeMeta| kind.ends_with(&format!("/{}", types.kind));
+    let has_kind = |types: &kube::core::TypeMeta| kind.ends_with(&format!("/{}", types.kind));
     let mut found = objects.foreign.iter();
-    let found = found.find(|object| object.types.as_ref().is_some_and(is_it));
+    let found = found.find(|object| object.types.as_ref().is_some_and(has_kind));
     &found.unwrap().data["spec"]
 }
 
@@ -110,12 +110,12 @@ fn tokens_go_to_the_oldest_tenants_first() {
     );
 }
 
-/// Also while a node does not answer, which then might be of a version that cannot read it.
+/// Even while a node does not respond, and so might be of a version that cannot parse the policy.
 #[test]
 fn nodes_keep_their_policy_when_their_config_map_is_deleted() {
     let input = input(&format!("{CLUSTER}{ONE_TENANT}"));
     let cluster = validated(&input);
-    let (_, _, mut observed) = at_rest();
+    let (_, _, mut observed) = converged();
     observed.nodes.pop_first();
     observed.lookups = input.lookups.clone();
     let is_configured = |observed: &Observed| {
@@ -143,7 +143,7 @@ fn access_control_restarts_no_node() {
 }
 
 #[test]
-fn grafana_and_prometheus_show_their_tokens() {
+fn grafana_and_prometheus_are_configured_with_their_tokens() {
     for (more, secret, header) in [(ONE_TENANT, "trc-main-read", 1), (TENANTS, "trt-shop-read", 2)] {
         let (cluster, input) = protected(more);
         let objects = build(&cluster, &input.given);
@@ -180,7 +180,7 @@ fn grafana_and_prometheus_show_their_tokens() {
 
 /// Only Secrets contain tokens, and Grafana is not told to send a header without a value.
 #[test]
-fn tokens_are_in_secrets_alone() {
+fn tokens_appear_only_in_secrets() {
     let sidecar = "  grafana: {sidecar: {kind: ConfigMap}}\n";
     for more in [ONE_TENANT.to_owned() + sidecar, sidecar.to_owned() + TENANTS] {
         let (cluster, input) = protected(&more);
@@ -192,13 +192,13 @@ fn tokens_are_in_secrets_alone() {
         assert!(!file.contains("Authorization"), "{file}");
         objects.secrets.clear();
         let text = format!("{objects:?} {cluster:?} {:?}", input.given);
-        for (place, token) in &input.given.tokens {
-            assert!(!text.contains(token.as_str()), "the token of {place}");
+        for (secret_id, token) in &input.given.tokens {
+            assert!(!text.contains(token.as_str()), "the token of {secret_id}");
         }
     }
 }
 
-/// Grafana never returns secure fields, so a renewed token has to be seen by something else.
+/// Grafana never returns secure fields, so a renewed token must be detected by its digest in jsonData.
 #[test]
 fn a_renewed_token_is_written_through_grafanas_api() {
     let (cluster, mut input) = protected(ONE_TENANT);
@@ -221,7 +221,7 @@ fn a_renewed_token_is_written_through_grafanas_api() {
 /// Whether a TracingTenant of another namespace is accepted, given the cluster's spec and the nodes' reports.
 #[test]
 fn existing_spans_are_given_to_a_tenant_only_by_adoption() {
-    let (_, _, mut observed) = at_rest();
+    let (_, _, mut observed) = converged();
     let refusal = |auth: &str, tenant: &str, observed: &Observed| {
         let text = format!(
             "{CLUSTER}  auth: {{mode: Header, {auth}}}
@@ -239,7 +239,7 @@ spec:
         let cluster = validated(&input);
         let outcome = cluster.tenants.verdicts[0].outcome.as_ref();
         assert_eq!(cluster.settings.limits.tenants.contains_key("shop"), outcome.is_ok());
-        // Nor do metrics from those spans go to its receivers.
+        // The span metrics of a rejected tenant are not sent to its receivers either.
         assert_eq!(
             cluster.settings.span_metrics.tenants.contains_key("shop"),
             outcome.is_ok()
@@ -288,7 +288,7 @@ spec:
 fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, AccessProblems) {
     let input = input(text);
     let cluster = validated(&input);
-    let (_, _, mut observed) = at_rest();
+    let (_, _, mut observed) = converged();
     observed.token_secrets = Some(TokenSecrets::default());
     observed.lookups = input.lookups.clone();
     observed.service_accounts = service_accounts.map(|issuer| ServiceAccountIssuer {
@@ -307,9 +307,9 @@ fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, Acces
     let files = build(&cluster, &given).config_maps.remove(0).data.unwrap();
     let read = settings::parse(&files["node.yaml"]).unwrap().access.unwrap();
     assert_eq!(read, planned);
-    // By this the operator sees that nodes follow.
+    // The operator compares this hash to see whether nodes have loaded the policy.
     assert_eq!(read.hash(), planned.hash());
-    // Files with keys are beside the settings: the ConfigMap is mounted as a whole.
+    // Key files are next to the settings file, because the whole ConfigMap is mounted.
     for file in read.issuers.values().filter_map(|issuer| issuer.jwks_file.as_ref()) {
         assert_eq!(file.parent().unwrap().to_str(), Some("/etc/vivace/config"));
         assert_eq!(files[file.file_name().unwrap().to_str().unwrap()], "{}");
@@ -333,9 +333,9 @@ fn by_jwt(access: &AccessSettings) -> Vec<String> {
 
 const API_SERVER: &str = "https://kubernetes.default.svc";
 
-/// Pods need no Secret where their ServiceAccount is let in, nor do people with a single sign-on.
+/// Pods authenticate with their ServiceAccount's JWT and users with single sign-on, so neither needs a token Secret.
 #[test]
-fn service_accounts_and_people_show_their_own_tokens() {
+fn service_accounts_and_sso_users_get_jwt_grants() {
     let text = format!("{CLUSTER}{TENANTS}")
         .replace(
             "grants: [",
@@ -378,9 +378,9 @@ fn service_accounts_and_people_show_their_own_tokens() {
     }
 }
 
-/// A cluster with one tenant has grants without any, and its TracingTenant counts all the same.
+/// The grants of a single-tenant cluster name no tenant, but its TracingTenant's `spec.access` still applies.
 #[test]
-fn the_only_tenant_names_accounts_too() {
+fn a_single_tenant_cluster_grants_its_tenants_service_accounts() {
     let tenant = TENANTS.split_once("---\n").unwrap().1.replace(
         "tenantId: web",
         &format!(
@@ -396,7 +396,7 @@ fn the_only_tenant_names_accounts_too() {
     assert_eq!(problems, AccessProblems::default());
 }
 
-/// One tenant's spec neither stops the nodes' settings nor takes the room of others.
+/// One tenant's spec neither invalidates the nodes' settings nor uses up the size budget of other tenants.
 #[test]
 fn too_many_grants_affect_only_their_tenant() {
     let claims = (0..8).map(|index| format!("c{index}: {}", "a".repeat(256)));
@@ -424,7 +424,7 @@ fn too_many_grants_affect_only_their_tenant() {
     let found = problems
         .tenants
         .iter()
-        .map(|(place, problem)| (place.as_str(), problem));
+        .map(|(secret_id, problem)| (secret_id.as_str(), problem));
     assert_eq!(
         found.collect::<Vec<_>>(),
         [

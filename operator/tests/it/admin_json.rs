@@ -1,5 +1,5 @@
-//! Contract test of the admin API's JSON: the documents here are those that the node's own tests hold its answers
-//! against.
+//! Contract test of the admin API's JSON, with the same documents against which the node's own tests check its
+//! responses.
 
 use serde_json::Value;
 use vivace_operator::admin::{Command, NodeStatus};
@@ -7,7 +7,7 @@ use vivace_operator::admin::{Command, NodeStatus};
 const STATUS: &str = include_str!("../../../node/server/testdata/admin/status.json");
 const COMMANDS: &str = include_str!("../../../node/server/testdata/admin/commands.json");
 
-/// Whether `whole` has all that `part` has; an absent value is a null.
+/// Whether `whole` contains every field of `part`; an absent field counts as null.
 fn has(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (Value::Object(whole), Value::Object(part)) => part.iter().all(|(key, part)| match whole.get(key) {
@@ -23,18 +23,18 @@ fn has(whole: &Value, part: &Value) -> bool {
 
 #[test]
 fn every_field_of_a_nodes_status_is_parsed() {
-    let said: Value = serde_json::from_str(STATUS).unwrap();
+    let document: Value = serde_json::from_str(STATUS).unwrap();
     let status: NodeStatus = serde_json::from_str(STATUS).unwrap();
-    let understood = serde_json::to_value(&status).unwrap();
-    assert!(has(&understood, &said), "{understood:#}");
+    let parsed = serde_json::to_value(&status).unwrap();
+    assert!(has(&parsed, &document), "{parsed:#}");
 }
 
 #[test]
 fn every_command_is_serialized_as_nodes_expect() {
     let commands: Vec<Value> = serde_json::from_str(COMMANDS).unwrap();
-    for said in commands {
-        let command: Command = serde_json::from_value(said.clone()).unwrap();
-        let again = serde_json::to_value(&command).unwrap();
-        assert!(has(&again, &said), "{again:#}");
+    for document in commands {
+        let command: Command = serde_json::from_value(document.clone()).unwrap();
+        let serialized = serde_json::to_value(&command).unwrap();
+        assert!(has(&serialized, &document), "{serialized:#}");
     }
 }

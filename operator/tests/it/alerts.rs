@@ -20,10 +20,10 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(repository(path)).unwrap()
 }
 
-/// Objects of these kinds that come with a cluster.
-fn made(kind: &str) -> Vec<Value> {
+/// The objects of this kind that are built for a cluster.
+fn objects_of_kind(kind: &str) -> Vec<Value> {
     let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
-    // With everything that brings alerts of its own.
+    // Enable every feature that adds alerts.
     let more = "  auth: {access: {mode: Required}}\n  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w'}]}\n";
     let input = input(&format!("{minimal}{more}"));
     let mut given = input.given.clone();
@@ -34,12 +34,12 @@ fn made(kind: &str) -> Vec<Value> {
 }
 
 #[test]
-fn every_alert_has_a_section_that_its_runbook_url_leads_to() {
+fn every_alert_links_to_its_runbook_section() {
     let page = read("OPERATIONS.md");
     let (_, sections) = page.split_once("\n# Alerts\n").unwrap();
     let sections: BTreeSet<&str> = sections.lines().filter_map(|line| line.strip_prefix("## ")).collect();
     let mut alerts = BTreeSet::new();
-    for rule in made("PrometheusRule")[0]["spec"]["groups"][0]["rules"]
+    for rule in objects_of_kind("PrometheusRule")[0]["spec"]["groups"][0]["rules"]
         .as_array()
         .unwrap()
     {
@@ -59,9 +59,9 @@ fn every_alert_has_a_section_that_its_runbook_url_leads_to() {
     assert_eq!(alerts.iter().map(String::as_str).collect::<BTreeSet<_>>(), sections);
 }
 
-/// `main-.*` would be the nodes of a cluster `main-eu` too.
+/// `main-.*` would also match the pods of a cluster `main-eu`.
 #[test]
-fn alerts_and_dashboard_are_about_the_clusters_own_nodes() {
+fn alerts_and_dashboard_select_only_the_clusters_own_pods() {
     let zones = "topology: {zones: [a, b, c]}";
     for (spec, pods) in [("", "(main-node)-[0-9]+"), (zones, "(main-a|main-b|main-c)-[0-9]+")] {
         let text = format!(
@@ -72,9 +72,15 @@ fn alerts_and_dashboard_are_about_the_clusters_own_nodes() {
         let input = input(&text);
         let objects = build(&validated(&input), &input.given).foreign;
         for kind in ["PrometheusRule", "GrafanaDashboard"] {
-            let is_it =
+            let has_kind =
                 |object: &&kube::core::DynamicObject| object.types.as_ref().is_some_and(|types| types.kind == kind);
-            let text = objects.iter().find(is_it).unwrap().data.to_string().replace('\\', "");
+            let text = objects
+                .iter()
+                .find(has_kind)
+                .unwrap()
+                .data
+                .to_string()
+                .replace('\\', "");
             let matchers: Vec<&str> = text
                 .split("pod=~\"")
                 .skip(1)
@@ -88,7 +94,7 @@ fn alerts_and_dashboard_are_about_the_clusters_own_nodes() {
     }
 }
 
-/// Names in a text that begin so.
+/// The identifiers in `text` that begin with `start`.
 fn names(text: &str, start: &str) -> BTreeSet<String> {
     let words = text.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
     words
@@ -109,26 +115,26 @@ fn sources(folder: &Path, text: &mut String) {
 }
 
 #[test]
-fn every_metric_that_is_asked_for_exists() {
-    let mut asked =
+fn every_queried_metric_exists() {
+    let mut queries =
         read("charts/vivace/templates/operator.yaml") + &read("charts/vivace/files/dashboards/operator.json");
     for kind in ["PrometheusRule", "GrafanaDashboard"] {
-        asked.extend(made(kind).iter().map(Value::to_string));
+        queries.extend(objects_of_kind(kind).iter().map(Value::to_string));
     }
     let cluster: TracingCluster =
         serde_saphyr::from_str("{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}")
             .unwrap();
     let page = metrics::text(&Counters::default(), true, [&cluster]);
-    let of_operator = names(&asked, "tracing_operator_");
+    let of_operator = names(&queries, "tracing_operator_");
     assert!(
         of_operator.len() > 5 && of_operator.is_subset(&names(&page, "tracing_operator_")),
         "{of_operator:?}"
     );
-    // The nodes' registry adds "vivace_" before a name, and to some an ending.
+    // The nodes' registry prefixes every name with "vivace_", and adds a suffix to some.
     let mut node = String::new();
     sources(&repository("node/server/src"), &mut node);
     let endings = ["_total", "_bucket", "_seconds_bucket", "_seconds"];
-    let of_nodes = names(&asked, "vivace_");
+    let of_nodes = names(&queries, "vivace_");
     let missing: Vec<&String> = of_nodes
         .iter()
         .filter(|name| {

@@ -1,4 +1,4 @@
-//! A refusal of the API server in, one answer out.
+//! Tests that the Kubernetes API client does not retry a refused request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,9 +10,9 @@ use kube::api::{Api, EvictParams};
 use vivace_operator::api::client;
 
 #[tokio::test]
-async fn an_eviction_that_is_refused_is_asked_for_once() {
-    let asked = Arc::new(AtomicU32::new(0));
-    let counted = asked.clone();
+async fn a_refused_eviction_is_not_retried() {
+    let requests = Arc::new(AtomicU32::new(0));
+    let counted = requests.clone();
     let server = Router::new().fallback(async move || {
         counted.fetch_add(1, Ordering::Relaxed);
         let status = r#"{"kind": "Status", "status": "Failure", "reason": "TooManyRequests", "message": "a budget", "code": 429}"#;
@@ -28,5 +28,5 @@ async fn an_eviction_that_is_refused_is_asked_for_once() {
         matches!(&refused, kube::Error::Api(status) if status.code == 429),
         "{refused}"
     );
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    assert_eq!(requests.load(Ordering::Relaxed), 1);
 }

@@ -1,13 +1,13 @@
-//! Which top-level module of the operator may import which, tests and comments aside.
+//! Checks the import rules between the operator's top-level modules. Tests and comments are exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Each module with exactly the modules that it imports, all of which stand above it. So a step never imports a later
-/// one; code that two steps need goes into a base module.
+/// Each module with exactly the modules that it imports, all of which are listed before it. So a step never imports a
+/// later one; code that two steps need goes into a base module.
 #[rustfmt::skip]
 const ARROWS: &[(&str, &str)] = &[
-    // Base modules: no step of reconciliation is known here.
+    // Base modules, which import no step of reconciliation.
     ("leader", ""),
     ("names", ""),
     ("api", "names"),
@@ -79,7 +79,7 @@ fn modules_import_only_earlier_modules() {
         for import in imports.union(&listed) {
             if !ARROWS[..index].iter().any(|(earlier, _)| earlier == import) {
                 wrong.push(format!(
-                    "{module} must not import {import}, which does not stand above it"
+                    "{module} must not import {import}, which is not listed before it"
                 ));
             } else if !listed.contains(import) {
                 wrong.push(format!(

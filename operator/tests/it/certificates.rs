@@ -20,19 +20,19 @@ use vivace_operator::names;
 use vivace_operator::observe::certificates::{self, CertificateState};
 use vivace_operator::plan::{PlannedAction, certificates as certificates_plan, decide};
 
-use crate::sim::at_rest;
+use crate::sim::converged;
 
-/// The Secrets of one namespace, as an API server keeps them.
+/// A fake API server that stores the Secrets of one namespace.
 #[derive(Debug, Default)]
-pub(crate) struct Vault {
+pub(crate) struct SecretStore {
     pub(crate) secrets: BTreeMap<String, Secret>,
     pub(crate) version: u64,
-    /// Writes after which the operator is killed.
-    pub(crate) left: usize,
+    /// The number of writes left before the operator is killed.
+    pub(crate) writes_left: usize,
 }
 
-impl Vault {
-    fn answer(&mut self, method: &Method, name: &str, body: &str) -> (StatusCode, String) {
+impl SecretStore {
+    fn respond(&mut self, method: &Method, name: &str, body: &str) -> (StatusCode, String) {
         let refusal = |code: StatusCode| {
             let status = json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "message": name, "code": code.as_u16()});
             (code, status.to_string())
@@ -43,7 +43,7 @@ impl Vault {
                 None => refusal(StatusCode::NOT_FOUND),
             };
         }
-        if self.left == 0 {
+        if self.writes_left == 0 {
             return refusal(StatusCode::SERVICE_UNAVAILABLE);
         }
         let mut secret: Secret = serde_json::from_str(body).unwrap();
@@ -51,23 +51,23 @@ impl Vault {
         if stored.and_then(|stored| stored.resource_version()) != secret.resource_version() {
             return refusal(StatusCode::CONFLICT);
         }
-        self.left -= 1;
+        self.writes_left -= 1;
         self.version += 1;
         secret.metadata.resource_version = Some(self.version.to_string());
-        let answer = serde_json::to_string(&secret).unwrap();
+        let response = serde_json::to_string(&secret).unwrap();
         self.secrets.insert(secret.name_any(), secret);
-        (StatusCode::OK, answer)
+        (StatusCode::OK, response)
     }
 }
 
-pub(crate) type Shared = Arc<Mutex<Vault>>;
+pub(crate) type Shared = Arc<Mutex<SecretStore>>;
 
-pub(crate) async fn client(vault: &Shared) -> Client {
-    let answer = async |State(vault): State<Shared>, method: Method, uri: Uri, body: String| {
+pub(crate) async fn client(store: &Shared) -> Client {
+    let respond = async |State(store): State<Shared>, method: Method, uri: Uri, body: String| {
         let name = uri.path().rsplit('/').next().unwrap_or_default();
-        vault.lock().unwrap().answer(&method, name, &body)
+        store.lock().unwrap().respond(&method, name, &body)
     };
-    let server = Router::new().fallback(answer).with_state(vault.clone());
+    let server = Router::new().fallback(respond).with_state(store.clone());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, server).into_future());
@@ -79,7 +79,7 @@ pub(crate) fn part(secret: &Secret, key: &str) -> String {
 }
 
 /// Whether a node with the Secret `one` trusts a node with `other`.
-fn believes(one: &Secret, other: &Secret) -> bool {
+fn trusts(one: &Secret, other: &Secret) -> bool {
     const END: &str = "-----END CERTIFICATE-----\n";
     let signed_by = &other.annotations()["tracing.vivace.dev/signed-by"];
     let bundle = part(one, "ca.crt");
@@ -87,7 +87,11 @@ fn believes(one: &Secret, other: &Secret) -> bool {
 }
 
 /// Creates missing certificates, as a reconciliation does first.
-async fn keep(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<CertificateState, Box<dyn Error>> {
+async fn maintain_certificates(
+    client: &Client,
+    cluster: &Cluster,
+    now: Timestamp,
+) -> Result<CertificateState, Box<dyn Error>> {
     let secrets = certificates::read(client, cluster.locator()).await?;
     let renewal = certificates_plan::renewal(cluster, &secrets, now);
     let secrets = ca::maintain(client, cluster, &secrets, renewal, now).await?;
@@ -95,23 +99,23 @@ async fn keep(client: &Client, cluster: &Cluster, now: Timestamp) -> Result<Cert
 }
 
 /// Rotates the CA, killing the operator after the given number of writes; returns the number of writes.
-async fn change(kill_after: usize, is_deleted: bool) -> usize {
-    let (mut cluster, hashes, mut observed) = at_rest();
-    // One pod waits for a machine all the time, and holds nothing up.
+async fn rotate(kill_after: usize, is_deleted: bool) -> usize {
+    let (mut cluster, hashes, mut observed) = converged();
+    // One pod stays unscheduled throughout, and must not block the rotation.
     cluster.replicas += 1;
     *observed.saved.groups.values_mut().next().unwrap() += 1;
-    let vault = Shared::default();
-    let client = client(&vault).await;
-    let now_is = |vault: &Shared| vault.lock().unwrap().secrets[&names::peer_tls("main")].clone();
-    vault.lock().unwrap().left = usize::MAX;
-    keep(&client, &cluster, observed.now).await.unwrap();
-    let old = now_is(&vault);
+    let store = Shared::default();
+    let client = client(&store).await;
+    let current_secret = |store: &Shared| store.lock().unwrap().secrets[&names::peer_tls("main")].clone();
+    store.lock().unwrap().writes_left = usize::MAX;
+    maintain_certificates(&client, &cluster, observed.now).await.unwrap();
+    let old = current_secret(&store);
     let mut nodes: BTreeMap<String, Secret> = observed.nodes.keys().map(|pod| (pod.clone(), old.clone())).collect();
 
-    let began = vault.lock().unwrap().version;
-    vault.lock().unwrap().left = kill_after;
+    let began = store.lock().unwrap().version;
+    store.lock().unwrap().writes_left = kill_after;
     if is_deleted {
-        vault.lock().unwrap().secrets.remove(&names::ca("main"));
+        store.lock().unwrap().secrets.remove(&names::ca("main"));
     } else {
         cluster.annotations.insert(names::RENEW_CA.to_owned(), "now".to_owned());
     }
@@ -123,7 +127,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
             node.certificate = Some(trust_hash(&part(secret, "tls.crt")));
         }
         let run = async {
-            observed.certificates = keep(&client, &cluster, observed.now).await?;
+            observed.certificates = maintain_certificates(&client, &cluster, observed.now).await?;
             let decision = decide(&cluster, &observed, &hashes);
             observed.saved = decision.saved;
             match decision.action {
@@ -131,7 +135,7 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
                 Some(other) => panic!("{other:?}"),
                 // While the operator waits, one more node loads the current Secret.
                 None => {
-                    let next = now_is(&vault);
+                    let next = current_secret(&store);
                     if let Some(late) = nodes.values_mut().find(|secret| **secret != next) {
                         *late = next;
                     }
@@ -140,37 +144,37 @@ async fn change(kill_after: usize, is_deleted: bool) -> usize {
             Ok::<(), Box<dyn Error>>(())
         };
         if run.await.is_err() {
-            vault.lock().unwrap().left = usize::MAX;
+            store.lock().unwrap().writes_left = usize::MAX;
         }
         // A pod that starts now gets the current Secret.
-        let all: Vec<Secret> = nodes.values().cloned().chain([now_is(&vault)]).collect();
+        let all: Vec<Secret> = nodes.values().cloned().chain([current_secret(&store)]).collect();
         for one in &all {
-            let stranger = all.iter().find(|other| !believes(one, other));
+            let untrusted = all.iter().find(|other| !trusts(one, other));
             assert!(
-                stranger.is_none(),
-                "killed after {kill_after}: nodes do not believe each other"
+                untrusted.is_none(),
+                "killed after {kill_after}: nodes do not trust each other"
             );
         }
     }
-    let last = now_is(&vault);
+    let last = current_secret(&store);
     assert!(
         nodes.values().all(|secret| *secret == last),
         "killed after {kill_after}"
     );
     assert!(
-        !believes(&last, &old),
-        "killed after {kill_after}: the old one is still believed"
+        !trusts(&last, &old),
+        "killed after {kill_after}: the old CA is still trusted"
     );
-    usize::try_from(vault.lock().unwrap().version - began).unwrap()
+    usize::try_from(store.lock().unwrap().version - began).unwrap()
 }
 
 #[tokio::test]
 async fn nodes_trust_each_other_whenever_the_operator_is_killed() {
     for is_deleted in [false, true] {
-        let writes = Box::pin(change(usize::MAX, is_deleted)).await;
+        let writes = Box::pin(rotate(usize::MAX, is_deleted)).await;
         assert!(writes >= 4, "{writes}");
         for kill_after in 0..writes {
-            Box::pin(change(kill_after, is_deleted)).await;
+            Box::pin(rotate(kill_after, is_deleted)).await;
         }
     }
 }

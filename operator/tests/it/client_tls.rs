@@ -28,7 +28,7 @@ use vivace_operator::token::Token;
 use crate::certificates::{Shared, client, part};
 use crate::kubernetes::Kubernetes;
 use crate::objects::{Input, hash_of, input, validated};
-use crate::sim::at_rest;
+use crate::sim::converged;
 
 const CLUSTER: &str = "# pods=3 served=all sidecar=yes
 apiVersion: tracing.vivace.dev/v1alpha1
@@ -40,8 +40,8 @@ spec:
 ";
 const SELF_SIGNED: &str = "  clientTls: {mode: SelfSigned}\n";
 
-/// Whether a client that has read `bundle` takes a node with this certificate for `name`.
-fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
+/// Whether a client that trusts `bundle` accepts this certificate for `name`.
+fn trusts(bundle: &str, presented: &str, name: &str, now: Timestamp) -> bool {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
         roots.add(certificate.unwrap()).unwrap();
@@ -50,14 +50,18 @@ fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .unwrap();
-    let leaf = CertificateDer::from_pem_slice(shown.as_bytes()).unwrap();
+    let leaf = CertificateDer::from_pem_slice(presented.as_bytes()).unwrap();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_second().try_into().unwrap()));
     verifier.verify_server_cert(&leaf, &[], &name, &[], now).is_ok()
 }
 
 /// Repeats the operator's runs until there is nothing to do or one of them is killed.
-async fn keep(client: &Client, cluster: &Cluster, observed: &mut Observed) -> Result<(), Box<dyn Error>> {
+async fn maintain_certificates(
+    client: &Client,
+    cluster: &Cluster,
+    observed: &mut Observed,
+) -> Result<(), Box<dyn Error>> {
     loop {
         *observed.client_tls_secrets = client_tls::read(client, cluster.locator()).await?;
         observed.client_tls = observed.client_tls_secrets.state();
@@ -68,28 +72,29 @@ async fn keep(client: &Client, cluster: &Cluster, observed: &mut Observed) -> Re
     }
 }
 
-/// For seven years, with an operator that is killed now and then, clients that read the CA once in three weeks are never cut off.
+/// Over seven years, with an operator that is killed now and then, clients that reload the CA every three weeks are
+/// never cut off.
 #[tokio::test]
 async fn clients_keep_trusting_the_nodes() {
     let exposure =
         "{ingress: {enabled: true, host: traces.example.com}, route: {enabled: true, queryHost: routed.example.com}}";
     let text = format!("{CLUSTER}{SELF_SIGNED}  exposure: {exposure}\n");
     let cluster = validated(&input(&text));
-    let (_, _, mut observed) = at_rest();
-    let vault = Shared::default();
-    let client = client(&vault).await;
-    let (mut believed, mut first) = (String::new(), String::new());
+    let (_, _, mut observed) = converged();
+    let store = Shared::default();
+    let client = client(&store).await;
+    let (mut trusted, mut first) = (String::new(), String::new());
     for day in (0..7 * 365).step_by(3) {
-        vault.lock().unwrap().left = if day == 0 { usize::MAX } else { day % 9 / 3 };
-        let run = keep(&client, &cluster, &mut observed).await;
+        store.lock().unwrap().writes_left = if day == 0 { usize::MAX } else { day % 9 / 3 };
+        let run = maintain_certificates(&client, &cluster, &mut observed).await;
         assert!(day > 0 || run.is_ok(), "{run:?}");
-        let shown = vault.lock().unwrap().secrets[&names::client_tls("main")].clone();
-        let (certificate, now) = (part(&shown, "tls.crt"), observed.now);
+        let presented = store.lock().unwrap().secrets[&names::client_tls("main")].clone();
+        let (certificate, now) = (part(&presented, "tls.crt"), observed.now);
         if day % 21 == 0 {
-            believed = part(&shown, "ca.crt");
+            trusted = part(&presented, "ca.crt");
         }
         if day == 0 {
-            first.clone_from(&believed);
+            first.clone_from(&trusted);
             for (name, is_good) in [
                 ("main-ingest.tracing.svc", true),
                 ("main-query.tracing", true),
@@ -99,41 +104,41 @@ async fn clients_keep_trusting_the_nodes() {
                 ("routed.example.com", true),
                 ("main-ingest.elsewhere.svc", false),
             ] {
-                assert_eq!(believes(&first, &certificate, name, now), is_good, "{name}");
+                assert_eq!(trusts(&first, &certificate, name, now), is_good, "{name}");
             }
         }
-        let is_trusted = believes(&believed, &certificate, "main-ingest.tracing.svc", now);
+        let is_trusted = trusts(&trusted, &certificate, "main-ingest.tracing.svc", now);
         assert!(is_trusted, "day {day}");
-        assert!(!believed.contains("PRIVATE KEY"));
+        assert!(!trusted.contains("PRIVATE KEY"));
         observed.now += SignedDuration::from_hours(3 * 24);
     }
-    assert_ne!(believed, first, "the CA was never renewed");
+    assert_ne!(trusted, first, "the CA was never renewed");
     let state = &observed.client_tls;
     assert!(state.has_certificate && state.not_after < state.ca_not_after);
 }
 
-/// Everything that is wanted of a cluster whose tokens are handed out.
+/// The desired objects of a cluster whose tokens are published.
 fn built(more: &str, ca: Option<&str>) -> (Input, Objects) {
     let mut input = input(&format!("{CLUSTER}{more}"));
     input.given.client_ca = ca.map(|pem| ClientCa((!pem.is_empty()).then(|| pem.to_owned())));
     for name in ["read", "metrics"] {
-        let place = format!("tracing/{}", names::cluster_token("main", name));
-        input.given.tokens.insert(place, Token::random());
+        let secret_id = format!("tracing/{}", names::cluster_token("main", name));
+        input.given.tokens.insert(secret_id, Token::random());
     }
     let objects = build(&validated(&input), &input.given);
     (input, objects)
 }
 
 fn foreign<'a>(objects: &'a Objects, kind: &str) -> &'a Value {
-    let is_it = |types: &kube::core::TypeMeta| kind.ends_with(&format!("/{}", types.kind));
+    let has_kind = |types: &kube::core::TypeMeta| kind.ends_with(&format!("/{}", types.kind));
     let mut found = objects.foreign.iter();
-    let found = found.find(|object| object.types.as_ref().is_some_and(is_it));
+    let found = found.find(|object| object.types.as_ref().is_some_and(has_kind));
     &found.unwrap().data["spec"]
 }
 
-/// Every way to Grafana says the same: https, the token as password of basic auth, the CA to trust.
+/// Every provisioning method uses https, the token as the basic auth password, and the CA to trust.
 #[test]
-fn grafana_and_prometheus_speak_tls_as_soon_as_every_node_does() {
+fn grafana_and_prometheus_use_tls_once_every_node_serves_it() {
     let (_, early) = built(SELF_SIGNED, None);
     assert_eq!(early.datasources[0].url, "http://main-query.tracing.svc:3200");
     let (input, objects) = built(SELF_SIGNED, Some("PEM"));
@@ -180,9 +185,9 @@ fn grafana_and_prometheus_speak_tls_as_soon_as_every_node_does() {
     assert_eq!(source["secureJsonData"]["tlsCACert"], Value::Null);
 }
 
-/// Another CA is seen by Grafana's API, which never shows the one that it has.
+/// Grafana's API never returns the stored CA, so a new CA must be detected by its hash in jsonData.
 #[test]
-fn another_ca_is_written_through_grafanas_api() {
+fn a_new_ca_is_written_through_grafanas_api() {
     let (_, objects) = built(SELF_SIGNED, Some("PEM"));
     let before = grafana_api::wanted("tracing/main", &objects.datasources[0]);
     let mut found = before.clone();
@@ -209,7 +214,7 @@ fn nodes_restart_only_if_client_tls_is_enabled() {
         hash(SELF_SIGNED),
         hash("  clientTls: {mode: SelfSigned, plaintext: Refuse}\n")
     );
-    // While nodes could not follow, nothing about them changes.
+    // While client TLS is deferred, the pod template does not change.
     let mut early = input(&format!("{CLUSTER}{SELF_SIGNED}"));
     early.lookups.client_tls_waits = true;
     let objects = build(&validated(&early), &early.given);
@@ -218,11 +223,11 @@ fn nodes_restart_only_if_client_tls_is_enabled() {
 
 #[test]
 fn client_tls_is_deferred_until_running_nodes_support_it() {
-    let (_, _, mut observed) = at_rest();
+    let (_, _, mut observed) = converged();
     assert!(must_defer_client_tls(&observed), "there is no certificate");
     observed.client_tls.has_certificate = true;
     assert!(!must_defer_client_tls(&observed));
-    assert_eq!(observed.client_ca(), None, "no pod speaks TLS yet");
+    assert_eq!(observed.client_ca(), None, "no pod serves TLS yet");
     let silent = observed.nodes.pop_first().unwrap();
     assert!(must_defer_client_tls(&observed), "{} may be too old", silent.0);
     // TLS that is already in the settings is not withdrawn because a node is down.
@@ -230,15 +235,15 @@ fn client_tls_is_deferred_until_running_nodes_support_it() {
     assert!(!must_defer_client_tls(&observed));
     observed.pods.values_mut().for_each(|pod| pod.has_client_tls = true);
     assert_eq!(observed.client_ca(), Some(ClientCa(None)));
-    // A new cluster has it from the beginning.
+    // A new cluster starts with client TLS.
     observed.client_tls = Default::default();
     observed.pods.clear();
     assert!(!must_defer_client_tls(&observed));
 }
 
-/// Nodes mount authorities of clients that are there, and start without those that are not.
+/// Nodes mount the client CA only once its ConfigMap is valid, and start without it until then.
 #[tokio::test]
-async fn missing_authorities_of_clients_hold_no_pod_up() {
+async fn a_missing_client_ca_blocks_no_pod() {
     let kubernetes = Kubernetes::new().await;
     let name = |map: &str| {
         let client_tls = json!({"mode": "SelfSigned", "clientCaRef": {"name": map}});
@@ -279,9 +284,9 @@ async fn missing_authorities_of_clients_hold_no_pod_up() {
     assert_eq!(found(), (clients, "ConfigMapNotFound".to_owned()));
 }
 
-/// A grant for a certificate gets no token, and nodes take their settings also while they ask for no certificates.
+/// A certificate grant gets no token, and the settings stay valid even while nodes request no client certificates.
 #[test]
-fn gateways_get_in_by_their_certificates() {
+fn gateways_authenticate_with_client_certificates() {
     let auth = "{mode: Header, access: {mode: Required, issuers: [{name: sso, issuer: 'https://sso.example', audiences: [vivace], \
                 caConfigMapRef: {name: sso}}], grants: [{name: gateway, tenants: ['*'], roles: [Write], certificate: {dns: a.example}}, \
                 {name: people, tenantsFrom: claim.teams, roles: [Read], jwt: {issuer: sso}}]}}";
@@ -289,10 +294,10 @@ fn gateways_get_in_by_their_certificates() {
     let mut input = input(&format!(
         "{text}  clientTls: {{mode: SelfSigned, clientCaRef: {{name: clients}}}}\n"
     ));
-    let (_, _, mut observed) = at_rest();
+    let (_, _, mut observed) = converged();
     observed.token_secrets = Some(TokenSecrets::default());
-    for is_asked in [true, false] {
-        if !is_asked {
+    for is_requested in [true, false] {
+        if !is_requested {
             let authorities = input.cluster.spec.client_tls.client_ca_ref.clone();
             input.lookups.missing_authorities.extend(authorities);
         }
@@ -302,12 +307,12 @@ fn gateways_get_in_by_their_certificates() {
         cluster.check_access(&policy).unwrap();
         let grant = |name: &str| policy.grants.iter().find(|grant| grant.name == name);
         let gateway = grant("tracing/trc-main-gateway");
-        assert_eq!(gateway.is_some(), is_asked);
+        assert_eq!(gateway.is_some(), is_requested);
         assert!(gateway.is_none_or(|grant| grant.certificate.is_some() && grant.token_sha256.is_empty()));
-        assert_eq!(plan.state.jwt.grants.contains_key("gateway"), !is_asked);
+        assert_eq!(plan.state.jwt.grants.contains_key("gateway"), !is_requested);
         let people = grant("tracing/trc-main-people").unwrap();
         assert_eq!(people.tenants_from.as_deref(), Some("claim.teams"));
-        // Where the golden file has it mounted.
+        // The mount path in the golden file.
         let file = policy.issuers["sso"].ca_file.as_ref().unwrap();
         assert_eq!(file.to_str(), Some("/etc/vivace/issuer-ca/sso.crt"));
     }

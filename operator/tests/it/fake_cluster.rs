@@ -25,24 +25,24 @@ use vivace_operator::plan::certificates::CertificateStep;
 /// A violated invariant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Violation {
-    /// A node that was well was disturbed while another was.
-    TwoAtOnce,
+    /// A healthy node was disrupted while another disruption was in progress.
+    ConcurrentDisruptions,
     /// A StatefulSet shrank over a member of the ring.
     ShrankOverMember,
-    /// A vote went before enough others were caught up.
-    VoteTooEarly,
-    /// The last whole copy of a shard went.
+    /// A voter was removed before enough other voters were caught up.
+    VoterRemovedTooEarly,
+    /// The last complete replica of a shard was deleted.
     DataLost,
-    /// A shard or the ring lost its majority to a node that was well.
+    /// The disruption of a healthy node cost a shard or the ring its majority.
     MajorityLost,
-    /// A volume was given up that might have come back in time.
+    /// A volume was given up although it might have come back in time.
     GivenUpTooEarly,
     /// The cluster did not converge.
-    NoRest,
+    NotConverged,
     /// The cluster was written to after it had settled.
-    Restless,
+    WriteAfterConvergence,
     /// A rotation step ran before every node trusted, or presented, the new certificate.
-    Distrust,
+    TrustBroken,
 }
 
 #[derive(Debug, Clone)]
@@ -58,17 +58,17 @@ struct Pod {
     uid: u64,
     hash: String,
     is_terminating: bool,
-    /// Looks until it is up.
+    /// Ticks until the pod is up.
     starts_in: u32,
     ready_since: Option<Timestamp>,
-    /// The pod is partitioned off for this many steps.
-    away: u32,
-    /// The certificates that its node has taken up last.
+    /// The pod is partitioned from the network for this many ticks.
+    down_ticks: u32,
+    /// The certificates that the pod's node loaded last.
     certificates: Certificates,
 }
 
-/// The two Secrets: which CA there is, whether the one before is trusted too, and which one has signed the nodes'
-/// certificate.
+/// The contents of the two certificate Secrets: the current CA, whether the previous CA is still trusted, and the CA
+/// that signed the nodes' certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Certificates {
     authority: u32,
@@ -78,9 +78,9 @@ struct Certificates {
 
 impl Certificates {
     /// Whether nodes with these two sets of certificates trust each other.
-    fn get_on_with(self, other: Self) -> bool {
-        let believes = |of: Self, shown: u32| shown == of.authority || (of.has_previous && shown + 1 == of.authority);
-        believes(self, other.signed_by) && believes(other, self.signed_by)
+    fn mutually_trusts(self, other: Self) -> bool {
+        let trusts = |of: Self, signer: u32| signer == of.authority || (of.has_previous && signer + 1 == of.authority);
+        trusts(self, other.signed_by) && trusts(other, self.signed_by)
     }
 
     fn trust(self) -> String {
@@ -94,9 +94,9 @@ struct Claim {
     disk: u64,
     created_at: Timestamp,
     is_lost: bool,
-    /// The volume is unavailable for this many steps, as when its machine is down.
-    away: u32,
-    /// Since when it cannot be had.
+    /// The volume is unavailable for this many ticks, as when its machine is down.
+    down_ticks: u32,
+    /// The time at which the volume became unavailable.
     gone_since: Option<Timestamp>,
     is_terminating: bool,
     bytes: u64,
@@ -106,7 +106,7 @@ struct Claim {
 
 impl Claim {
     fn is_gone(&self) -> bool {
-        self.is_lost || self.away > 0
+        self.is_lost || self.down_ticks > 0
     }
 }
 
@@ -118,7 +118,7 @@ struct Disk {
 }
 
 #[derive(Debug, Clone)]
-struct Seat {
+struct RingMember {
     id: RaftId,
     disk: u64,
     pod: String,
@@ -129,16 +129,16 @@ struct Seat {
     wal: u64,
 }
 
-impl Seat {
+impl RingMember {
     /// Whether the member's shards are being moved away.
-    fn goes(&self) -> bool {
+    fn is_departing(&self) -> bool {
         matches!(self.state, MemberState::Leaving | MemberState::Lost)
     }
 }
 
-/// A shard's copies: where, and whether whole.
+/// A shard's replicas: the member of each, and whether the replica is complete.
 #[derive(Debug, Clone)]
-struct Copies(BTreeMap<RaftId, bool>);
+struct Replicas(BTreeMap<RaftId, bool>);
 
 #[derive(Debug, Clone, Default)]
 struct Ring {
@@ -146,8 +146,8 @@ struct Ring {
     term: u64,
     index: u64,
     leader: Option<RaftId>,
-    seats: Vec<Seat>,
-    shards: Vec<Copies>,
+    members: Vec<RingMember>,
+    shards: Vec<Replicas>,
     format: u32,
 }
 
@@ -156,38 +156,39 @@ fn incarnation(disk: u64) -> String {
     format!("{disk:016x}")
 }
 
-/// Everything that is the case.
+/// The complete simulated state.
 #[derive(Debug, Clone)]
 pub(crate) struct FakeCluster {
     pub(crate) now: Timestamp,
-    /// Counts writes of the resource; its status is [`FakeCluster::saved`].
+    /// The resource version, which counts writes of the resource. Its status is [`FakeCluster::saved`].
     pub(crate) version: u64,
     pub(crate) saved: SavedState,
     sets: BTreeMap<String, Set>,
     pods: BTreeMap<String, Pod>,
     claims: BTreeMap<String, Claim>,
     disks: BTreeMap<u64, Disk>,
-    /// The cluster that the bucket belongs to, and how often one was made.
+    /// The id of the cluster that owns the bucket.
     owner: Option<String>,
-    made: u32,
+    /// How many times a ring was founded under the prefix.
+    foundings: u32,
     /// Whether the founder may rebuild the bucket's cluster if it finds none of its nodes.
-    pub(crate) is_rebuild_asked: bool,
-    pub(crate) is_bucket_away: bool,
+    pub(crate) is_rebuild_approved: bool,
+    pub(crate) is_bucket_unavailable: bool,
     /// Hibernation: every pod is deleted, and no disk.
     pub(crate) is_hibernated: bool,
     certificates: Certificates,
-    /// A person wants another CA.
-    is_authority_asked: bool,
+    /// The user has requested a CA rotation.
+    is_rotation_requested: bool,
     ring: Ring,
     next: u64,
     /// Templates whose pods never come up.
-    pub(crate) bad: BTreeSet<String>,
+    pub(crate) broken_templates: BTreeSet<String>,
     replication: usize,
     shard_count: u32,
-    /// How long a volume is waited for.
-    patience: SignedDuration,
-    /// The pod that the operator disturbed and that is not well again.
-    disturbed: Option<String>,
+    /// How long the operator must wait for an unavailable volume (`autoReplaceAfter`).
+    replace_after: SignedDuration,
+    /// The pod that the operator disrupted and that has not recovered yet.
+    disrupted: Option<String>,
     pub(crate) violations: BTreeSet<Violation>,
     pub(crate) log: Vec<String>,
 }
@@ -203,26 +204,26 @@ impl FakeCluster {
             claims: BTreeMap::new(),
             disks: BTreeMap::new(),
             owner: None,
-            made: 0,
-            is_rebuild_asked: false,
-            is_bucket_away: false,
+            foundings: 0,
+            is_rebuild_approved: false,
+            is_bucket_unavailable: false,
             is_hibernated: false,
             certificates: Certificates::default(),
-            is_authority_asked: false,
+            is_rotation_requested: false,
             ring: Ring::default(),
             next: 1,
-            bad: BTreeSet::new(),
+            broken_templates: BTreeSet::new(),
             replication: replication as usize,
             shard_count: 4,
-            patience: SignedDuration::from_secs(60),
-            disturbed: None,
+            replace_after: SignedDuration::from_secs(60),
+            disrupted: None,
             violations: BTreeSet::new(),
             log: Vec::new(),
         }
     }
 
-    /// The world as it is, without its story.
-    pub(crate) fn clone_quietly(&mut self) -> Self {
+    /// A copy of the state without the log.
+    pub(crate) fn clone_without_log(&mut self) -> Self {
         let log = std::mem::take(&mut self.log);
         let quiet = self.clone();
         self.log = log;
@@ -230,12 +231,12 @@ impl FakeCluster {
     }
 
     /// The ring's members and the pods, for failure reports.
-    pub(crate) fn told(&self) -> String {
-        let seats = self
+    pub(crate) fn describe(&self) -> String {
+        let members = self
             .ring
-            .seats
+            .members
             .iter()
-            .map(|seat| format!("\n  {seat:?} alive {}", self.is_alive(seat)));
+            .map(|member| format!("\n  {member:?} alive {}", self.is_alive(member)));
         let pods = self.pods.iter().map(|(name, pod)| {
             format!(
                 "\n  {name} {pod:?} ready {} disk {:?}",
@@ -244,7 +245,7 @@ impl FakeCluster {
             )
         });
         let claims = self.claims.iter().map(|(name, claim)| format!("\n  {name} {claim:?}"));
-        let all: String = seats.chain(pods).chain(claims).collect();
+        let all: String = members.chain(pods).chain(claims).collect();
         format!(
             "{all}\n  leader {:?} quorum {} retired {:?} {:?}",
             self.ring.leader,
@@ -254,12 +255,12 @@ impl FakeCluster {
         )
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_id(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
 
-    fn note(&mut self, line: String) {
+    fn record(&mut self, line: String) {
         self.log.push(line);
     }
 
@@ -271,49 +272,53 @@ impl FakeCluster {
     }
 
     fn is_up(&self, pod: &str) -> bool {
-        self.pods
-            .get(pod)
-            .is_some_and(|it| it.starts_in == 0 && !it.is_terminating && it.away == 0 && !self.bad.contains(&it.hash))
-            && self.disk_of(pod).is_some()
+        self.pods.get(pod).is_some_and(|it| {
+            it.starts_in == 0 && !it.is_terminating && it.down_ticks == 0 && !self.broken_templates.contains(&it.hash)
+        }) && self.disk_of(pod).is_some()
     }
 
-    fn is_alive(&self, seat: &Seat) -> bool {
-        self.is_up(&seat.pod) && self.disk_of(&seat.pod) == Some(seat.disk)
+    fn is_alive(&self, member: &RingMember) -> bool {
+        self.is_up(&member.pod) && self.disk_of(&member.pod) == Some(member.disk)
     }
 
     fn has_quorum(&self) -> bool {
-        let voters: Vec<&Seat> = self.ring.seats.iter().filter(|seat| seat.role == Role::Voter).collect();
-        let alive = voters.iter().filter(|seat| self.is_alive(seat)).count();
+        let voters: Vec<&RingMember> = self
+            .ring
+            .members
+            .iter()
+            .filter(|member| member.role == Role::Voter)
+            .collect();
+        let alive = voters.iter().filter(|member| self.is_alive(member)).count();
         !voters.is_empty() && alive * 2 > voters.len()
     }
 
-    fn seat(&self, id: RaftId) -> Option<&Seat> {
-        self.ring.seats.iter().find(|seat| seat.id == id)
+    fn member(&self, id: RaftId) -> Option<&RingMember> {
+        self.ring.members.iter().find(|member| member.id == id)
     }
 
-    fn is_caught_up(&self, seat: &Seat) -> bool {
-        self.is_alive(seat) && seat.lag < LAG_MAX && seat.state == MemberState::Active
+    fn is_caught_up(&self, member: &RingMember) -> bool {
+        self.is_alive(member) && member.lag < LAG_MAX && member.state == MemberState::Active
     }
 
     fn is_ready(&self, pod: &str) -> bool {
         let is_active = self
             .ring
-            .seats
+            .members
             .iter()
-            .any(|seat| seat.pod == pod && self.is_alive(seat) && seat.lag < LAG_MAX);
+            .any(|member| member.pod == pod && self.is_alive(member) && member.lag < LAG_MAX);
         self.is_up(pod) && is_active
     }
 
-    /// Whole copies of a shard on disks that exist.
-    fn whole(&self, copies: &Copies, without: Option<u64>) -> usize {
+    /// The number of a shard's complete replicas on existing disks, not counting the disk `without`.
+    fn complete_replicas(&self, replicas: &Replicas, without: Option<u64>) -> usize {
         let on_disk = |id: &RaftId| {
-            let seat = self.seat(*id);
-            seat.is_some_and(|seat| self.disks.contains_key(&seat.disk) && Some(seat.disk) != without)
+            let member = self.member(*id);
+            member.is_some_and(|member| self.disks.contains_key(&member.disk) && Some(member.disk) != without)
         };
-        copies
+        replicas
             .0
             .iter()
-            .filter(|(id, is_whole)| **is_whole && on_disk(id))
+            .filter(|(id, is_complete)| **is_complete && on_disk(id))
             .count()
     }
 
@@ -322,31 +327,35 @@ impl FakeCluster {
             total: u32::try_from(self.ring.shards.len()).unwrap(),
             ..Shards::default()
         };
-        for copies in &self.ring.shards {
-            let alive = |id: &RaftId| self.seat(*id).is_some_and(|seat| self.is_alive(seat));
-            let live = copies.0.iter().filter(|(id, is_whole)| **is_whole && alive(id)).count();
+        for replicas in &self.ring.shards {
+            let alive = |id: &RaftId| self.member(*id).is_some_and(|member| self.is_alive(member));
+            let live = replicas
+                .0
+                .iter()
+                .filter(|(id, is_complete)| **is_complete && alive(id))
+                .count();
             let want = self.replication;
             match live {
                 _ if live * 2 <= want => shards.unavailable += 1,
-                _ if live < want || copies.0.values().any(|is_whole| !is_whole) => shards.under_replicated += 1,
+                _ if live < want || replicas.0.values().any(|is_complete| !is_complete) => shards.under_replicated += 1,
                 _ => shards.healthy += 1,
             }
-            let leaving = |id: &RaftId| self.seat(*id).is_some_and(Seat::goes);
-            shards.moving += u32::from(copies.0.keys().any(leaving));
+            let leaving = |id: &RaftId| self.member(*id).is_some_and(RingMember::is_departing);
+            shards.moving += u32::from(replicas.0.keys().any(leaving));
         }
         shards
     }
 
     /// Whether this is the founder with an empty disk, and no node of the bucket's cluster is left.
-    fn looks_in_vain(&self, pod: &str) -> bool {
+    fn cannot_find_cluster(&self, pod: &str) -> bool {
         let founder = self.sets.keys().next().map(|set| format!("{set}-0"));
         let is_empty = |pod: &str| self.disk_of(pod).is_some_and(|id| self.disks[&id].raft_id.is_none());
-        let is_gone = |seat: &Seat| !self.disks.contains_key(&seat.disk);
+        let is_gone = |member: &RingMember| !self.disks.contains_key(&member.disk);
         Some(pod) == founder.as_deref()
             && self.owner.is_some()
             && self.is_up(pod)
             && is_empty(pod)
-            && self.ring.seats.iter().all(is_gone)
+            && self.ring.members.iter().all(is_gone)
     }
 
     // ---- the operator's observations
@@ -354,7 +363,7 @@ impl FakeCluster {
     pub(crate) fn observe(&self) -> Observed {
         let pods = self.pods.iter().map(|(name, pod)| {
             let is_volume_lost = self.claims.get(&names::claim(name)).is_some_and(Claim::is_gone);
-            let seen = ObservedPod {
+            let observed = ObservedPod {
                 uid: pod.uid.to_string(),
                 hash: Some(pod.hash.clone()),
                 credentials: None,
@@ -367,13 +376,13 @@ impl FakeCluster {
                 ip: None,
                 has_client_tls: false,
                 failure_message: self
-                    .looks_in_vain(name)
+                    .cannot_find_cluster(name)
                     .then(|| "try `vivace catalog rebuild`".to_owned()),
             };
-            (name.clone(), seen)
+            (name.clone(), observed)
         });
         let claims = self.claims.iter().map(|(name, claim)| {
-            let seen = ObservedClaim {
+            let observed = ObservedClaim {
                 created_at: Some(claim.created_at),
                 uid: claim.uid.to_string(),
                 version: String::new(),
@@ -387,10 +396,10 @@ impl FakeCluster {
                 retired: claim.retired.clone(),
                 retired_at: claim.retired_at,
             };
-            (name.clone(), seen)
+            (name.clone(), observed)
         });
         let sets = self.sets.iter().map(|(name, set)| {
-            let seen = ObservedSet {
+            let observed = ObservedSet {
                 uid: set.uid.to_string(),
                 created_at: None,
                 replicas: set.replicas,
@@ -399,7 +408,7 @@ impl FakeCluster {
                 is_terminating: false,
                 refusal: None,
             };
-            (name.clone(), seen)
+            (name.clone(), observed)
         });
         let nodes = self
             .pods
@@ -417,7 +426,7 @@ impl FakeCluster {
             nodes: nodes.collect(),
             expandable: Some(true),
             certificates: CertificateState {
-                is_ca_due: self.is_authority_asked,
+                is_ca_due: self.is_rotation_requested,
                 has_previous: self.certificates.has_previous,
                 is_leaf_of_current: self.certificates.signed_by == self.certificates.authority,
                 bundle_hash: self.certificates.trust(),
@@ -441,7 +450,7 @@ impl FakeCluster {
             version: "0.4.1".to_owned(),
             incarnation: incarnation(id),
             cluster_id: disk.cluster.clone(),
-            raft_id: disk.raft_id.filter(|id| self.seat(*id).is_some()),
+            raft_id: disk.raft_id.filter(|id| self.member(*id).is_some()),
             ready: self.is_ready(pod),
             drain: disk.drain,
             formats: 1,
@@ -459,20 +468,20 @@ impl FakeCluster {
     }
 
     fn view(&self, of: RaftId) -> RingView {
-        let members = self.ring.seats.iter().map(|seat| Member {
-            raft_id: seat.id,
-            incarnation: incarnation(seat.disk),
-            pod: seat.pod.clone(),
-            zone: seat.zone.clone(),
-            role: seat.role,
-            state: seat.state,
-            reachable: self.is_alive(seat),
-            lag: seat.lag,
+        let members = self.ring.members.iter().map(|member| Member {
+            raft_id: member.id,
+            incarnation: incarnation(member.disk),
+            pod: member.pod.clone(),
+            zone: member.zone.clone(),
+            role: member.role,
+            state: member.state,
+            reachable: self.is_alive(member),
+            lag: member.lag,
             shards: u32::try_from(
                 self.ring
                     .shards
                     .iter()
-                    .filter(|copies| copies.0.contains_key(&seat.id))
+                    .filter(|replicas| replicas.0.contains_key(&member.id))
                     .count(),
             )
             .unwrap(),
@@ -480,11 +489,11 @@ impl FakeCluster {
                 self.ring
                     .shards
                     .iter()
-                    .filter(|copies| copies.0.get(&seat.id) == Some(&false))
+                    .filter(|replicas| replicas.0.get(&member.id) == Some(&false))
                     .count(),
             )
             .unwrap(),
-            wal_bytes: seat.wal,
+            wal_bytes: member.wal,
             uploads: 0,
         });
         RingView {
@@ -502,9 +511,9 @@ impl FakeCluster {
 
     // ---- the operator's actions
 
-    /// Applies StatefulSets as they are wanted; they never shrink by it.
+    /// Applies a StatefulSet. A lower replica count is checked like a shrink action.
     pub(crate) fn apply_set(&mut self, name: &str, replicas: u32, template: &str, template_bytes: u64) {
-        let uid = self.number();
+        let uid = self.next_id();
         let set = self.sets.entry(name.to_owned()).or_insert_with(|| Set {
             uid,
             replicas: 0,
@@ -515,48 +524,48 @@ impl FakeCluster {
         set.template = template.to_owned();
         set.replicas = replicas;
         if replicas < before {
-            let now = self.clone_quietly();
-            self.judge_shrink(name, replicas, before, &now);
+            let now = self.clone_without_log();
+            self.check_shrink(name, replicas, before, &now);
         }
     }
 
-    fn judge_shrink(&mut self, set: &str, replicas: u32, before: u32, began: &FakeCluster) {
+    fn check_shrink(&mut self, set: &str, replicas: u32, before: u32, began: &FakeCluster) {
         if self.is_hibernated {
             return;
         }
         for ordinal in replicas..before {
             let pod = format!("{set}-{ordinal}");
-            let sits = |world: &FakeCluster| world.ring.seats.iter().any(|seat| seat.pod == pod);
-            if sits(self) && sits(began) {
-                self.note(format!("VIOLATION: {set} shrinks over {pod}"));
+            let has_member = |state: &FakeCluster| state.ring.members.iter().any(|member| member.pod == pod);
+            if has_member(self) && has_member(began) {
+                self.record(format!("VIOLATION: {set} shrinks over {pod}"));
                 self.violations.insert(Violation::ShrankOverMember);
             }
         }
     }
 
-    /// Performs an action. `began` is the world when the operator began to observe.
-    pub(crate) fn perform(&mut self, act: &PlannedAction, began: &FakeCluster) {
-        self.note(format!("act {act:?}"));
-        for violation in self.wrong(act) {
+    /// Performs an action. `began` is the state when the operator began to observe.
+    pub(crate) fn perform(&mut self, action: &PlannedAction, began: &FakeCluster) {
+        self.record(format!("act {action:?}"));
+        for violation in self.violated_by(action) {
             // An action that was right at observation time is excused, unless the resource has been written since,
             // which the operator could have detected.
             let is_late = began.version + 1 < self.version;
-            if is_late || began.wrong(act).contains(&violation) {
-                self.note(format!("VIOLATION: {violation:?}"));
+            if is_late || began.violated_by(action).contains(&violation) {
+                self.record(format!("VIOLATION: {violation:?}"));
                 self.violations.insert(violation);
             }
         }
-        match act {
+        match action {
             PlannedAction::Evict { pod, uid } | PlannedAction::DeletePod { pod, uid } => {
-                let was_well = self.is_ready(pod);
+                let was_ready = self.is_ready(pod);
                 if let Some(found) = self.pods.get_mut(pod).filter(|found| found.uid.to_string() == *uid) {
                     found.is_terminating = true;
-                    if was_well {
-                        self.disturbed = Some(pod.clone());
+                    if was_ready {
+                        self.disrupted = Some(pod.clone());
                     }
                 }
             }
-            PlannedAction::DeleteClaim { claim, uid } | PlannedAction::RemakeClaim { claim, uid, .. } => {
+            PlannedAction::DeleteClaim { claim, uid } | PlannedAction::RecreateClaim { claim, uid, .. } => {
                 if let Some(found) = self.claims.get_mut(claim).filter(|found| found.uid.to_string() == *uid) {
                     found.is_terminating = true;
                 }
@@ -577,8 +586,8 @@ impl FakeCluster {
                 if let Some(found) = self.sets.get_mut(set).filter(|found| found.uid.to_string() == *uid) {
                     let before = found.replicas;
                     found.replicas = *pods;
-                    // A node that joined after the operator had looked has nothing yet that it could take along.
-                    self.judge_shrink(set, *pods, before, began);
+                    // A node that joined after the operator's observation holds no data yet.
+                    self.check_shrink(set, *pods, before, began);
                 }
             }
             PlannedAction::OrphanSet { set, uid } => {
@@ -586,144 +595,154 @@ impl FakeCluster {
                     self.sets.remove(set);
                 }
             }
-            PlannedAction::SendCommand { pod, command } => self.tell(pod, command),
-            PlannedAction::Certificates(step) => self.certify(*step),
+            PlannedAction::SendCommand { pod, command } => self.handle_command(pod, command),
+            PlannedAction::Certificates(step) => self.rotate_certificates(*step),
         }
     }
 
     /// Running and partitioned nodes keep their certificates until they reload the Secret.
-    fn certify(&mut self, step: CertificateStep) {
+    fn rotate_certificates(&mut self, step: CertificateStep) {
         let next = &mut self.certificates;
         match step {
             // Each step is conditional on the Secret's version, so a late one does nothing.
             CertificateStep::NewCa if !next.has_previous => {
                 (next.authority, next.has_previous) = (next.authority + 1, true);
-                self.is_authority_asked = false;
+                self.is_rotation_requested = false;
             }
             CertificateStep::NewLeaf if next.has_previous => next.signed_by = next.authority,
-            CertificateStep::ForgetPrevious if next.signed_by == next.authority => next.has_previous = false,
+            CertificateStep::RemovePrevious if next.signed_by == next.authority => next.has_previous = false,
             _ => {}
         }
         let next = self.certificates;
-        let disagrees = |seat: &&Seat| {
-            let pod = self.pods.get(&seat.pod);
-            pod.is_some_and(|pod| pod.starts_in == 0 && !pod.certificates.get_on_with(next))
+        let disagrees = |member: &&RingMember| {
+            let pod = self.pods.get(&member.pod);
+            pod.is_some_and(|pod| pod.starts_in == 0 && !pod.certificates.mutually_trusts(next))
         };
-        if let Some(seat) = self.ring.seats.iter().find(disagrees) {
-            let line = format!("VIOLATION: {} does not get on with {next:?}", seat.pod);
-            self.note(line);
-            self.violations.insert(Violation::Distrust);
+        if let Some(member) = self.ring.members.iter().find(disagrees) {
+            let line = format!("VIOLATION: {} has no mutual trust with {next:?}", member.pod);
+            self.record(line);
+            self.violations.insert(Violation::TrustBroken);
         }
     }
 
-    /// Whether a shard or the ring would have no majority without the node in a pod, and has one with it.
-    fn takes_a_majority(&self, pod: &str) -> bool {
-        let is_here = |seat: &Seat| self.is_alive(seat) && seat.pod != pod;
-        let owned = self.ring.shards.iter().any(|copies| {
-            let live = |is_counted: &dyn Fn(&Seat) -> bool| {
-                let whole = copies.0.iter().filter(|(_, is_whole)| **is_whole);
-                whole.filter(|(id, _)| self.seat(**id).is_some_and(is_counted)).count()
+    /// Whether a shard or the ring has a majority with the node in this pod, and none without it.
+    fn is_needed_for_majority(&self, pod: &str) -> bool {
+        let is_here = |member: &RingMember| self.is_alive(member) && member.pod != pod;
+        let owned = self.ring.shards.iter().any(|replicas| {
+            let live = |is_counted: &dyn Fn(&RingMember) -> bool| {
+                let complete = replicas.0.iter().filter(|(_, is_complete)| **is_complete);
+                complete
+                    .filter(|(id, _)| self.member(**id).is_some_and(is_counted))
+                    .count()
             };
-            let (with, without) = (live(&|seat| self.is_alive(seat)), live(&is_here));
+            let (with, without) = (live(&|member| self.is_alive(member)), live(&is_here));
             with * 2 > self.replication && without * 2 <= self.replication
         });
-        let voters: Vec<&Seat> = self.ring.seats.iter().filter(|seat| seat.role == Role::Voter).collect();
-        let without = voters.iter().filter(|seat| is_here(seat)).count();
+        let voters: Vec<&RingMember> = self
+            .ring
+            .members
+            .iter()
+            .filter(|member| member.role == Role::Voter)
+            .collect();
+        let without = voters.iter().filter(|member| is_here(member)).count();
         owned || (voters.len() > 1 && self.has_quorum() && without * 2 <= voters.len())
     }
 
-    fn seats_on(&self, disk: u64) -> usize {
-        self.ring.seats.iter().filter(|seat| seat.disk == disk).count()
+    fn members_on(&self, disk: u64) -> usize {
+        self.ring.members.iter().filter(|member| member.disk == disk).count()
     }
 
-    /// The disk that the claim of a pod is bound to, whether it can be had or not.
+    /// The disk that a pod's claim is bound to, even if it is temporarily unavailable.
     fn pod_disk(&self, pod: &str) -> Option<u64> {
         let claim = self.claims.get(&names::claim(pod))?;
         (!claim.is_lost).then_some(claim.disk)
     }
 
     /// The invariants that this action would violate now.
-    fn wrong(&self, act: &PlannedAction) -> BTreeSet<Violation> {
-        let mut wrong = BTreeSet::new();
-        match act {
+    fn violated_by(&self, action: &PlannedAction) -> BTreeSet<Violation> {
+        let mut violations = BTreeSet::new();
+        match action {
             PlannedAction::Evict { pod, uid } | PlannedAction::DeletePod { pod, uid } => {
                 let is_this = self.pods.get(pod).is_some_and(|found| found.uid.to_string() == *uid);
-                let is_other = self.disturbed.as_ref().is_some_and(|disturbed| disturbed != pod);
-                let leaves = self.ring.seats.iter().any(|seat| seat.goes() && seat.pod != *pod);
+                let is_other = self.disrupted.as_ref().is_some_and(|disrupted| disrupted != pod);
+                let leaves = self
+                    .ring
+                    .members
+                    .iter()
+                    .any(|member| member.is_departing() && member.pod != *pod);
                 if is_this && self.is_ready(pod) && (is_other || leaves) {
-                    wrong.insert(Violation::TwoAtOnce);
+                    violations.insert(Violation::ConcurrentDisruptions);
                 }
-                if is_this && self.is_ready(pod) && self.takes_a_majority(pod) {
-                    wrong.insert(Violation::MajorityLost);
+                if is_this && self.is_ready(pod) && self.is_needed_for_majority(pod) {
+                    violations.insert(Violation::MajorityLost);
                 }
             }
-            PlannedAction::DeleteClaim { claim, uid } | PlannedAction::RemakeClaim { claim, uid, .. } => {
+            PlannedAction::DeleteClaim { claim, uid } | PlannedAction::RecreateClaim { claim, uid, .. } => {
                 let found = self.claims.get(claim).filter(|found| found.uid.to_string() == *uid);
                 if let Some(found) = found
                     && self.disks.contains_key(&found.disk)
                     && found
                         .gone_since
-                        .is_some_and(|since| self.now.duration_since(since) < self.patience)
-                    && self.seats_on(found.disk) > 0
+                        .is_some_and(|since| self.now.duration_since(since) < self.replace_after)
+                    && self.members_on(found.disk) > 0
                 {
-                    wrong.insert(Violation::GivenUpTooEarly);
+                    violations.insert(Violation::GivenUpTooEarly);
                 }
                 if let Some(found) = found
-                    && self
-                        .ring
-                        .shards
-                        .iter()
-                        .any(|copies| self.whole(copies, None) > 0 && self.whole(copies, Some(found.disk)) == 0)
+                    && self.ring.shards.iter().any(|replicas| {
+                        self.complete_replicas(replicas, None) > 0
+                            && self.complete_replicas(replicas, Some(found.disk)) == 0
+                    })
                 {
-                    wrong.insert(Violation::DataLost);
+                    violations.insert(Violation::DataLost);
                 }
             }
             PlannedAction::SendCommand { command, .. } => match command {
                 Command::Drain {
-                    member,
+                    member: id,
                     mode: DrainMode::Remove,
                 } => {
-                    let pod = self.seat(*member).map(|seat| seat.pod.as_str());
-                    if self.disturbed.is_some() && self.disturbed.as_deref() != pod {
-                        wrong.insert(Violation::TwoAtOnce);
+                    let pod = self.member(*id).map(|member| member.pod.as_str());
+                    if self.disrupted.is_some() && self.disrupted.as_deref() != pod {
+                        violations.insert(Violation::ConcurrentDisruptions);
                     }
                 }
-                Command::Remove { member, lost } => {
-                    let Some(seat) = self.seat(*member) else {
-                        return wrong;
+                Command::Remove { member: id, lost } => {
+                    let Some(member) = self.member(*id) else {
+                        return violations;
                     };
                     let others = self
                         .ring
-                        .seats
+                        .members
                         .iter()
-                        .filter(|other| other.id != *member && other.role == Role::Voter);
+                        .filter(|other| other.id != *id && other.role == Role::Voter);
                     let (others, caught_up) = others.fold((0, 0), |(others, caught_up), other| {
                         (others + 1, caught_up + usize::from(self.is_caught_up(other)))
                     });
-                    // The remaining voters must have a quorum without it.
-                    if caught_up * 2 <= others || (seat.role == Role::Voter && !lost) {
-                        wrong.insert(Violation::VoteTooEarly);
+                    // The remaining voters must have a quorum without the removed member.
+                    if caught_up * 2 <= others || (member.role == Role::Voter && !lost) {
+                        violations.insert(Violation::VoterRemovedTooEarly);
                     }
-                    if *lost && self.pod_disk(&seat.pod) == Some(seat.disk) {
-                        wrong.insert(Violation::GivenUpTooEarly);
+                    if *lost && self.pod_disk(&member.pod) == Some(member.disk) {
+                        violations.insert(Violation::GivenUpTooEarly);
                     }
-                    let is_last = |copies: &Copies| {
-                        copies.0.get(member) == Some(&true)
-                            && self.disks.contains_key(&seat.disk)
-                            && self.whole(copies, Some(seat.disk)) == 0
+                    let is_last = |replicas: &Replicas| {
+                        replicas.0.get(id) == Some(&true)
+                            && self.disks.contains_key(&member.disk)
+                            && self.complete_replicas(replicas, Some(member.disk)) == 0
                     };
-                    if self.ring.shards.iter().any(is_last) || (seat.wal > 0 && self.is_alive(seat)) {
-                        wrong.insert(Violation::DataLost);
+                    if self.ring.shards.iter().any(is_last) || (member.wal > 0 && self.is_alive(member)) {
+                        violations.insert(Violation::DataLost);
                     }
                 }
                 _ => {}
             },
             _ => {}
         }
-        wrong
+        violations
     }
 
-    fn tell(&mut self, pod: &str, command: &Command) {
+    fn handle_command(&mut self, pod: &str, command: &Command) {
         if !self.is_up(pod) {
             return;
         }
@@ -731,31 +750,36 @@ impl FakeCluster {
         let own = self.disks[&disk_id].raft_id;
         let leads = self.has_quorum() && own.is_some() && self.ring.leader == own;
         match command {
-            Command::Remove { member, lost } if leads => {
-                let member = *member;
-                let has_copies = self.ring.shards.iter().any(|copies| copies.0.contains_key(&member));
-                let Some(seat) = self.seat(member) else { return };
-                let is_drained = seat.state == MemberState::Leaving && !has_copies && seat.role == Role::Learner;
-                if *lost && !self.is_alive(seat) {
-                    self.change(member, |seat| seat.state = MemberState::Lost);
+            Command::Remove { member: id, lost } if leads => {
+                let id = *id;
+                let has_copies = self.ring.shards.iter().any(|replicas| replicas.0.contains_key(&id));
+                let Some(member) = self.member(id) else { return };
+                let is_drained = member.state == MemberState::Leaving && !has_copies && member.role == Role::Learner;
+                if *lost && !self.is_alive(member) {
+                    self.change(id, |member| member.state = MemberState::Lost);
                 } else if !lost && is_drained {
                     self.ring.index += 1;
-                    self.ring.seats.retain(|seat| seat.id != member);
+                    self.ring.members.retain(|member| member.id != id);
                 }
             }
-            Command::Drain { member, mode } => match mode {
+            Command::Drain { member: id, mode } => match mode {
                 DrainMode::Remove if leads => {
-                    let is_active = |seat: &&Seat| seat.state == MemberState::Active;
-                    let stay = self.ring.seats.iter().filter(is_active).any(|seat| seat.id != *member);
-                    if stay && self.seat(*member).is_some_and(|seat| seat.state != MemberState::Lost) {
-                        self.change(*member, |seat| seat.state = MemberState::Leaving);
+                    let is_active = |member: &&RingMember| member.state == MemberState::Active;
+                    let stay = self
+                        .ring
+                        .members
+                        .iter()
+                        .filter(is_active)
+                        .any(|member| member.id != *id);
+                    if stay && self.member(*id).is_some_and(|member| member.state != MemberState::Lost) {
+                        self.change(*id, |member| member.state = MemberState::Leaving);
                     }
                 }
-                DrainMode::Restart if own == Some(*member) && self.has_quorum() => {
-                    // One at a time, and a returned node must have reported back.
-                    let mut others = self.ring.seats.iter().filter(|seat| seat.id != *member);
-                    let is_taken = others.any(|seat| {
-                        let disk = self.disks.get(&seat.disk);
+                DrainMode::Restart if own == Some(*id) && self.has_quorum() => {
+                    // One restart at a time: no other node may still be drained.
+                    let mut others = self.ring.members.iter().filter(|member| member.id != *id);
+                    let is_taken = others.any(|member| {
+                        let disk = self.disks.get(&member.disk);
                         disk.is_some_and(|disk| disk.drain != Drain::None)
                     });
                     if !is_taken {
@@ -764,14 +788,14 @@ impl FakeCluster {
                 }
                 _ => {}
             },
-            Command::Undrain { member } => {
-                if own == Some(*member) {
+            Command::Undrain { member: id } => {
+                if own == Some(*id) {
                     self.disks.get_mut(&disk_id).unwrap().drain = Drain::None;
                 }
                 if leads {
-                    self.change(*member, |seat| {
-                        if seat.state == MemberState::Leaving {
-                            seat.state = MemberState::Active;
+                    self.change(*id, |member| {
+                        if member.state == MemberState::Leaving {
+                            member.state = MemberState::Active;
                         }
                     });
                 }
@@ -781,14 +805,14 @@ impl FakeCluster {
         }
     }
 
-    /// A disk becomes another disk: the claim keeps it, the incarnation is new.
+    /// Replaces a pod's disk with an empty one, which has a new incarnation. The claim stays.
     fn empty_disk(&mut self, disk: u64, pod: &str) {
         self.disks.remove(&disk);
-        let fresh = self.number();
+        let fresh = self.next_id();
         self.disks.insert(fresh, Disk::default());
         if let Some(claim) = self.claims.get_mut(&names::claim(pod)) {
             claim.disk = fresh;
-            claim.away = 0;
+            claim.down_ticks = 0;
             claim.retired = None;
             claim.retired_at = None;
         }
@@ -804,7 +828,7 @@ impl FakeCluster {
                 continue;
             }
             let id = RaftId(disk);
-            let seat = |role, state, lag| Seat {
+            let member = |role, state, lag| RingMember {
                 id,
                 disk,
                 pod: pod.clone(),
@@ -814,25 +838,27 @@ impl FakeCluster {
                 lag,
                 wal: 0,
             };
-            let is_again = self.is_rebuild_asked && self.looks_in_vain(&pod);
-            if self.owner.is_none() || is_again {
-                if Some(&pod) != founder.as_ref() || self.is_bucket_away {
+            let is_rebuild = self.is_rebuild_approved && self.cannot_find_cluster(&pod);
+            if self.owner.is_none() || is_rebuild {
+                if Some(&pod) != founder.as_ref() || self.is_bucket_unavailable {
                     continue;
                 }
                 let cluster = self.owner.get_or_insert_with(|| format!("cluster-{disk}")).clone();
-                self.made += 1;
+                self.foundings += 1;
                 self.ring = Ring {
                     cluster,
                     term: 1,
                     index: 1,
                     leader: Some(id),
-                    seats: vec![seat(Role::Voter, MemberState::Active, 0)],
-                    shards: (0..self.shard_count).map(|_| Copies([(id, true)].into())).collect(),
+                    members: vec![member(Role::Voter, MemberState::Active, 0)],
+                    shards: (0..self.shard_count).map(|_| Replicas([(id, true)].into())).collect(),
                     format: 1,
                 };
             } else if self.has_quorum() {
                 self.ring.index += 1;
-                self.ring.seats.push(seat(Role::Learner, MemberState::Joining, 1_000));
+                self.ring
+                    .members
+                    .push(member(Role::Learner, MemberState::Joining, 1_000));
             } else {
                 continue;
             }
@@ -843,46 +869,46 @@ impl FakeCluster {
         }
     }
 
-    /// The ring's leader gives votes and lets go of members that are lost and not needed.
+    /// The ring's leader assigns votes, and drops lost members that no shard refers to.
     fn tick_members(&mut self) {
-        let mut fit: Vec<(bool, RaftId)> = self
+        let mut eligible: Vec<(bool, RaftId)> = self
             .ring
-            .seats
+            .members
             .iter()
-            .filter(|seat| seat.state == MemberState::Active)
-            .filter(|seat| seat.role == Role::Voter || self.is_caught_up(seat))
-            .map(|seat| (seat.role == Role::Learner, seat.id))
+            .filter(|member| member.state == MemberState::Active)
+            .filter(|member| member.role == Role::Voter || self.is_caught_up(member))
+            .map(|member| (member.role == Role::Learner, member.id))
             .collect();
-        fit.sort();
-        let count = votes(fit.len());
-        for seat in &mut self.ring.seats {
-            let votes = fit.iter().take(count).any(|(_, id)| *id == seat.id);
+        eligible.sort();
+        let count = votes(eligible.len());
+        for member in &mut self.ring.members {
+            let votes = eligible.iter().take(count).any(|(_, id)| *id == member.id);
             if count > 0 {
-                seat.role = if votes { Role::Voter } else { Role::Learner };
+                member.role = if votes { Role::Voter } else { Role::Learner };
             }
         }
         let shards = &self.ring.shards;
-        self.ring.seats.retain(|seat| {
-            let is_named = shards.iter().any(|copies| copies.0.contains_key(&seat.id));
-            seat.state != MemberState::Lost || is_named || seat.role == Role::Voter
+        self.ring.members.retain(|member| {
+            let is_named = shards.iter().any(|replicas| replicas.0.contains_key(&member.id));
+            member.state != MemberState::Lost || is_named || member.role == Role::Voter
         });
     }
 
-    fn change(&mut self, id: RaftId, change: impl FnOnce(&mut Seat)) {
+    fn change(&mut self, id: RaftId, change: impl FnOnce(&mut RingMember)) {
         self.ring.index += 1;
-        if let Some(seat) = self.ring.seats.iter_mut().find(|seat| seat.id == id) {
-            change(seat);
+        if let Some(member) = self.ring.members.iter_mut().find(|member| member.id == id) {
+            change(member);
         }
     }
 
     // ---- background progress
 
-    /// Kubernetes and the nodes go on a little.
+    /// Advances Kubernetes and the nodes by one step.
     pub(crate) fn tick(&mut self) {
         self.now += SignedDuration::from_secs(7);
         let known = &self.saved.lost_since;
         for (name, claim) in &mut self.claims {
-            claim.away = claim.away.saturating_sub(1);
+            claim.down_ticks = claim.down_ticks.saturating_sub(1);
             // A return between two observations goes unnoticed.
             if !claim.is_gone() && !known.contains_key(name.trim_start_matches("data-")) {
                 claim.gone_since = None;
@@ -892,22 +918,22 @@ impl FakeCluster {
         self.tick_pods();
         self.tick_empty_nodes();
         self.tick_ring();
-        if let Some(pod) = self.disturbed.clone() {
+        if let Some(pod) = self.disrupted.clone() {
             let is_gone = !self
                 .sets
                 .iter()
                 .any(|(set, it)| (0..it.replicas).any(|ordinal| format!("{set}-{ordinal}") == pod));
-            let is_whole = self.ring.seats.iter().any(|seat| {
-                seat.pod == pod
-                    && self.is_caught_up(seat)
+            let is_complete = self.ring.members.iter().any(|member| {
+                member.pod == pod
+                    && self.is_caught_up(member)
                     && self
                         .ring
                         .shards
                         .iter()
-                        .all(|copies| copies.0.get(&seat.id) != Some(&false))
+                        .all(|replicas| replicas.0.get(&member.id) != Some(&false))
             });
-            if is_gone || (self.is_ready(&pod) && is_whole) {
-                self.disturbed = None;
+            if is_gone || (self.is_ready(&pod) && is_complete) {
+                self.disrupted = None;
             }
         }
     }
@@ -930,14 +956,14 @@ impl FakeCluster {
                 Some(found) if found.is_terminating => continue,
                 Some(_) => {}
                 None => {
-                    let (uid, disk) = (self.number(), self.number());
+                    let (uid, disk) = (self.next_id(), self.next_id());
                     self.disks.insert(disk, Disk::default());
-                    let made = Claim {
+                    let created = Claim {
                         uid,
                         disk,
                         created_at: self.now,
                         is_lost: false,
-                        away: 0,
+                        down_ticks: 0,
                         // An operator that recorded the previous volume's loss has yet to observe this one.
                         gone_since: self.saved.lost_since.contains_key(pod).then_some(self.now),
                         is_terminating: false,
@@ -945,22 +971,22 @@ impl FakeCluster {
                         retired: None,
                         retired_at: None,
                     };
-                    self.claims.insert(claim, made);
+                    self.claims.insert(claim, created);
                 }
             }
-            let uid = self.number();
-            let made = Pod {
+            let uid = self.next_id();
+            let created = Pod {
                 uid,
                 hash: template.clone(),
                 is_terminating: false,
                 starts_in: 2,
                 ready_since: None,
-                away: 0,
+                down_ticks: 0,
                 certificates: self.certificates,
             };
-            self.pods.insert(pod.clone(), made);
+            self.pods.insert(pod.clone(), created);
         }
-        // Sets that were orphaned leave their pods alone.
+        // Deleting a StatefulSet with orphan propagation leaves its pods running.
         let names: BTreeSet<String> = self.sets.keys().cloned().collect();
         for (pod, found) in &mut self.pods {
             let set = pod.rsplit_once('-').map(|(set, _)| set.to_owned()).unwrap_or_default();
@@ -995,12 +1021,12 @@ impl FakeCluster {
         for name in names {
             let has_disk = self.disk_of(&name).is_some();
             let pod = self.pods.get_mut(&name).unwrap();
-            pod.away = pod.away.saturating_sub(1);
+            pod.down_ticks = pod.down_ticks.saturating_sub(1);
             if has_disk {
                 pod.starts_in = pod.starts_in.saturating_sub(1);
             }
-            // A Secret reaches a pod after a while, and not one that is cut off with its machine.
-            if pod.away == 0 && self.now.as_second() % 2 == 0 {
+            // A Secret update reaches a pod after a delay, and does not reach a partitioned pod.
+            if pod.down_ticks == 0 && self.now.as_second() % 2 == 0 {
                 pod.certificates = self.certificates;
             }
             let is_ready = self.is_ready(&name);
@@ -1017,81 +1043,87 @@ impl FakeCluster {
         let is_led = self
             .ring
             .leader
-            .and_then(|id| self.seat(id))
-            .is_some_and(|seat| self.is_alive(seat) && seat.role == Role::Voter);
+            .and_then(|id| self.member(id))
+            .is_some_and(|member| self.is_alive(member) && member.role == Role::Voter);
         if !is_led {
             let voters = self
                 .ring
-                .seats
+                .members
                 .iter()
-                .filter(|seat| seat.role == Role::Voter && self.is_alive(seat));
-            self.ring.leader = voters.min_by_key(|seat| (seat.lag, seat.id)).map(|seat| seat.id);
+                .filter(|member| member.role == Role::Voter && self.is_alive(member));
+            self.ring.leader = voters
+                .min_by_key(|member| (member.lag, member.id))
+                .map(|member| member.id);
             self.ring.term += 1;
         }
         let alive: BTreeSet<RaftId> = self
             .ring
-            .seats
+            .members
             .iter()
-            .filter(|seat| self.is_alive(seat))
-            .map(|seat| seat.id)
+            .filter(|member| self.is_alive(member))
+            .map(|member| member.id)
             .collect();
-        for seat in &mut self.ring.seats {
-            if alive.contains(&seat.id) {
-                seat.lag = seat.lag.saturating_sub(400);
-                if seat.state == MemberState::Joining && seat.lag < LAG_MAX {
-                    seat.state = MemberState::Active;
+        for member in &mut self.ring.members {
+            if alive.contains(&member.id) {
+                member.lag = member.lag.saturating_sub(400);
+                if member.state == MemberState::Joining && member.lag < LAG_MAX {
+                    member.state = MemberState::Active;
                 }
-                match seat.state {
-                    MemberState::Active => seat.wal = 64 << 20,
-                    MemberState::Leaving => seat.wal = seat.wal.saturating_sub(40 << 20),
+                match member.state {
+                    MemberState::Active => member.wal = 64 << 20,
+                    MemberState::Leaving => member.wal = member.wal.saturating_sub(40 << 20),
                     _ => {}
                 }
             } else {
-                seat.lag = (seat.lag + 20).min(1_000);
+                member.lag = (member.lag + 20).min(1_000);
             }
         }
         self.tick_shards(&alive);
         self.tick_members();
     }
 
-    /// One shard a step gets a missing copy, finishes one, or lets a leaving owner go. Before that every shard with a
-    /// majority takes spans, which the others miss.
+    /// First every shard with a majority accepts spans, which its unavailable replicas miss. Then at most one shard
+    /// gets a missing replica, completes one, or drops the replica of a leaving member.
     fn tick_shards(&mut self, alive: &BTreeSet<RaftId>) {
         let wanted = self.replication;
-        for copies in &mut self.ring.shards {
-            let live = copies
+        for replicas in &mut self.ring.shards {
+            let live = replicas
                 .0
                 .iter()
-                .filter(|(id, is_whole)| **is_whole && alive.contains(id))
+                .filter(|(id, is_complete)| **is_complete && alive.contains(id))
                 .count();
-            if live * 2 > wanted.min(copies.0.len()) {
-                for (id, is_whole) in &mut copies.0 {
-                    *is_whole &= alive.contains(id);
+            if live * 2 > wanted.min(replicas.0.len()) {
+                for (id, is_complete) in &mut replicas.0 {
+                    *is_complete &= alive.contains(id);
                 }
             }
         }
-        let fit: Vec<RaftId> = self
+        let eligible: Vec<RaftId> = self
             .ring
-            .seats
+            .members
             .iter()
-            .filter(|seat| seat.state == MemberState::Active && alive.contains(&seat.id))
-            .map(|seat| seat.id)
+            .filter(|member| member.state == MemberState::Active && alive.contains(&member.id))
+            .map(|member| member.id)
             .collect();
         let leaving: BTreeSet<RaftId> = self
             .ring
-            .seats
+            .members
             .iter()
-            .filter(|seat| seat.goes())
-            .map(|seat| seat.id)
+            .filter(|member| member.is_departing())
+            .map(|member| member.id)
             .collect();
-        let load = |shards: &[Copies], id: RaftId| shards.iter().filter(|copies| copies.0.contains_key(&id)).count();
+        let load =
+            |shards: &[Replicas], id: RaftId| shards.iter().filter(|replicas| replicas.0.contains_key(&id)).count();
         for index in 0..self.ring.shards.len() {
-            let copies = self.ring.shards[index].clone();
-            let has_source = copies.0.iter().any(|(id, is_whole)| *is_whole && alive.contains(id));
-            if let Some(behind) = copies
+            let replicas = self.ring.shards[index].clone();
+            let has_source = replicas
                 .0
                 .iter()
-                .find(|(id, is_whole)| !**is_whole && alive.contains(id))
+                .any(|(id, is_complete)| *is_complete && alive.contains(id));
+            if let Some(behind) = replicas
+                .0
+                .iter()
+                .find(|(id, is_complete)| !**is_complete && alive.contains(id))
                 .map(|(id, _)| *id)
             {
                 if has_source {
@@ -1100,21 +1132,21 @@ impl FakeCluster {
                 }
                 continue;
             }
-            let staying = copies.0.keys().filter(|id| !leaving.contains(id)).count();
+            let staying = replicas.0.keys().filter(|id| !leaving.contains(id)).count();
             if staying < self.replication && has_source {
-                let free = fit.iter().filter(|id| !copies.0.contains_key(id));
+                let free = eligible.iter().filter(|id| !replicas.0.contains_key(id));
                 if let Some(next) = free.min_by_key(|id| load(&self.ring.shards, **id)).copied() {
                     self.ring.shards[index].0.insert(next, false);
                     return;
                 }
             }
-            let whole = copies
+            let complete = replicas
                 .0
                 .iter()
-                .filter(|(id, is_whole)| **is_whole && !leaving.contains(id))
+                .filter(|(id, is_complete)| **is_complete && !leaving.contains(id))
                 .count();
-            if whole >= self.replication.min(fit.len())
-                && let Some(leaver) = copies.0.keys().find(|id| leaving.contains(id)).copied()
+            if complete >= self.replication.min(eligible.len())
+                && let Some(leaver) = replicas.0.keys().find(|id| leaving.contains(id)).copied()
             {
                 self.ring.shards[index].0.remove(&leaver);
                 return;
@@ -1132,19 +1164,19 @@ impl FakeCluster {
     pub(crate) fn kill(&mut self, pod: &str) {
         if let Some(found) = self.pods.get_mut(pod) {
             found.is_terminating = true;
-            self.note(format!("fault: {pod} is killed"));
+            self.record(format!("fault: {pod} is killed"));
         }
     }
 
-    /// A pod cannot be reached for a while.
-    pub(crate) fn cut_off(&mut self, pod: &str, steps: u32) {
+    /// Partitions a pod from the network for `steps` ticks.
+    pub(crate) fn partition(&mut self, pod: &str, steps: u32) {
         if let Some(found) = self.pods.get_mut(pod) {
-            found.away = steps;
-            self.note(format!("fault: {pod} is cut off for {steps}"));
+            found.down_ticks = steps;
+            self.record(format!("fault: {pod} is partitioned for {steps} ticks"));
         }
     }
 
-    /// A volume is gone for good, whatever else is the case.
+    /// Loses a volume permanently, even if that is unrecoverable (see [`Self::can_lose`]).
     pub(crate) fn lose_volume(&mut self, pod: &str) {
         let now = self.now;
         let Some(claim) = self.claims.get_mut(&names::claim(pod)).filter(|claim| !claim.is_lost) else {
@@ -1154,93 +1186,107 @@ impl FakeCluster {
         claim.gone_since.get_or_insert(now);
         let disk = claim.disk;
         self.disks.remove(&disk);
-        if self.disturbed.as_deref() == Some(pod) {
-            self.disturbed = None;
+        if self.disrupted.as_deref() == Some(pod) {
+            self.disrupted = None;
         }
-        self.note(format!("fault: the volume of {pod} is gone"));
+        self.record(format!("fault: the volume of {pod} is lost"));
     }
 
-    /// A volume cannot be had for a while, nor can its pod be placed.
-    pub(crate) fn volume_away(&mut self, pod: &str, steps: u32) {
+    /// Makes a volume unavailable, and its pod unschedulable, for `steps` ticks.
+    pub(crate) fn make_volume_unavailable(&mut self, pod: &str, steps: u32) {
         let now = self.now;
         if let Some(claim) = self.claims.get_mut(&names::claim(pod)).filter(|claim| !claim.is_gone()) {
-            claim.away = steps;
+            claim.down_ticks = steps;
             claim.gone_since.get_or_insert(now);
-            self.note(format!("fault: the volume of {pod} is away for {steps}"));
+            self.record(format!("fault: the volume of {pod} is unavailable for {steps} ticks"));
         }
     }
 
-    /// Every volume is gone at once, and every claim is bound to a new empty one.
-    pub(crate) fn lose_everything(&mut self) {
+    /// Loses every volume at once, and binds every claim to a new empty one.
+    pub(crate) fn lose_all_volumes(&mut self) {
         let pods: Vec<String> = self.pods.keys().cloned().collect();
         for pod in pods {
             if let Some(disk) = self.disk_of(&pod) {
                 self.empty_disk(disk, &pod);
-                let uid = self.number();
+                let uid = self.next_id();
                 self.claims.get_mut(&names::claim(&pod)).unwrap().uid = uid;
             }
         }
         self.ring.leader = None;
-        self.disturbed = None;
-        self.note("fault: every disk is empty".to_owned());
+        self.disrupted = None;
+        self.record("fault: every disk is empty".to_owned());
     }
 
     /// Deletes every claim and pod; they are then recreated.
-    pub(crate) fn delete_everything(&mut self) {
+    pub(crate) fn delete_claims_and_pods(&mut self) {
         self.claims.values_mut().for_each(|claim| claim.is_terminating = true);
         self.pods.values_mut().for_each(|pod| pod.is_terminating = true);
-        self.disturbed = None;
-        self.note("every claim and every pod is deleted".to_owned());
+        self.disrupted = None;
+        self.record("every claim and every pod is deleted".to_owned());
     }
 
-    /// Pods whose nodes vote.
-    pub(crate) fn voting(&self) -> Vec<String> {
-        let voters = self.ring.seats.iter().filter(|seat| seat.role == Role::Voter);
-        voters.map(|seat| seat.pod.clone()).collect()
+    /// The pods of the ring's voters.
+    pub(crate) fn voter_pods(&self) -> Vec<String> {
+        let voters = self.ring.members.iter().filter(|member| member.role == Role::Voter);
+        voters.map(|member| member.pod.clone()).collect()
     }
 
     pub(crate) fn disk_count(&self) -> usize {
         self.disks.len()
     }
 
-    /// Times that a ring was made under the prefix.
-    pub(crate) fn made(&self) -> u32 {
-        self.made
+    /// How many times a ring was founded under the prefix.
+    pub(crate) fn foundings(&self) -> u32 {
+        self.foundings
     }
 
-    /// Whether a volume may go for good and leave the ring and every shard a majority: unrecoverable faults are not
-    /// injected.
+    /// Whether the ring and every shard keep a majority if this pod's volume is lost permanently. The simulation uses
+    /// this to avoid unrecoverable faults.
     pub(crate) fn can_lose(&self, pod: &str) -> bool {
         let Some(disk) = self.pod_disk(pod) else {
             return true;
         };
         // A terminating claim disappears with its pod's next restart.
-        let goes = |disk: u64| {
+        let is_terminating = |disk: u64| {
             self.claims
                 .values()
                 .any(|claim| claim.disk == disk && claim.is_terminating)
         };
-        let stays = |disk: u64| self.disks.contains_key(&disk) && !goes(disk);
-        let is_left = |seat: &&Seat| seat.disk != disk && stays(seat.disk);
-        let voters: Vec<&Seat> = self.ring.seats.iter().filter(|seat| seat.role == Role::Voter).collect();
+        let stays = |disk: u64| self.disks.contains_key(&disk) && !is_terminating(disk);
+        let is_left = |member: &&RingMember| member.disk != disk && stays(member.disk);
+        let voters: Vec<&RingMember> = self
+            .ring
+            .members
+            .iter()
+            .filter(|member| member.role == Role::Voter)
+            .collect();
         let left = voters.iter().copied().filter(is_left).count();
-        let is_kept = |copies: &Copies| {
-            let on = |id: &RaftId| self.seat(*id).is_some_and(|seat| seat.disk != disk && stays(seat.disk));
-            copies.0.iter().filter(|(id, is_whole)| **is_whole && on(id)).count() * 2 > copies.0.len()
+        let is_kept = |replicas: &Replicas| {
+            let on = |id: &RaftId| {
+                self.member(*id)
+                    .is_some_and(|member| member.disk != disk && stays(member.disk))
+            };
+            replicas
+                .0
+                .iter()
+                .filter(|(id, is_complete)| **is_complete && on(id))
+                .count()
+                * 2
+                > replicas.0.len()
         };
-        self.seats_on(disk) == 0 || (left * 2 > voters.len() && self.ring.shards.iter().all(is_kept))
+        self.members_on(disk) == 0 || (left * 2 > voters.len() && self.ring.shards.iter().all(is_kept))
     }
 
     /// Whether the ring and every shard keep a majority without this pod, and without its claim if that is terminating.
-    pub(crate) fn can_end(&self, pod: &str) -> bool {
+    pub(crate) fn can_kill(&self, pod: &str) -> bool {
         let claim = self.claims.get(&names::claim(pod));
         !claim.is_some_and(|claim| claim.is_terminating) || self.can_lose(pod)
     }
 
-    pub(crate) fn scale_by_hand(&mut self, set: &str, replicas: u32) {
+    pub(crate) fn scale_manually(&mut self, set: &str, replicas: u32) {
         if let Some(found) = self.sets.get_mut(set) {
             found.replicas = replicas;
-            self.note(format!("fault: {set} is scaled to {replicas} by hand"));
+            self.record(format!("fault: {set} is scaled to {replicas} by hand"));
         }
     }
 
@@ -1249,39 +1295,39 @@ impl FakeCluster {
     }
 
     /// The user requests a CA rotation.
-    pub(crate) fn ask_for_an_authority(&mut self) {
-        self.is_authority_asked = true;
-        self.note("another certificate authority is asked for".to_owned());
+    pub(crate) fn request_ca_rotation(&mut self) {
+        self.is_rotation_requested = true;
+        self.record("the user requests a CA rotation".to_owned());
     }
 
-    // ---- whether it is at rest
+    // ---- convergence
 
-    /// Why it is not as it should be.
-    pub(crate) fn unrest(&self, replicas: usize, template: &str) -> Option<String> {
-        let seats = &self.ring.seats;
-        let votes = seats.iter().filter(|seat| seat.role == Role::Voter).count();
+    /// Why the cluster has not converged to the spec; `None` if it has.
+    pub(crate) fn divergence(&self, replicas: usize, template: &str) -> Option<String> {
+        let members = &self.ring.members;
+        let votes = members.iter().filter(|member| member.role == Role::Voter).count();
         let (shards, voters) = (self.shards(), self::votes(replicas));
-        if seats.len() != replicas || votes != voters {
+        if members.len() != replicas || votes != voters {
             return Some(format!(
                 "{} members and {votes} votes instead of {replicas} and {voters}",
-                seats.len()
+                members.len()
             ));
         }
         if self.pods.len() != replicas {
             return Some(format!("{} pods instead of {replicas}", self.pods.len()));
         }
-        if let Some(seat) = seats.iter().find(|seat| !self.is_caught_up(seat)) {
-            return Some(format!("{seat:?} is not well"));
+        if let Some(member) = members.iter().find(|member| !self.is_caught_up(member)) {
+            return Some(format!("{member:?} is not caught up"));
         }
-        if self.is_authority_asked || self.certificates.has_previous {
-            return Some(format!("the authority is half changed: {:?}", self.certificates));
+        if self.is_rotation_requested || self.certificates.has_previous {
+            return Some(format!("the CA rotation is incomplete: {:?}", self.certificates));
         }
         // An unused, unmarked claim would be mistaken for a node's by an operator that starts from the volumes.
         let is_stray = |name: &str, claim: &Claim| {
             claim.retired.is_none() && !self.pods.contains_key(name.trim_start_matches("data-"))
         };
         if let Some((name, _)) = self.claims.iter().find(|(name, claim)| is_stray(name, claim)) {
-            return Some(format!("{name} is left behind without a word"));
+            return Some(format!("{name} is unused and not retired"));
         }
         if let Some((name, _)) = self
             .pods

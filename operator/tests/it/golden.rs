@@ -1,4 +1,4 @@
-//! Golden files. `UPDATE_EXPECT=1` regenerates them; read the difference before it is committed.
+//! Golden file comparison. `UPDATE_EXPECT=1` regenerates the files; review the diff before committing it.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ pub(crate) fn testdata(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata").join(path)
 }
 
-/// Compares with the file, or writes it.
+/// Compares `actual` with the golden file or, with `UPDATE_EXPECT`, writes the file.
 pub(crate) fn check(path: &str, actual: &str) {
     let file = testdata(path);
     if std::env::var_os("UPDATE_EXPECT").is_some() {
@@ -29,7 +29,7 @@ pub(crate) fn check(path: &str, actual: &str) {
                 .join("\n")
         };
         panic!(
-            "{path} differs from line {}:\n--- expected\n{}\n--- actual\n{}\nUPDATE_EXPECT=1 writes it anew",
+            "{path} differs from line {}:\n--- expected\n{}\n--- actual\n{}\nUPDATE_EXPECT=1 regenerates the file",
             line + 1,
             around(&expected),
             around(actual)

@@ -1,4 +1,4 @@
-//! Objects for Grafana: their names, and which series their queries ask for.
+//! Tests of the objects for Grafana: their names, and the series that their queries select.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,31 +34,31 @@ fn tenant(name: &str, spec: &str) -> String {
     )
 }
 
-/// Grafana takes capitals and underscores, and the names of objects do not.
+/// A Grafana uid may contain capitals and underscores; a Kubernetes object name may not.
 #[test]
-fn a_data_source_has_an_object_whatever_its_uid_is() {
+fn any_data_source_uid_yields_a_valid_object_name() {
     let named = |uid: &str| {
         let found = datasources(&format!("  grafana: {{datasource: {{uid: {uid}}}}}\n"));
         assert_eq!(found[0]["spec"]["uid"], uid);
         found[0]["metadata"]["name"].as_str().unwrap().to_owned()
     };
-    // An object that was made before keeps its name.
+    // A uid that is a valid name is used unchanged, so existing objects keep their names.
     assert_eq!(named("tempo-main"), "tempo-main");
     let names: BTreeSet<String> = ["Tempo_Main", "tempo_main", "Tempo-Main", "-tempo-main-"]
         .map(named)
         .into();
     assert_eq!(names.len(), 4, "{names:?}");
-    let is_good = |name: &String| {
+    let is_valid = |name: &String| {
         name.bytes()
             .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
             && !name.starts_with('-')
             && !name.ends_with('-')
     };
-    assert!(names.iter().all(is_good), "{names:?}");
+    assert!(names.iter().all(is_valid), "{names:?}");
 }
 
 #[test]
-fn tenants_whose_id_is_no_label_have_one_of_their_own() {
+fn any_tenant_id_yields_a_distinct_valid_label() {
     let long = "t".repeat(64);
     let ids = ["shop", "shop-", "shop_", "shop.", &long];
     let tenants = ids
@@ -74,13 +74,13 @@ fn tenants_whose_id_is_no_label_have_one_of_their_own() {
     let labels: BTreeSet<&str> = labels.collect();
     assert_eq!(labels.len(), ids.len(), "{labels:?}");
     assert!(labels.contains("shop"));
-    let is_good = |label: &&str| label.len() <= 63 && label.ends_with(|end: char| end.is_ascii_alphanumeric());
-    assert!(labels.iter().all(is_good), "{labels:?}");
+    let is_valid = |label: &&str| label.len() <= 63 && label.ends_with(|end: char| end.is_ascii_alphanumeric());
+    assert!(labels.iter().all(is_valid), "{labels:?}");
 }
 
-/// Grafana tells data sources apart by their names, and a second one of a name takes the place of the first.
+/// Grafana identifies data sources by name, so a second one with the same name would replace the first.
 #[test]
-fn tenants_that_choose_one_name_have_two_data_sources() {
+fn colliding_data_source_names_are_made_distinct() {
     let tenants = [
         tenant("a", "displayName: Shop"),
         tenant("b", "displayName: Shop"),
@@ -103,9 +103,9 @@ fn tenants_that_choose_one_name_have_two_data_sources() {
     assert!(names.iter().all(|name| name.chars().count() <= 190), "{names:?}");
 }
 
-/// With native histograms there are no buckets.
+/// Native histograms have no `_bucket` series.
 #[test]
-fn a_span_leads_to_series_that_exist() {
+fn trace_to_metrics_queries_match_the_histogram_form() {
     let of = |form: &str, receivers: &str| {
         let spec = format!(
             "  grafana: {{correlations: {{metricsDatasourceUid: prometheus}}}}\n  spanMetrics: {{enabled: Always, histograms: {form}, \
@@ -117,9 +117,9 @@ fn a_span_leads_to_series_that_exist() {
         let latency = queries
             .iter()
             .find(|query| query["name"].as_str().unwrap().starts_with("Latency"));
-        let asks_for_buckets = latency.unwrap()["query"].as_str().unwrap().contains("latency_bucket");
+        let queries_buckets = latency.unwrap()["query"].as_str().unwrap().contains("latency_bucket");
         (
-            asks_for_buckets,
+            queries_buckets,
             data["serviceMap"]["histogramType"].as_str().map(str::to_owned),
         )
     };
@@ -130,6 +130,6 @@ fn a_span_leads_to_series_that_exist() {
         BTreeMap::from(forms),
         [("Classic", (true, None)), ("Both", (true, None)), ("Native", native)].into()
     );
-    // Prometheus that fetches them gets classic ones whatever is written.
+    // Scraped metrics have classic histograms regardless of the spec.
     assert_eq!(of("Native", ""), (true, None));
 }

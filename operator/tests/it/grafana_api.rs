@@ -18,7 +18,7 @@ use crate::objects::{input, validated};
 /// Data sources by uid.
 type Sources = Arc<Mutex<BTreeMap<String, Value>>>;
 
-async fn answer(State(sources): State<Sources>, method: Method, uri: Uri, body: String) -> (StatusCode, Json<Value>) {
+async fn respond(State(sources): State<Sources>, method: Method, uri: Uri, body: String) -> (StatusCode, Json<Value>) {
     let mut sources = sources.lock().unwrap();
     let found = match (method, uri.path().strip_prefix("/api/datasources/uid/")) {
         (Method::GET, None) => Some(sources.values().cloned().collect::<Value>()),
@@ -48,7 +48,7 @@ impl Grafana {
         let sources = Arc::new(Mutex::new(BTreeMap::from([("traces".to_owned(), source)])));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let server = Router::new().fallback(answer).with_state(sources.clone());
+        let server = Router::new().fallback(respond).with_state(sources.clone());
         tokio::spawn(axum::serve(listener, server).into_future());
         let kubernetes = Kubernetes::new().await;
         let data = json!({"token": ByteString(b"glsa_test".to_vec())});

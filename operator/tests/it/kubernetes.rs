@@ -1,8 +1,6 @@
-//! An API server as far as the operator needs one: objects that are listed by label, applied, replaced and deleted, with
-//! uids, versions,
-//! finalizers, owners, and namespaces that are being deleted. There are no controllers beside the garbage collector: a
-//! StatefulSet has no
-//! pods here.
+//! A fake Kubernetes API server with the features that the operator needs: list by label, apply, replace and delete,
+//! with uids, resource versions, finalizers, owner references and terminating namespaces. The only controller is the
+//! garbage collector, so a StatefulSet gets no pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -28,13 +26,13 @@ type Key = (String, String, String, String);
 struct Store {
     objects: BTreeMap<Key, Value>,
     events: Vec<Value>,
-    /// Makes uids, versions and times.
+    /// Write counter, from which uids, resource versions and timestamps are derived.
     count: u64,
-    /// Resources whose list is forbidden.
+    /// Resources that the operator is forbidden to list.
     forbidden: BTreeSet<String>,
 }
 
-/// One request's path, taken apart.
+/// A request's parsed path.
 struct Target {
     key: Key,
     is_status: bool,
@@ -85,7 +83,7 @@ pub(crate) fn merge(into: &mut Value, from: &Value) {
     }
 }
 
-/// `a=b,c!=d,e` as the API server reads it.
+/// Whether an object matches a label selector such as `a=b,c!=d,e`.
 fn is_selected(object: &Value, selector: &str) -> bool {
     let label = |key: &str| object["metadata"]["labels"][key].as_str();
     let mut terms = selector.split(',').filter(|term| !term.is_empty());
@@ -104,8 +102,8 @@ impl Store {
 
     fn create(&mut self, key: Key, mut object: Value) -> (StatusCode, String) {
         let namespace = ("v1".to_owned(), String::new(), "namespaces".to_owned(), key.1.clone());
-        let is_ending = |found: &Value| !found["metadata"]["deletionTimestamp"].is_null();
-        if self.objects.get(&namespace).is_some_and(is_ending) {
+        let is_terminating = |found: &Value| !found["metadata"]["deletionTimestamp"].is_null();
+        if self.objects.get(&namespace).is_some_and(is_terminating) {
             let why = format!(
                 "unable to create new content in namespace {} because it is being terminated",
                 key.1
@@ -120,9 +118,9 @@ impl Store {
         }
         metadata["uid"] = format!("uid-{}", self.count).into();
         metadata["creationTimestamp"] = format!("2026-11-22T00:{:02}:{:02}Z", self.count / 60, self.count % 60).into();
-        let answer = object.to_string();
+        let response = object.to_string();
         self.objects.insert(key, object);
-        (StatusCode::CREATED, answer)
+        (StatusCode::CREATED, response)
     }
 
     fn list(&self, key: &Key, selector: &str) -> String {
@@ -138,7 +136,7 @@ impl Store {
 
     /// Removes deleted objects that have no finalizers, and their dependents. Objects orphaned earlier stay, as with a
     /// lagging garbage collector.
-    fn collect(&mut self) {
+    fn collect_garbage(&mut self) {
         let is_gone = |object: &Value| {
             let finalizers = object["metadata"]["finalizers"].as_array();
             !object["metadata"]["deletionTimestamp"].is_null() && finalizers.is_none_or(Vec::is_empty)
@@ -149,19 +147,25 @@ impl Store {
                 let owners = object["metadata"]["ownerReferences"].as_array();
                 owners.is_some_and(|owners| owners.iter().any(|owner| gone.contains(&owner["uid"].to_string())))
             };
-            let goes = |(key, object): &(&Key, &Value)| key.2 != "namespaces" && (is_gone(object) || is_owned(object));
-            let going: Vec<Key> = self.objects.iter().filter(goes).map(|(key, _)| key.clone()).collect();
-            if going.is_empty() {
+            let is_collectable =
+                |(key, object): &(&Key, &Value)| key.2 != "namespaces" && (is_gone(object) || is_owned(object));
+            let collectable: Vec<Key> = self
+                .objects
+                .iter()
+                .filter(is_collectable)
+                .map(|(key, _)| key.clone())
+                .collect();
+            if collectable.is_empty() {
                 return;
             }
-            for key in going {
+            for key in collectable {
                 let object = self.objects.remove(&key).unwrap();
                 gone.insert(object["metadata"]["uid"].to_string());
             }
         }
     }
 
-    fn answer(
+    fn respond(
         &mut self,
         method: &Method,
         target: Target,
@@ -215,10 +219,10 @@ impl Store {
             _ => merge(&mut changed, &sent),
         }
         self.stamp(&mut changed);
-        let answer = changed.to_string();
+        let response = changed.to_string();
         self.objects.insert(key, changed);
-        self.collect();
-        (StatusCode::OK, answer)
+        self.collect_garbage();
+        (StatusCode::OK, response)
     }
 }
 
@@ -231,12 +235,12 @@ pub(crate) struct Kubernetes {
 impl Kubernetes {
     pub(crate) async fn new() -> Self {
         let store = Arc::new(Mutex::new(Store::default()));
-        let answer = async |State(store): State<Arc<Mutex<Store>>>,
-                            method: Method,
-                            uri: Uri,
-                            RawQuery(query): RawQuery,
-                            headers: HeaderMap,
-                            body: String| {
+        let respond = async |State(store): State<Arc<Mutex<Store>>>,
+                             method: Method,
+                             uri: Uri,
+                             RawQuery(query): RawQuery,
+                             headers: HeaderMap,
+                             body: String| {
             let query = query.unwrap_or_default();
             let selector = query.split('&').find_map(|pair| pair.strip_prefix("labelSelector="));
             let selector = selector.unwrap_or_default().replace("%2F", "/").replace("%3D", "=");
@@ -248,9 +252,9 @@ impl Kubernetes {
             store
                 .lock()
                 .unwrap()
-                .answer(&method, target, &selector, is_apply, &body)
+                .respond(&method, target, &selector, is_apply, &body)
         };
-        let server = Router::new().fallback(answer).with_state(store.clone());
+        let server = Router::new().fallback(respond).with_state(store.clone());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, server).into_future());
@@ -274,7 +278,7 @@ impl Kubernetes {
         }
     }
 
-    /// `apps/v1/a/statefulsets/x`.
+    /// Parses a path such as `apps/v1/a/statefulsets/x`.
     fn key(path: &str) -> Key {
         let mut parts = path.rsplitn(4, '/').map(str::to_owned);
         let (name, resource, namespace) = (parts.next().unwrap(), parts.next().unwrap(), parts.next().unwrap());
@@ -302,7 +306,7 @@ impl Kubernetes {
         self.store
             .lock()
             .unwrap()
-            .answer(&Method::DELETE, target, "", false, "");
+            .respond(&Method::DELETE, target, "", false, "");
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<Value> {
@@ -317,7 +321,7 @@ impl Kubernetes {
         Arc::clone(&self.context)
     }
 
-    /// The operator may not list these, and everything else.
+    /// Forbids listing these resources, and allows all others.
     pub(crate) fn forbid(&self, resources: &[&str]) {
         let resources = resources.iter().map(|resource| (*resource).to_owned());
         self.store.lock().unwrap().forbidden = resources.collect();
@@ -360,14 +364,14 @@ impl Kubernetes {
         }
     }
 
-    /// Status, reason and message of a condition; empty where there is none.
+    /// Status, reason and message of a condition; empty strings if it is absent.
     pub(crate) fn condition(&self, namespace: &str, name: &str, kind: &str) -> (String, String, String) {
         let path = format!("tracing.vivace.dev/v1alpha1/{namespace}/tracingclusters/{name}");
         let status = self.get(&path).unwrap_or_default()["status"].take();
         let conditions = status["conditions"].as_array().cloned().unwrap_or_default();
         let of = |kind: &str| conditions.iter().find(|condition| condition["type"] == kind).cloned();
         let mut found = of(kind).unwrap_or_default();
-        // The text may stand in another one.
+        // The message may refer to another condition.
         let holder = found["message"]
             .as_str()
             .and_then(|text| of(text.strip_prefix("see condition ")?));

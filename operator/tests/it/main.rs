@@ -1,6 +1,6 @@
-//! The operator from outside: resources in, objects out.
+//! Integration tests of the operator.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by panicking")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
 mod admin_json;

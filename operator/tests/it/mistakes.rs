@@ -18,7 +18,7 @@ fn demo(more: Value) -> Value {
     cluster
 }
 
-/// The claim that the StatefulSet controller makes of a template.
+/// The claim that the StatefulSet controller would create from its template.
 fn claim(size: &str, class: &str) -> Value {
     let labels = json!({"tracing.vivace.dev/cluster": "main", "app.kubernetes.io/managed-by": "tracing-operator"});
     json!({
@@ -31,7 +31,7 @@ fn claim(size: &str, class: &str) -> Value {
 const CLAIM: &str = "v1/a/persistentvolumeclaims/data-main-node-0";
 
 #[tokio::test]
-async fn a_storage_class_that_does_not_exist_is_named_and_its_claim_made_anew() {
+async fn a_missing_storage_class_is_reported_and_its_claim_recreated() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, demo(json!({"persistence": {"storageClassName": "gp3"}})));
     kubernetes.runs("a", "main", 5).await;
@@ -42,8 +42,11 @@ async fn a_storage_class_that_does_not_exist_is_named_and_its_claim_made_anew() 
         assert_eq!(reason, "StorageClassNotFound", "{condition}: {message}");
         assert!(message.contains("StorageClass gp3"), "{message}");
     }
-    assert!(kubernetes.get(CLAIM).is_some(), "it is as it was asked for");
-    // Deleted and applied with another class; the claim is still there.
+    assert!(
+        kubernetes.get(CLAIM).is_some(),
+        "a claim that matches the spec must stay"
+    );
+    // The resource is deleted and recreated with another class; the old claim is still there.
     kubernetes.delete(CLUSTER);
     kubernetes.runs("a", "main", 3).await;
     assert!(kubernetes.get(CLAIM).is_some());
@@ -55,7 +58,7 @@ async fn a_storage_class_that_does_not_exist_is_named_and_its_claim_made_anew() 
         "{:?}",
         kubernetes.condition("a", "main", "Ready")
     );
-    // One with a volume is never touched.
+    // A bound claim is never recreated.
     let mut bound = claim("10Gi", "gp3");
     bound["spec"]["volumeName"] = json!("pv-1");
     kubernetes.put(CLAIM, bound);
@@ -64,7 +67,7 @@ async fn a_storage_class_that_does_not_exist_is_named_and_its_claim_made_anew() 
 }
 
 #[tokio::test]
-async fn a_smaller_size_is_taken_while_there_is_no_volume() {
+async fn the_volume_size_can_shrink_before_a_claim_is_bound() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, demo(json!({})));
     kubernetes.runs("a", "main", 5).await;
@@ -80,7 +83,7 @@ async fn a_smaller_size_is_taken_while_there_is_no_volume() {
 }
 
 #[tokio::test]
-async fn a_namespace_that_is_deleted_is_not_held_up_by_its_bucket() {
+async fn bucket_cleanup_does_not_block_namespace_deletion() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put("v1//namespaces/a", json!({}));
     let storage =
@@ -104,12 +107,15 @@ async fn a_namespace_that_is_deleted_is_not_held_up_by_its_bucket() {
         kubernetes.condition("a", "main", "Ready")
     );
     let events = kubernetes.events();
-    let told: Vec<&Value> = events
+    let warnings: Vec<&Value> = events
         .iter()
         .filter(|event| event["reason"] == "BucketNotEmptied")
         .collect();
-    let note = told[0]["note"].as_str().unwrap();
+    let note = warnings[0]["note"].as_str().unwrap();
     assert!(note.contains("bucket traces") && note.contains("run-1/"), "{note}");
     // The event must outlive the namespace.
-    assert_eq!((told.len(), &told[0]["metadata"]["namespace"]), (1, &json!("default")));
+    assert_eq!(
+        (warnings.len(), &warnings[0]["metadata"]["namespace"]),
+        (1, &json!("default"))
+    );
 }

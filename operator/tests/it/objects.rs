@@ -1,4 +1,5 @@
-//! Golden tests of a cluster's objects: a resource (with its tenants) in, every object out, as YAML beside it.
+//! Golden tests of a cluster's objects: each input resource (with its tenants) has a YAML file with all its objects
+//! beside it.
 //!
 //! The first comment of an input lists further inputs: `pods`, `served` (all or none), `sidecar`, ports of `receivers`,
 //! `client_ca`.
@@ -37,7 +38,7 @@ pub(crate) struct Input {
     pub(crate) given: ObjectInputs,
 }
 
-/// Reads an input as an API server would take it: defaults filled in, refused if it is wrong.
+/// Parses an input as an API server would admit it: fills in defaults, and panics if it is invalid.
 pub(crate) fn input(text: &str) -> Input {
     let [clusters, tenants] = definitions().map(|definition| Admission::of(&definition));
     let mut cluster = None;
@@ -180,7 +181,7 @@ fn objects_are_as_expected() {
 
 /// The node parses its settings with the same code; this checks the round trip through YAML and a ConfigMap.
 #[test]
-fn nodes_understand_their_settings() {
+fn nodes_can_parse_their_settings() {
     for (name, text) in cases() {
         let input = input(&text);
         let cluster = validated(&input);
@@ -218,7 +219,7 @@ fn pods_are_restricted() {
                     .unwrap()
                     .path
                     .unwrap();
-                assert_eq!(live, "/status/version", "liveness asks for nothing that can be away");
+                assert_eq!(live, "/status/version", "liveness must not depend on other services");
             }
         }
     }
@@ -226,7 +227,7 @@ fn pods_are_restricted() {
 
 /// The purge Job uses the nodes' access to the bucket and nothing else of theirs.
 #[test]
-fn the_job_that_empties_the_bucket_has_the_nodes_way_to_it() {
+fn the_purge_job_has_the_nodes_bucket_access() {
     for (name, text) in cases() {
         let input = input(&text);
         let cluster = validated(&input);
@@ -235,7 +236,7 @@ fn the_job_that_empties_the_bucket_has_the_nodes_way_to_it() {
         let job = vivace_operator::objects::purge::build(&cluster);
         assert!(
             job.metadata.owner_references.is_none(),
-            "{name}: it would go with its owner"
+            "{name}: the Job would be garbage-collected with its owner"
         );
         let pod = job.spec.unwrap().template.spec.unwrap();
         assert_eq!(pod.restart_policy.as_deref(), Some("OnFailure"), "{name}");
@@ -281,26 +282,29 @@ const WITH_SECRET: &str =
 /// until there is another reason.
 #[test]
 fn optional_template_additions_restart_no_pod() {
-    goes_on(false);
-    goes_on(true);
+    check_earlier_template(false);
+    check_earlier_template(true);
 }
 
-fn goes_on(has_ids: bool) {
+fn check_earlier_template(has_ids: bool) {
     let build_with = |more: &str, existing: Option<&str>| {
         let mut input = input(&format!("{BASE}{more}"));
         let existing = existing.map(|hash| ("main-node".to_owned(), hash.to_owned()));
         input.given.pod_hashes = existing.into_iter().collect();
         build(&validated(&input), &input.given).stateful_sets.remove(0)
     };
-    let is_it = |name: &str| name == "span-metrics";
-    // As an operator wrote it that did not know of this.
+    let is_span_metrics = |name: &str| name == "span-metrics";
+    // The template as an earlier operator wrote it.
     let mut template = build_with("", None).spec.unwrap().template;
     let annotations = template.metadata.as_mut().unwrap().annotations.as_mut().unwrap();
     annotations.retain(|name, _| name.ends_with("/settings"));
     let pod = template.spec.as_mut().unwrap();
-    pod.volumes.as_mut().unwrap().retain(|volume| !is_it(&volume.name));
+    pod.volumes
+        .as_mut()
+        .unwrap()
+        .retain(|volume| !is_span_metrics(&volume.name));
     let mounts = pod.containers[0].volume_mounts.as_mut().unwrap();
-    mounts.retain(|mount| !is_it(&mount.name));
+    mounts.retain(|mount| !is_span_metrics(&mount.name));
     if has_ids {
         let context = pod.security_context.as_mut().unwrap();
         (context.run_as_user, context.run_as_group) = (Some(10_001), Some(10_001));
@@ -321,16 +325,16 @@ fn goes_on(has_ids: bool) {
         let user = pod.security_context.unwrap().run_as_user;
         assert_eq!(user.is_some(), has_ids && !is_mounted, "{more}");
         assert_eq!(
-            pod.volumes.unwrap().iter().any(|volume| is_it(&volume.name)),
+            pod.volumes.unwrap().iter().any(|volume| is_span_metrics(&volume.name)),
             is_mounted,
             "{more}"
         );
     }
 }
 
-/// Which changes restart pods: the hash moves with them and with nothing else.
+/// The pod template's hash changes with the settings that need a restart, and with no others.
 #[test]
-fn only_what_needs_a_restart_changes_the_hash() {
+fn only_static_settings_change_the_pod_hash() {
     let hash = |more: &str| {
         let input = input(&format!("{BASE}{more}"));
         hash_of(&build(&validated(&input), &input.given).stateful_sets[0])
@@ -370,9 +374,9 @@ fn only_what_needs_a_restart_changes_the_hash() {
     }
 }
 
-/// Other keys in the same Secret: S3's are read again while a node runs.
+/// New credentials in the same Secret: nodes reload those of S3 at runtime.
 #[test]
-fn other_keys_of_s3_restart_nobody() {
+fn new_s3_credentials_restart_no_pod() {
     for (storage, restarts) in [
         ("type: S3, s3: {bucket: traces}", false),
         ("type: GCS, gcs: {bucket: traces}", true),

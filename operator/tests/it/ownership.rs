@@ -6,7 +6,7 @@ use crate::kubernetes::Kubernetes;
 
 const CLUSTERS: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters";
 
-/// Three nodes, with certificates of their own.
+/// A cluster of three nodes with self-signed certificates.
 fn cluster() -> Value {
     json!({
         "apiVersion": "tracing.vivace.dev/v1alpha1",
@@ -15,7 +15,7 @@ fn cluster() -> Value {
     })
 }
 
-/// Kinds and names that a cluster `billing` makes, and how messages call them.
+/// Objects that a cluster `billing` creates, each with its name in messages.
 const WANTED: [(&str, &str); 8] = [
     ("v1/a/services/billing", "Service billing"),
     ("v1/a/services/billing-query", "Service billing-query"),
@@ -35,7 +35,7 @@ const WANTED: [(&str, &str); 8] = [
 
 #[tokio::test]
 async fn foreign_objects_are_left_alone_and_reported() {
-    for (path, called) in WANTED {
+    for (path, described) in WANTED {
         let kubernetes = Kubernetes::new().await;
         kubernetes.put(
             path,
@@ -49,34 +49,34 @@ async fn foreign_objects_are_left_alone_and_reported() {
         assert_eq!(
             (status.as_str(), reason.as_str()),
             ("False", "NameTaken"),
-            "{called}: {message}"
+            "{described}: {message}"
         );
         assert!(
-            message.contains(called) && message.contains("another name"),
+            message.contains(described) && message.contains("another name"),
             "{message}"
         );
-        assert_eq!(kubernetes.names(), names, "something was made");
-        assert_eq!(kubernetes.get(path), theirs, "{called}");
-        // Nor does it go with the cluster.
+        assert_eq!(kubernetes.names(), names, "no object may be created");
+        assert_eq!(kubernetes.get(path), theirs, "{described}");
+        // Deleting the cluster does not delete the foreign object either.
         kubernetes.delete(&format!("{CLUSTERS}/billing"));
         kubernetes.runs("a", "billing", 8).await;
         assert_eq!(kubernetes.get(&format!("{CLUSTERS}/billing")), None);
-        assert_eq!(kubernetes.get(path), theirs, "{called}");
+        assert_eq!(kubernetes.get(path), theirs, "{described}");
     }
 }
 
 #[tokio::test]
-async fn of_two_clusters_that_want_one_name_the_older_has_it() {
-    for (older, younger) in [("shop", "shop-query"), ("shop-query", "shop")] {
+async fn the_older_of_two_clusters_wins_a_name_conflict() {
+    for (older, newer) in [("shop", "shop-query"), ("shop-query", "shop")] {
         let kubernetes = Kubernetes::new().await;
         kubernetes.put(&format!("{CLUSTERS}/{older}"), cluster());
-        kubernetes.put(&format!("{CLUSTERS}/{younger}"), cluster());
+        kubernetes.put(&format!("{CLUSTERS}/{newer}"), cluster());
         // The order of reconciliation must not matter.
         for _ in 0..8 {
-            kubernetes.runs("a", younger, 1).await;
+            kubernetes.runs("a", newer, 1).await;
             kubernetes.runs("a", older, 1).await;
         }
-        let (status, reason, message) = kubernetes.condition("a", younger, "Ready");
+        let (status, reason, message) = kubernetes.condition("a", newer, "Ready");
         assert_eq!((status.as_str(), reason.as_str()), ("False", "NameTaken"), "{message}");
         assert!(
             message.contains(&format!("Service shop-query of TracingCluster {older}")),
@@ -85,7 +85,7 @@ async fn of_two_clusters_that_want_one_name_the_older_has_it() {
         let service = kubernetes.get("v1/a/services/shop-query").unwrap();
         assert_eq!(service["spec"]["selector"]["app.kubernetes.io/instance"], older);
         assert_ne!(kubernetes.condition("a", older, "Ready").1, "NameTaken");
-        let is_of = |name: &String| name.ends_with(&format!("{younger}-config"));
+        let is_of = |name: &String| name.ends_with(&format!("{newer}-config"));
         assert!(!kubernetes.names().iter().any(is_of), "{:?}", kubernetes.names());
     }
 }
@@ -119,21 +119,21 @@ async fn a_name_conflict_of_a_running_cluster_is_reported_and_recovers() {
 /// Another operator version recognises its predecessor's objects, and a deleted resource's leftovers belong to the next
 /// one.
 #[tokio::test]
-async fn what_a_cluster_made_is_its_own_for_ever() {
+async fn a_cluster_keeps_its_objects_after_status_loss_or_recreation() {
     let kubernetes = Kubernetes::new().await;
     let path = format!("{CLUSTERS}/shop");
     kubernetes.put(&path, cluster());
     kubernetes.runs("a", "shop", 8).await;
     let writes = kubernetes.writes();
     kubernetes.runs("a", "shop", 3).await;
-    assert_eq!(kubernetes.writes(), writes, "a settled cluster is written to");
+    assert_eq!(kubernetes.writes(), writes, "a settled cluster must get no writes");
     // With the status lost, all initial checks run again.
     let resource = kubernetes.get(&path).unwrap();
     kubernetes.put(&path, json!({"status": null}));
     kubernetes.runs("a", "shop", 3).await;
     assert_ne!(kubernetes.condition("a", "shop", "Ready").1, "NameTaken");
 
-    // A resource that is deleted with Retain, and one of that name that comes before the garbage collector.
+    // The resource is deleted with Retain, and recreated before the garbage collector has run.
     let uid = resource["metadata"]["uid"].as_str().unwrap();
     let labels = json!({"tracing.vivace.dev/cluster": "shop", "app.kubernetes.io/managed-by": "tracing-operator"});
     let claim = "v1/a/persistentvolumeclaims/data-shop-node-0";

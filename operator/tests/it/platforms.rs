@@ -1,4 +1,4 @@
-//! Platforms that are not like the others: their own user ids, default-deny networks, IPv6, gateways and meshes.
+//! Tests of platform specifics: assigned user ids, default-deny networks, IPv6, gateways and meshes.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use vivace_operator::validate::validate;
 use crate::kubernetes::Kubernetes;
 use crate::objects::environment;
 
-/// Objects of a cluster on a store that runs beside it, with more of the spec.
+/// The objects of a cluster with an in-cluster object store; `more` is appended to the spec.
 fn built(more: &str, given: &ObjectInputs, environment: &Environment) -> Objects {
     let text = format!(
         "{{apiVersion: x, kind: y, metadata: {{name: main, namespace: tracing}}, spec: {{storage: {{type: S3, s3: {{bucket: traces, \
@@ -26,7 +26,7 @@ fn built(more: &str, given: &ObjectInputs, environment: &Environment) -> Objects
 }
 
 #[test]
-fn user_and_group_are_the_images_or_the_platforms() {
+fn user_and_group_ids_come_from_the_image_or_the_platform() {
     for (assigns_ids, group) in [(false, Some(10_001)), (true, None)] {
         let environment = Environment {
             assigns_ids,
@@ -52,7 +52,7 @@ fn ports(policy: &NetworkPolicy) -> BTreeSet<i32> {
 }
 
 #[test]
-fn nodes_may_reach_the_ports_of_pods() {
+fn egress_allows_the_object_stores_pod_ports() {
     let egress = |store: StorePods| {
         let given = ObjectInputs {
             store,
@@ -72,9 +72,9 @@ fn nodes_may_reach_the_ports_of_pods() {
     assert!(rules.contains(&json!({"to": [peer]})), "{rules:#?}");
 }
 
-/// Nodes fetch the keys of an issuer from its pods, whatever port the Service before them has.
+/// Nodes fetch an issuer's keys from its pods, whose port may differ from that of their Service.
 #[tokio::test]
-async fn nodes_may_reach_the_pods_of_an_issuer() {
+async fn egress_allows_a_token_issuers_pod_ports() {
     let kubernetes = Kubernetes::new().await;
     let service = json!({"selector": {"app": "sso"}, "ports": [{"port": 443, "targetPort": 8443}]});
     kubernetes.put("v1/people/services/sso", json!({"spec": service}));
@@ -111,7 +111,7 @@ fn both_address_families_are_served() {
 }
 
 #[test]
-fn a_gateway_gets_one_route_and_grpc_a_port_that_says_so() {
+fn a_gateway_gets_one_route_with_http2_backends_for_grpc() {
     let given = ObjectInputs {
         served: DiscoveredKinds(DiscoveredKinds::ALL.into()),
         ..ObjectInputs::default()
@@ -124,7 +124,7 @@ fn a_gateway_gets_one_route_and_grpc_a_port_that_says_so() {
         .filter(|object| object.types.as_ref().unwrap().kind.ends_with("Route"))
         .collect();
     let [route] = routes[..] else { panic!("{routes:#?}") };
-    // Every port that it leads to exists, and where gRPC goes it is declared as HTTP/2.
+    // Every backend port exists, and exactly the gRPC backends are declared as HTTP/2.
     for rule in route.data["spec"]["rules"].as_array().unwrap() {
         let (path, backend) = (&rule["matches"][0]["path"]["value"], &rule["backendRefs"][0]);
         let service = objects
@@ -142,9 +142,9 @@ fn a_gateway_gets_one_route_and_grpc_a_port_that_says_so() {
     }
 }
 
-/// OpenShift's routes pass TLS on, so each port has a host name, and the nodes' certificate is good for all of them.
+/// OpenShift Routes use TLS passthrough, so each port needs its own host name.
 #[test]
-fn routes_of_openshift_lead_to_ports_that_speak_tls() {
+fn openshift_routes_pass_tls_through_to_existing_ports() {
     let more = ", clientTls: {mode: SelfSigned}, receivers: {otlp: {http: {enabled: false}}}, exposure: {route: {enabled: true, \
                 queryHost: traces.example.com, otlpHttpHost: http.example.com, otlpGrpcHost: grpc.example.com}}";
     let given = ObjectInputs {
@@ -172,7 +172,7 @@ fn routes_of_openshift_lead_to_ports_that_speak_tls() {
     assert_eq!(elsewhere.missing, [DiscoveredKinds::ROUTE]);
 }
 
-/// nginx refuses more than 1 MiB by default, and exporters drop a batch that is answered with 413.
+/// nginx rejects more than 1 MiB by default, and exporters drop a batch that gets status 413.
 #[test]
 fn an_ingress_admits_requests_as_large_as_nodes_accept() {
     const LIMIT: &str = "nginx.ingress.kubernetes.io/proxy-body-size";

@@ -15,8 +15,8 @@ fn cluster(spec: &str) -> Input {
     ))
 }
 
-/// The ports of the settings, the container, the Services `main`, `main-ingest` and `main-query`, and the policy's rules for
-/// senders and for readers.
+/// The ports of the settings, the container, the Services `main`, `main-ingest` and `main-query`, and the
+/// NetworkPolicy's ingest and query rules.
 fn ports(spec: &str) -> [BTreeSet<String>; 7] {
     let input = cluster(spec);
     let objects = build(&validated(&input), &input.given);

@@ -23,7 +23,7 @@ fn cluster(more: Value) -> Value {
     json!({"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "spec": spec})
 }
 
-/// Secrets whose contents clients or nodes have, in a namespace with a cluster `shop`.
+/// The Secrets of a cluster `shop` whose contents clients or nodes have copied.
 const KEPT: [&str; 5] = [
     "shop-ca",
     "shop-peer-tls",
@@ -36,12 +36,12 @@ fn secret(kubernetes: &Kubernetes, name: &str) -> Option<Value> {
     kubernetes.get(&format!("v1/a/secrets/{name}"))
 }
 
-/// The token that the operator remembers for a Secret.
-fn remembered(kubernetes: &Kubernetes, place: &str) -> Value {
+/// The token that the ledger records for a Secret.
+fn ledger_token(kubernetes: &Kubernetes, secret_id: &str) -> Value {
     let ledger = secret(kubernetes, "shop-access").unwrap()["data"]["tokens.json"].take();
     let ledger: k8s_openapi::ByteString = serde_json::from_value(ledger).unwrap();
     let mut ledger: Value = serde_json::from_slice(&ledger.0).unwrap();
-    let entry = ledger[place].take();
+    let entry = ledger[secret_id].take();
     [&entry["token"], &entry["next"]]
         .into_iter()
         .find(|token| token.is_string())
@@ -55,8 +55,9 @@ async fn secrets_are_retained_with_the_volumes() {
     kubernetes.put(CLUSTER, cluster(json!({})));
     kubernetes.runs("a", "shop", 8).await;
     let before = KEPT.map(|name| secret(&kubernetes, name).unwrap_or_else(|| panic!("{name}"))["data"].take());
-    let token = remembered(&kubernetes, "a/trc-shop-read");
-    // As an earlier release left them: the garbage collector deletes owned objects.
+    let token = ledger_token(&kubernetes, "a/trc-shop-read");
+    // Add the owner references that an earlier release wrote, with which the garbage collector would delete the
+    // Secrets.
     let uid = kubernetes.get(CLUSTER).unwrap()["metadata"]["uid"].take();
     let owner = json!([{"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "name": "shop", "uid": uid, "controller": true}]);
     for name in KEPT {
@@ -71,17 +72,17 @@ async fn secrets_are_retained_with_the_volumes() {
     kubernetes.put(CLUSTER, cluster(json!({})));
     kubernetes.runs("a", "shop", 8).await;
     let after = KEPT.map(|name| secret(&kubernetes, name).unwrap_or_else(|| panic!("{name}"))["data"].take());
-    // The ledger records the uid of its resource.
+    // The ledger is not compared, because it records the uid of its resource.
     assert_eq!(before[..4], after[..4]);
-    assert_eq!(remembered(&kubernetes, "a/trc-shop-read"), token);
+    assert_eq!(ledger_token(&kubernetes, "a/trc-shop-read"), token);
     let writes = kubernetes.writes();
     kubernetes.runs("a", "shop", 3).await;
-    assert_eq!(kubernetes.writes(), writes, "a settled cluster is written to");
+    assert_eq!(kubernetes.writes(), writes, "a settled cluster must get no writes");
 }
 
-/// The resource may vanish without a word: its definition is deleted, or its finalizer is taken away.
+/// The resource may be deleted without its finalizer running: its CRD is deleted, or the finalizer is removed by hand.
 #[tokio::test]
-async fn secrets_have_no_owner_that_takes_them_along() {
+async fn kept_secrets_have_no_owner_reference() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, cluster(json!({})));
     kubernetes.runs("a", "shop", 8).await;
@@ -99,7 +100,7 @@ async fn secrets_have_no_owner_that_takes_them_along() {
 }
 
 #[tokio::test]
-async fn secrets_go_where_the_volumes_go() {
+async fn secrets_are_deleted_with_the_volumes() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, cluster(json!({"deletionPolicy": "DeletePVCs"})));
     kubernetes.runs("a", "shop", 8).await;
@@ -126,7 +127,7 @@ fn tenant(finalizers: Value) -> Value {
 }
 
 /// One reconciliation of the tenant controller.
-async fn look(kubernetes: &Kubernetes) {
+async fn reconcile_tenant(kubernetes: &Kubernetes) {
     if let Some(tenant) = kubernetes.get(TENANT) {
         let tenant: TracingTenant = serde_json::from_value(tenant).unwrap();
         orphans::reconcile(Arc::new(tenant), kubernetes.shared_context())
@@ -143,7 +144,7 @@ fn ready(kubernetes: &Kubernetes) -> Value {
 }
 
 #[tokio::test]
-async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
+async fn a_tenant_with_policy_delete_is_released_when_its_cluster_is_deleted() {
     // Deleted before the cluster, as happens when their namespace is deleted, or after it.
     for is_first in [true, false] {
         let kubernetes = Kubernetes::new().await;
@@ -159,7 +160,7 @@ async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
         if is_first {
             kubernetes.delete(TENANT);
             kubernetes.runs("a", "shop", 2).await;
-            look(&kubernetes).await;
+            reconcile_tenant(&kubernetes).await;
             assert!(kubernetes.get(TENANT).is_some(), "its spans are not deleted yet");
         }
         kubernetes.delete(CLUSTER);
@@ -170,32 +171,35 @@ async fn a_tenant_that_goes_with_its_spans_does_not_outlive_its_cluster() {
             kubernetes.delete(TENANT);
         }
         assert_eq!(kubernetes.get(TENANT), None);
-        let told = kubernetes
+        let is_warned = kubernetes
             .events()
             .iter()
             .any(|event| event["reason"] == "SpansNotDeleted");
-        assert_eq!(told, is_first, "who asked for spans to go is told that they stay");
+        assert_eq!(
+            is_warned, is_first,
+            "only a tenant that awaits the deletion of its spans gets the warning"
+        );
     }
 }
 
-/// The operator was away while the cluster went, or the cluster never was.
+/// The cluster was deleted while the operator was down, or it never existed.
 #[tokio::test]
 async fn an_orphaned_tenant_loses_its_finalizer() {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(TENANT, tenant(json!([FINALIZER, "somebody/else"])));
-    look(&kubernetes).await;
+    reconcile_tenant(&kubernetes).await;
     assert_eq!(
         kubernetes.get(TENANT).unwrap()["metadata"]["finalizers"],
         json!(["somebody/else"])
     );
     assert_eq!(ready(&kubernetes), "ClusterNotFound");
     let writes = kubernetes.writes();
-    look(&kubernetes).await;
-    assert_eq!(kubernetes.writes(), writes, "it is told once");
+    reconcile_tenant(&kubernetes).await;
+    assert_eq!(kubernetes.writes(), writes, "the status is written only once");
 
     kubernetes.put(TENANT, json!({"metadata": {"finalizers": [FINALIZER]}}));
     kubernetes.delete(TENANT);
     assert!(kubernetes.get(TENANT).is_some());
-    look(&kubernetes).await;
+    reconcile_tenant(&kubernetes).await;
     assert_eq!(kubernetes.get(TENANT), None);
 }

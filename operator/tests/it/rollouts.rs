@@ -1,4 +1,4 @@
-//! Rollouts of applications: ReplicaSets and a node's verdicts in; conditions, events and the metric out.
+//! Tests of application rollouts: the conditions, events and metric that result from ReplicaSets and a node's verdicts.
 
 use std::sync::{Arc, Mutex};
 
@@ -32,7 +32,7 @@ fn roll_out(kube: &Kubernetes, workload: &str, revision: u32, hash: &str) {
     );
 }
 
-/// The tenant `shop` with all workloads of its namespace, and a node that fails hashes with `bad` in them.
+/// The tenant `shop`, which watches all workloads of its namespace, and a fake node that fails hashes containing `bad`.
 struct Watch {
     kube: Kubernetes,
     subscribers: [Subscriber; 1],
@@ -45,7 +45,7 @@ impl Watch {
     async fn new() -> Self {
         let queries = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&queries);
-        let answer = move |RawQuery(query): RawQuery, headers: HeaderMap| {
+        let respond = move |RawQuery(query): RawQuery, headers: HeaderMap| {
             let query = query.unwrap();
             assert_eq!(headers["x-scope-orgid"], "shop");
             let verdict = if query.contains("bad") { "fail" } else { "pass" };
@@ -57,7 +57,7 @@ impl Watch {
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
         let workloads = vec![("shop".to_owned(), "*".to_owned())];
         let subscribers = [Subscriber {
             workloads,
@@ -124,7 +124,7 @@ async fn each_failed_rollout_is_one_event() {
 }
 
 #[tokio::test]
-async fn many_rollouts_take_turns() {
+async fn queries_per_run_are_bounded_and_rotate_through_the_rollouts() {
     let mut watch = Watch::new().await;
     roll_out(&watch.kube, "shop/app-0-primary", 1, "first");
     (0..250).for_each(|at| roll_out(&watch.kube, &format!("shop/app-{at}"), 2, &format!("h{at}")));
@@ -166,7 +166,7 @@ async fn a_cluster_reports_rollouts_in_its_status_and_metrics() {
     kube.put(CLUSTER, failed);
     assert_eq!(run().await, r#"RolloutDiffers "catalog"} 1"#);
 
-    // With tenants, messages are in their statuses alone.
+    // In a multi-tenant cluster, messages appear only in the tenants' statuses.
     kube.put(CLUSTER, json!({"spec": {"auth": {"mode": "Header"}}}));
     let tenant = "tracing.vivace.dev/v1alpha1/shop/tracingtenants/shop";
     let spec = json!({"clusterRef": {"name": "main"}, "rollouts": {"workloads": ["cart"]}});

@@ -1,11 +1,11 @@
-//! The plan against a world that does not wait for it.
+//! Deterministic simulation of the plan against a fake cluster with fault injection.
 //!
 //! One seed is one run: two operators reconcile in turn with Kubernetes, the nodes and faults; they are killed between
 //! any two writes, read stale state, and lose their connection to each other. After the faults stop, the cluster must
 //! converge to the spec and then get no more writes.
 //!
-//! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs more of them. [`Plant`] is a list of bugs; each
-//! must be found, or the invariant that it breaks is not watched.
+//! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs that many seeds. [`SeededBug`] lists deliberate
+//! bugs; the simulation must find each, which proves that the invariant it breaks is checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,50 +17,50 @@ use vivace_operator::admin::MemberState;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
 use vivace_operator::observe::state::Observed;
-use vivace_operator::plan::{Decision, applied_pods, decide, rebuild_asked};
+use vivace_operator::plan::{Decision, applied_pods, approved_rebuild, decide};
 use vivace_operator::validate::validate;
 
 use crate::fake_cluster::{FakeCluster, Violation};
 use crate::objects::environment;
 
-/// A bug that the watchers must find.
+/// A deliberate bug that the invariant checks must find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Plant {
-    /// The lock is not looked at.
+enum SeededBug {
+    /// The operation lock is ignored.
     NoLock,
-    /// Groups are as large as the pods that were seen.
+    /// A StatefulSet's replica count is taken from the observed pods.
     SizeFromPods,
     /// The saved state is written without a version check.
-    NoCompare,
-    /// A node that leaves counts as drained at once.
-    NothingToHandOver,
-    /// A disk is known by its pod's name.
+    NoVersionCheck,
+    /// A leaving node counts as drained at once.
+    DrainedAtOnce,
+    /// A disk is identified by its pod's name instead of its incarnation.
     DiskByName,
-    /// A volume that cannot be had counts as long gone.
+    /// An unavailable volume counts as lost for long enough at once.
     LostAtOnce,
-    /// Everybody but the pod in question counts as well, and every shard as whole.
-    AllIsWell,
+    /// Every node counts as healthy, and every shard as fully replicated.
+    AllHealthy,
 }
 
 /// A seeded pseudo-random generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        self.0 % sides
+        self.0 % bound
     }
 
-    fn one_in(&mut self, sides: u64) -> bool {
-        self.roll(sides) == 0
+    fn one_in(&mut self, bound: u64) -> bool {
+        self.below(bound) == 0
     }
 }
 
 /// The current desired state.
 #[derive(Debug, Clone, PartialEq)]
-struct Wish {
+struct DesiredState {
     replicas: u32,
     zones: u32,
     template: String,
@@ -70,7 +70,7 @@ struct Wish {
     is_hibernated: bool,
 }
 
-impl Wish {
+impl DesiredState {
     fn cluster(&self) -> Cluster {
         let zones = ["a", "b", "c"][..self.zones as usize].join(", ");
         let text = format!(
@@ -103,34 +103,34 @@ struct Operator {
 
 struct Run {
     /// The validated spec; rebuilt when the spec changes.
-    cluster: Option<(Wish, Rc<Cluster>)>,
-    world: FakeCluster,
-    wish: Wish,
-    dice: Dice,
-    plant: Option<Plant>,
+    cluster: Option<(DesiredState, Rc<Cluster>)>,
+    fake: FakeCluster,
+    desired: DesiredState,
+    rng: Rng,
+    bug: Option<SeededBug>,
     operators: [Operator; 2],
     faults: bool,
     /// The violation to look for; with `None`, any violation ends the run.
-    sought: Option<Violation>,
+    expected_violation: Option<Violation>,
     /// The user's latest annotations.
     written: BTreeMap<String, String>,
 }
 
-/// Steps in which anything may happen, and steps to come to rest in.
-const WILD: u32 = 220;
-const CALM: u32 = 900;
-/// Steps for which a person lets the operator try by itself.
-const PATIENCE: u32 = 30;
+/// The number of steps with faults, and the maximum number of steps to converge afterwards.
+const FAULT_STEPS: u32 = 220;
+const CONVERGENCE_STEPS: u32 = 900;
+/// Steps that the simulated user waits before following the operator's advice.
+const USER_WAIT_STEPS: u32 = 30;
 
 impl Run {
-    fn new(seed: u64, plant: Option<Plant>) -> Self {
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    fn new(seed: u64, bug: Option<SeededBug>) -> Self {
+        let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         for _ in 0..8 {
-            dice.roll(2);
+            rng.below(2);
         }
-        let zones = if dice.one_in(2) { 3 } else { 0 };
-        let wish = Wish {
-            replicas: 3 + u32::try_from(dice.roll(4)).unwrap(),
+        let zones = if rng.one_in(2) { 3 } else { 0 };
+        let desired = DesiredState {
+            replicas: 3 + u32::try_from(rng.below(4)).unwrap(),
             zones,
             template: "v1".to_owned(),
             volume: "20Gi".to_owned(),
@@ -139,41 +139,41 @@ impl Run {
         };
         Self {
             cluster: None,
-            world: FakeCluster::new(3),
-            wish,
-            dice,
-            plant,
+            fake: FakeCluster::new(3),
+            desired,
+            rng,
+            bug,
             operators: Default::default(),
             faults: true,
-            sought: None,
+            expected_violation: None,
             written: BTreeMap::new(),
         }
     }
 
     fn cluster(&mut self) -> Rc<Cluster> {
         match &self.cluster {
-            Some((wish, cluster)) if *wish == self.wish => cluster.clone(),
+            Some((desired, cluster)) if *desired == self.desired => cluster.clone(),
             _ => {
-                let cluster = Rc::new(self.wish.cluster());
-                self.cluster = Some((self.wish.clone(), cluster.clone()));
+                let cluster = Rc::new(self.desired.cluster());
+                self.cluster = Some((self.desired.clone(), cluster.clone()));
                 cluster
             }
         }
     }
 
     /// An operator's observation: current, or stale for a while.
-    fn look(&mut self, who: usize) -> (u64, Observed, FakeCluster) {
-        if let Some((version, observed, began)) = self.operators[who].cached.clone()
+    fn observe(&mut self, operator: usize) -> (u64, Observed, FakeCluster) {
+        if let Some((version, observed, began)) = self.operators[operator].cached.clone()
             && self.faults
-            && self.dice.one_in(3)
+            && self.rng.one_in(3)
         {
             return (version, observed, began);
         }
-        let mut observed = self.world.observe();
-        if self.faults && self.dice.one_in(4) {
+        let mut observed = self.fake.observe();
+        if self.faults && self.rng.one_in(4) {
             // Some lists are older than others.
-            if let Some((_, old, _)) = &self.operators[who].cached {
-                match self.dice.roll(4) {
+            if let Some((_, old, _)) = &self.operators[operator].cached {
+                match self.rng.below(4) {
                     0 => observed.pods.clone_from(&old.pods),
                     1 => observed.claims.clone_from(&old.claims),
                     2 => observed.nodes.clone_from(&old.nodes),
@@ -181,24 +181,24 @@ impl Run {
                 }
             }
         }
-        if self.faults && self.dice.one_in(5) {
+        if self.faults && self.rng.one_in(5) {
             // Some nodes do not answer in time.
             let names: Vec<String> = observed.nodes.keys().cloned().collect();
             for name in names {
-                if self.dice.one_in(3) {
+                if self.rng.one_in(3) {
                     observed.nodes.remove(&name);
                 }
             }
         }
-        let look = (self.world.version, observed, self.world.clone_quietly());
-        self.operators[who].cached = Some(look.clone());
-        look
+        let observation = (self.fake.version, observed, self.fake.clone_without_log());
+        self.operators[operator].cached = Some(observation.clone());
+        observation
     }
 
-    fn misled(&self, mut observed: Observed) -> Observed {
-        match self.plant {
-            Some(Plant::NoLock) => observed.saved.operation = Default::default(),
-            Some(Plant::NothingToHandOver) => {
+    fn with_seeded_bug(&self, mut observed: Observed) -> Observed {
+        match self.bug {
+            Some(SeededBug::NoLock) => observed.saved.operation = Default::default(),
+            Some(SeededBug::DrainedAtOnce) => {
                 for view in observed.nodes.values_mut().filter_map(|node| node.view.as_mut()) {
                     for member in view
                         .members
@@ -211,7 +211,7 @@ impl Run {
                     }
                 }
             }
-            Some(Plant::DiskByName) => {
+            Some(SeededBug::DiskByName) => {
                 let views = observed.nodes.values().filter_map(|node| node.view.as_ref());
                 let mut by_pod: BTreeMap<String, String> = BTreeMap::new();
                 for member in views.flat_map(|view| &view.members) {
@@ -224,12 +224,12 @@ impl Run {
                     }
                 }
             }
-            Some(Plant::LostAtOnce) => {
+            Some(SeededBug::LostAtOnce) => {
                 let long_ago = observed.now - jiff::SignedDuration::from_hours(1);
                 let lost = observed.pods.iter().filter(|(_, pod)| pod.is_volume_lost);
                 observed.saved.lost_since = lost.map(|(name, _)| (name.clone(), long_ago)).collect();
             }
-            Some(Plant::AllIsWell) => {
+            Some(SeededBug::AllHealthy) => {
                 for pod in observed.pods.values_mut() {
                     pod.is_ready = true;
                 }
@@ -259,20 +259,20 @@ impl Run {
                     }
                 }
             }
-            Some(Plant::SizeFromPods | Plant::NoCompare) | None => {}
+            Some(SeededBug::SizeFromPods | SeededBug::NoVersionCheck) | None => {}
         }
         observed
     }
 
-    /// One reconciliation; the operator may be killed after any write. Says whether anything was written.
-    fn reconcile(&mut self, who: usize) -> bool {
-        let (version, observed, began) = self.look(who);
-        let observed = self.misled(observed);
+    /// One reconciliation; the operator may be killed after any write. Returns whether anything was written.
+    fn reconcile(&mut self, operator: usize) -> bool {
+        let (version, observed, began) = self.observe(operator);
+        let observed = self.with_seeded_bug(observed);
         let cluster = self.cluster();
-        self.world.is_hibernated = cluster.spec.hibernated;
-        let hashes = self.wish.hashes(&cluster);
+        self.fake.is_hibernated = cluster.spec.hibernated;
+        let hashes = self.desired.hashes(&cluster);
         let mut is_written = false;
-        self.world.is_rebuild_asked = rebuild_asked(&cluster, &observed).is_some();
+        self.fake.is_rebuild_approved = approved_rebuild(&cluster, &observed).is_some();
 
         for group in &cluster.groups {
             let Some(pods) = observed.saved.groups.get(&group.name).copied() else {
@@ -281,7 +281,7 @@ impl Run {
             let set = names::set(&cluster.name, &group.name);
             let seen = observed.sets.get(&set);
             let mut replicas = applied_pods(&cluster, pods, seen.map(|set| set.replicas));
-            if self.plant == Some(Plant::SizeFromPods) && seen.is_some() {
+            if self.bug == Some(SeededBug::SizeFromPods) && seen.is_some() {
                 let here = observed.pods.iter().filter(|(name, pod)| {
                     names::ordinal(&cluster.name, &group.name, name).is_some() && !pod.is_terminating
                 });
@@ -289,21 +289,21 @@ impl Run {
             }
             let bytes = seen.and_then(|set| set.template_bytes).unwrap_or(cluster.volume_bytes);
             // Applied with the version that was read: a StatefulSet that was changed meanwhile is left alone.
-            let actual = self.world.observe().sets.get(&set).cloned();
+            let actual = self.fake.observe().sets.get(&set).cloned();
             if actual.as_ref() == seen {
                 is_written |= seen.is_none_or(|seen| seen.replicas != replicas);
-                self.world.apply_set(&set, replicas, &self.wish.template, bytes);
+                self.fake.apply_set(&set, replicas, &self.desired.template, bytes);
             }
             if self.killed() {
                 return true;
             }
         }
 
-        let Decision { saved, action: act, .. } = decide(&cluster, &observed, &hashes);
-        let is_remembered = saved == observed.saved;
-        if !is_remembered || act.is_some() {
+        let Decision { saved, action, .. } = decide(&cluster, &observed, &hashes);
+        let is_saved = saved == observed.saved;
+        if !is_saved || action.is_some() {
             is_written = true;
-            if self.world.version != version && self.plant != Some(Plant::NoCompare) {
+            if self.fake.version != version && self.bug != Some(SeededBug::NoVersionCheck) {
                 return true;
             }
             if saved.operation != observed.saved.operation {
@@ -321,78 +321,78 @@ impl Run {
                     target_id.as_deref().unwrap_or("")
                 );
                 let step = step.as_deref().unwrap_or("");
-                let now = self.world.now;
-                self.world.log.push(format!(
-                    "{now} operator {who}: {kind:?} {about} {step} {attempts} {:?}",
+                let now = self.fake.now;
+                self.fake.log.push(format!(
+                    "{now} operator {operator}: {kind:?} {about} {step} {attempts} {:?}",
                     saved.groups
                 ));
             }
-            self.world.version += 1;
-            self.world.saved = saved;
+            self.fake.version += 1;
+            self.fake.saved = saved;
         }
         if self.killed() {
             return true;
         }
-        if let Some(act) = act {
-            self.world.perform(&act, &began);
+        if let Some(action) = action {
+            self.fake.perform(&action, &began);
         }
         is_written
     }
 
     fn killed(&mut self) -> bool {
-        let is_killed = self.faults && self.dice.one_in(12);
+        let is_killed = self.faults && self.rng.one_in(12);
         if is_killed {
-            self.world.log.push("operator is killed".to_owned());
+            self.fake.log.push("operator is killed".to_owned());
         }
         is_killed
     }
 
-    fn misfortune(&mut self) {
-        let pods = self.world.pod_names();
-        let pick = |dice: &mut Dice| {
-            pods.get(usize::try_from(dice.roll(pods.len().max(1) as u64)).unwrap())
+    fn inject_fault(&mut self) {
+        let pods = self.fake.pod_names();
+        let pick = |rng: &mut Rng| {
+            pods.get(usize::try_from(rng.below(pods.len().max(1) as u64)).unwrap())
                 .cloned()
         };
-        match self.dice.roll(40) {
+        match self.rng.below(40) {
             0 | 1 => {
-                if let Some(pod) = pick(&mut self.dice).filter(|pod| self.world.can_end(pod)) {
-                    self.world.kill(&pod);
+                if let Some(pod) = pick(&mut self.rng).filter(|pod| self.fake.can_kill(pod)) {
+                    self.fake.kill(&pod);
                 }
             }
             2 | 3 => {
-                if let Some(pod) = pick(&mut self.dice) {
-                    let steps = 1 + u32::try_from(self.dice.roll(12)).unwrap();
-                    self.world.cut_off(&pod, steps);
+                if let Some(pod) = pick(&mut self.rng) {
+                    let steps = 1 + u32::try_from(self.rng.below(12)).unwrap();
+                    self.fake.partition(&pod, steps);
                 }
             }
             4 => {
-                if let Some(pod) = pick(&mut self.dice).filter(|pod| self.world.can_lose(pod)) {
-                    self.world.lose_volume(&pod);
+                if let Some(pod) = pick(&mut self.rng).filter(|pod| self.fake.can_lose(pod)) {
+                    self.fake.lose_volume(&pod);
                 }
             }
-            5 => self.world.is_bucket_away = !self.world.is_bucket_away,
-            6 => self.wish.replicas = 3 + u32::try_from(self.dice.roll(5)).unwrap(),
+            5 => self.fake.is_bucket_unavailable = !self.fake.is_bucket_unavailable,
+            6 => self.desired.replicas = 3 + u32::try_from(self.rng.below(5)).unwrap(),
             7 => {
-                let version = 2 + self.dice.roll(4);
-                self.wish.template = format!("v{version}");
-                if self.dice.one_in(4) {
-                    self.wish.template = format!("bad{version}");
-                    self.world.bad.insert(self.wish.template.clone());
+                let version = 2 + self.rng.below(4);
+                self.desired.template = format!("v{version}");
+                if self.rng.one_in(4) {
+                    self.desired.template = format!("bad{version}");
+                    self.fake.broken_templates.insert(self.desired.template.clone());
                 }
             }
-            8 => self.world.ask_for_an_authority(),
-            9 => self.wish.volume = ["20Gi", "30Gi", "40Gi"][usize::try_from(self.dice.roll(3)).unwrap()].to_owned(),
+            8 => self.fake.request_ca_rotation(),
+            9 => self.desired.volume = ["20Gi", "30Gi", "40Gi"][usize::try_from(self.rng.below(3)).unwrap()].to_owned(),
             11 | 12 => {
-                if let Some(pod) = pick(&mut self.dice) {
-                    let steps = 1 + u32::try_from(self.dice.roll(20)).unwrap();
-                    self.world.volume_away(&pod, steps);
+                if let Some(pod) = pick(&mut self.rng) {
+                    let steps = 1 + u32::try_from(self.rng.below(20)).unwrap();
+                    self.fake.make_volume_unavailable(&pod, steps);
                 }
             }
             10 => {
-                let sets = self.world.set_names();
+                let sets = self.fake.set_names();
                 if let Some(set) = sets.first() {
-                    let replicas = u32::try_from(self.dice.roll(6)).unwrap();
-                    self.world.scale_by_hand(set, replicas);
+                    let replicas = u32::try_from(self.rng.below(6)).unwrap();
+                    self.fake.scale_manually(set, replicas);
                 }
             }
             _ => {}
@@ -400,98 +400,100 @@ impl Run {
     }
 
     fn step(&mut self) {
-        match self.dice.roll(5) {
+        match self.rng.below(5) {
             0 => {
                 self.reconcile(0);
             }
-            1 if self.dice.one_in(2) => {
+            1 if self.rng.one_in(2) => {
                 self.reconcile(1);
             }
-            2 => self.misfortune(),
-            _ => self.world.tick(),
+            2 => self.inject_fault(),
+            _ => self.fake.tick(),
         }
     }
 
-    /// Misfortune stops; one operator is left, and everything has its time.
-    fn come_to_rest(&mut self) {
+    /// Stops the faults, runs one operator until the cluster converges, and checks that it then writes nothing.
+    fn converge(&mut self) {
         self.faults = false;
-        self.world.is_bucket_away = false;
-        if self.wish.template.starts_with("bad") {
-            self.wish.template = "v9".to_owned();
+        self.fake.is_bucket_unavailable = false;
+        if self.desired.template.starts_with("bad") {
+            self.desired.template = "v9".to_owned();
         }
-        let replicas = self.wish.replicas as usize;
+        let replicas = self.desired.replicas as usize;
         let mut waited = 0;
-        for _ in 0..CALM {
-            self.world.tick();
+        for _ in 0..CONVERGENCE_STEPS {
+            self.fake.tick();
             self.reconcile(0);
-            self.world.tick();
-            waited = self.help(waited);
-            let is_idle = self.world.saved.operation == Default::default();
-            if is_idle && self.world.unrest(replicas, &self.wish.template).is_none() {
+            self.fake.tick();
+            waited = self.follow_advice(waited);
+            let is_idle = self.fake.saved.operation == Default::default();
+            if is_idle && self.fake.divergence(replicas, &self.desired.template).is_none() {
                 break;
             }
         }
-        if let Some(why) = self.world.unrest(replicas, &self.wish.template) {
-            let (message, told) = (decide_message(self), self.world.told());
-            self.world
+        if let Some(why) = self.fake.divergence(replicas, &self.desired.template) {
+            let (message, state) = (decide_message(self), self.fake.describe());
+            self.fake
                 .log
-                .push(format!("VIOLATION: no rest: {why}; the operator says: {message}{told}"));
-            self.world.violations.insert(Violation::NoRest);
+                .push(format!("VIOLATION: not converged: {why}; decision: {message}{state}"));
+            self.fake.violations.insert(Violation::NotConverged);
             return;
         }
         // Let cleanup finish; afterwards nothing may be written.
         for _ in 0..20 {
             self.reconcile(0);
-            self.world.tick();
+            self.fake.tick();
         }
         for _ in 0..20 {
             if self.reconcile(0) {
-                self.world.log.push("VIOLATION: written to at rest".to_owned());
-                self.world.violations.insert(Violation::Restless);
+                self.fake.log.push("VIOLATION: write after convergence".to_owned());
+                self.fake.violations.insert(Violation::WriteAfterConvergence);
             }
-            // Time passes, but less than an hour, after which old claims go.
-            self.world.tick();
+            // Less than an hour passes, so no retired claim becomes due for deletion.
+            self.fake.tick();
         }
     }
 
     /// Simulates a user who reads the status, waits a while, and then follows its advice. Nothing else helps: every
     /// fault must be recoverable from the messages alone.
-    fn help(&mut self, waited: u32) -> u32 {
+    fn follow_advice(&mut self, waited: u32) -> u32 {
         let cluster = self.cluster();
-        let hashes = self.wish.hashes(&cluster);
-        let observed = self.misled(self.world.observe());
-        let said = decide(&cluster, &observed, &hashes).stalled.map(|stall| stall.message);
-        let advice = said.as_deref().and_then(advice);
+        let hashes = self.desired.hashes(&cluster);
+        let observed = self.with_seeded_bug(self.fake.observe());
+        let message = decide(&cluster, &observed, &hashes).stalled.map(|stall| stall.message);
+        let advice = message.as_deref().and_then(advice);
         let Some((key, value)) = advice else {
             // Remove the annotation afterwards, or it would apply to a later node of the same name.
-            let is_over = self.world.saved.operation.kind != OperationKind::Bootstrap;
-            if !self.wish.annotations.is_empty() && said.is_none() && is_over {
-                self.wish.annotations.clear();
+            let is_over = self.fake.saved.operation.kind != OperationKind::Bootstrap;
+            if !self.desired.annotations.is_empty() && message.is_none() && is_over {
+                self.desired.annotations.clear();
             }
             return 0;
         };
-        if waited < PATIENCE || self.wish.annotations.get(&key) == Some(&value) {
+        if waited < USER_WAIT_STEPS || self.desired.annotations.get(&key) == Some(&value) {
             return waited + 1;
         }
-        self.world.log.push(format!("a person writes {key}={value}"));
-        self.wish.annotations.insert(key, value);
-        self.written.clone_from(&self.wish.annotations);
+        self.fake.log.push(format!("the user sets {key}={value}"));
+        self.desired.annotations.insert(key, value);
+        self.written.clone_from(&self.desired.annotations);
         0
     }
 
     fn run(mut self) -> FakeCluster {
-        self.go_wild();
-        if self.world.violations.is_empty() {
-            self.come_to_rest();
+        self.run_with_faults();
+        if self.fake.violations.is_empty() {
+            self.converge();
         }
-        self.world
+        self.fake
     }
 
-    fn go_wild(&mut self) {
-        for _ in 0..WILD {
+    fn run_with_faults(&mut self) {
+        for _ in 0..FAULT_STEPS {
             self.step();
-            let found = &self.world.violations;
-            if self.sought.map_or(!found.is_empty(), |sought| found.contains(&sought)) {
+            let found = &self.fake.violations;
+            if self.expected_violation.map_or(!found.is_empty(), |expected_violation| {
+                found.contains(&expected_violation)
+            }) {
                 return;
             }
         }
@@ -499,15 +501,15 @@ impl Run {
 }
 
 /// A settled cluster of three or more nodes: desired state, template hashes, and observed state.
-pub(crate) fn at_rest() -> (Cluster, BTreeMap<String, String>, Observed) {
+pub(crate) fn converged() -> (Cluster, BTreeMap<String, String>, Observed) {
     let mut run = Run::new(1, None);
-    run.come_to_rest();
-    let cluster = run.wish.cluster();
-    let hashes = run.wish.hashes(&cluster);
-    (cluster, hashes, run.world.observe())
+    run.converge();
+    let cluster = run.desired.cluster();
+    let hashes = run.desired.hashes(&cluster);
+    (cluster, hashes, run.fake.observe())
 }
 
-/// The annotation that a message says to write.
+/// The annotation that a status message advises the user to set.
 fn advice(message: &str) -> Option<(String, String)> {
     let (_, words) = message.split_once("kubectl annotate trc main ")?;
     let (key, value) = words
@@ -518,8 +520,12 @@ fn advice(message: &str) -> Option<(String, String)> {
 }
 
 fn decide_message(run: &Run) -> String {
-    let cluster = run.wish.cluster();
-    let decision = decide(&cluster, &run.misled(run.world.observe()), &run.wish.hashes(&cluster));
+    let cluster = run.desired.cluster();
+    let decision = decide(
+        &cluster,
+        &run.with_seeded_bug(run.fake.observe()),
+        &run.desired.hashes(&cluster),
+    );
     format!(
         "{:?} {} {:?}",
         decision.saved.operation, decision.message, decision.stalled
@@ -538,74 +544,71 @@ fn seeds(usual: u64) -> std::ops::Range<u64> {
 #[test]
 fn random_runs_keep_the_invariants_and_converge() {
     for seed in seeds(120) {
-        let world = Run::new(seed, None).run();
+        let fake = Run::new(seed, None).run();
         if std::env::var_os("SIM_SEED").is_some() {
-            println!("{}", world.log.join("\n"));
+            println!("{}", fake.log.join("\n"));
         }
         assert!(
-            world.violations.is_empty(),
+            fake.violations.is_empty(),
             "SIM_SEED={seed}: {:?}\n{}",
-            world.violations,
-            world.log[world.log.len().saturating_sub(60)..].join("\n")
+            fake.violations,
+            fake.log[fake.log.len().saturating_sub(60)..].join("\n")
         );
     }
 }
 
 #[test]
-fn planted_bugs_are_found() {
-    // A seed near the first that finds it, so that the search is short.
-    for (plant, expected, near) in [
-        (Plant::NoLock, Violation::NoRest, 1),
-        (Plant::SizeFromPods, Violation::ShrankOverMember, 1),
-        (Plant::NoCompare, Violation::MajorityLost, 100),
-        (Plant::NothingToHandOver, Violation::DataLost, 1),
-        (Plant::NothingToHandOver, Violation::VoteTooEarly, 1),
-        (Plant::DiskByName, Violation::NoRest, 1),
-        (Plant::LostAtOnce, Violation::GivenUpTooEarly, 1),
-        (Plant::AllIsWell, Violation::MajorityLost, 12),
+fn seeded_bugs_are_found() {
+    // Each search starts near a seed that finds the bug, to keep it short.
+    for (bug, expected, near) in [
+        (SeededBug::NoLock, Violation::NotConverged, 1),
+        (SeededBug::SizeFromPods, Violation::ShrankOverMember, 1),
+        (SeededBug::NoVersionCheck, Violation::MajorityLost, 100),
+        (SeededBug::DrainedAtOnce, Violation::DataLost, 1),
+        (SeededBug::DrainedAtOnce, Violation::VoterRemovedTooEarly, 1),
+        (SeededBug::DiskByName, Violation::NotConverged, 1),
+        (SeededBug::LostAtOnce, Violation::GivenUpTooEarly, 1),
+        (SeededBug::AllHealthy, Violation::MajorityLost, 12),
     ] {
         let mut seen = BTreeSet::new();
         let found = (near..near + 400).find(|seed| {
-            let mut run = Run::new(*seed, Some(plant));
-            run.sought = Some(expected);
-            run.go_wild();
-            if expected == Violation::NoRest {
-                run.come_to_rest();
+            let mut run = Run::new(*seed, Some(bug));
+            run.expected_violation = Some(expected);
+            run.run_with_faults();
+            if expected == Violation::NotConverged {
+                run.converge();
             }
-            seen.extend(run.world.violations.iter().copied());
-            run.world.violations.contains(&expected)
+            seen.extend(run.fake.violations.iter().copied());
+            run.fake.violations.contains(&expected)
         });
-        assert!(
-            found.is_some(),
-            "{plant:?} was not found as {expected:?}, only {seen:?}"
-        );
-        println!("{plant:?}: {expected:?} with seed {}", found.unwrap());
+        assert!(found.is_some(), "{bug:?} was not found as {expected:?}, only {seen:?}");
+        println!("{bug:?}: {expected:?} with seed {}", found.unwrap());
     }
 }
 
 #[test]
 fn a_hibernated_cluster_wakes_unchanged() {
     let mut run = Run::new(1, None);
-    run.come_to_rest();
-    let (pods, saved, before) = (run.world.pod_names(), run.world.saved.clone(), run.world.disk_count());
-    run.wish.is_hibernated = true;
+    run.converge();
+    let (pods, saved, before) = (run.fake.pod_names(), run.fake.saved.clone(), run.fake.disk_count());
+    run.desired.is_hibernated = true;
     for _ in 0..20 {
         run.reconcile(0);
-        run.world.tick();
+        run.fake.tick();
     }
-    assert_eq!(run.world.pod_names(), Vec::<String>::new());
+    assert_eq!(run.fake.pod_names(), Vec::<String>::new());
     assert!(
         (0..5).all(|_| !run.reconcile(0)),
-        "a cluster that sleeps is not written to"
+        "a hibernated cluster must get no writes"
     );
-    run.wish.is_hibernated = false;
-    run.come_to_rest();
-    assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
+    run.desired.is_hibernated = false;
+    run.converge();
+    assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
     assert_eq!(
-        (run.world.pod_names(), run.world.made(), run.world.disk_count()),
+        (run.fake.pod_names(), run.fake.foundings(), run.fake.disk_count()),
         (pods, 1, before)
     );
-    let now = &run.world.saved;
+    let now = &run.fake.saved;
     assert_eq!((&now.groups, &now.cluster_id), (&saved.groups, &saved.cluster_id));
 }
 
@@ -613,21 +616,21 @@ fn a_hibernated_cluster_wakes_unchanged() {
 fn an_existing_ring_is_not_bootstrapped_again() {
     for status_is_lost in [false, true] {
         let mut run = Run::new(1, None);
-        run.come_to_rest();
-        assert!(run.world.violations.is_empty(), "{:?}", run.world.violations);
-        run.world.lose_everything();
+        run.converge();
+        assert!(run.fake.violations.is_empty(), "{:?}", run.fake.violations);
+        run.fake.lose_all_volumes();
         if status_is_lost {
-            run.world.saved = Default::default();
-            run.world.version += 1;
+            run.fake.saved = Default::default();
+            run.fake.version += 1;
         }
-        let pods = run.world.pod_names();
+        let pods = run.fake.pod_names();
         for _ in 0..200 {
-            run.world.tick();
+            run.fake.tick();
             run.reconcile(0);
         }
-        assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
-        assert_eq!(run.world.made(), 1, "{}", run.world.log.join("\n"));
-        assert_eq!(run.world.pod_names(), pods);
+        assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
+        assert_eq!(run.fake.foundings(), 1, "{}", run.fake.log.join("\n"));
+        assert_eq!(run.fake.pod_names(), pods);
     }
 }
 
@@ -635,53 +638,53 @@ fn an_existing_ring_is_not_bootstrapped_again() {
 fn a_lost_cluster_is_rebuilt_after_approval() {
     for status_is_lost in [false, true] {
         let mut run = Run::new(1, None);
-        run.come_to_rest();
-        let cluster = run.world.saved.cluster_id.clone();
-        run.world.lose_everything();
+        run.converge();
+        let cluster = run.fake.saved.cluster_id.clone();
+        run.fake.lose_all_volumes();
         if status_is_lost {
-            run.world.saved = Default::default();
-            run.world.version += 1;
+            run.fake.saved = Default::default();
+            run.fake.version += 1;
         }
         // The user follows the operator's advice.
-        run.come_to_rest();
-        assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
-        assert_eq!(run.world.made(), 2, "{}", run.world.log.join("\n"));
-        assert_eq!(run.world.saved.cluster_id, cluster);
+        run.converge();
+        assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
+        assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
+        assert_eq!(run.fake.saved.cluster_id, cluster);
         // The annotation applied to that loss only.
-        run.wish.annotations = run.written.clone();
-        run.world.lose_everything();
+        run.desired.annotations = run.written.clone();
+        run.fake.lose_all_volumes();
         for _ in 0..200 {
-            run.world.tick();
+            run.fake.tick();
             run.reconcile(0);
         }
-        assert_eq!(run.world.made(), 2, "{}", run.world.log.join("\n"));
+        assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
     }
 }
 
 #[test]
 fn a_lost_quorum_is_reported_with_its_recovery() {
     let mut run = Run::new(1, None);
-    run.come_to_rest();
-    for pod in run.world.voting().iter().take(2) {
-        run.world.lose_volume(pod);
+    run.converge();
+    for pod in run.fake.voter_pods().iter().take(2) {
+        run.fake.lose_volume(pod);
     }
     for _ in 0..60 {
-        run.world.tick();
+        run.fake.tick();
         run.reconcile(0);
     }
-    let said = decide_message(&run);
+    let message = decide_message(&run);
     let command = "kubectl delete pvc,pod -l tracing.vivace.dev/cluster=main,app.kubernetes.io/component=storage";
-    assert!(said.contains("QuorumLost") && said.contains(command), "{said}");
+    assert!(message.contains("QuorumLost") && message.contains(command), "{message}");
     // The user does so, then follows the next advice.
-    run.world.delete_everything();
-    run.come_to_rest();
-    assert!(run.world.violations.is_empty(), "{}", run.world.log.join("\n"));
-    assert_eq!(run.world.made(), 2, "{}", run.world.log.join("\n"));
+    run.fake.delete_claims_and_pods();
+    run.converge();
+    assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
+    assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
 }
 
 #[test]
 fn a_retained_volume_stalls_only_the_scale_up() {
-    let (mut cluster, hashes, mut observed) = at_rest();
+    let (mut cluster, hashes, mut observed) = converged();
     let (group, pods) = observed.saved.groups.iter().min_by_key(|(_, pods)| **pods).unwrap();
     let claim = names::claim(&names::pod("main", group, *pods));
     let mut kept = observed.claims.values().next().unwrap().clone();
@@ -704,13 +707,13 @@ fn a_retained_volume_stalls_only_the_scale_up() {
 }
 
 #[test]
-fn pods_without_an_address_are_left_to_the_watch() {
-    let (cluster, hashes, mut observed) = at_rest();
+fn pods_without_an_ip_are_not_polled_frequently() {
+    let (cluster, hashes, mut observed) = converged();
     let pod = observed.pods.values_mut().next().unwrap();
     pod.is_ready = false;
-    let alone = decide(&cluster, &observed, &hashes).requeue_after;
+    let without_address = decide(&cluster, &observed, &hashes).requeue_after;
     let pod = observed.pods.values_mut().next().unwrap();
     pod.ip = Some("192.0.2.1".to_owned());
-    let asked = decide(&cluster, &observed, &hashes).requeue_after;
-    assert!(asked < alone, "{asked:?}, {alone:?}");
+    let with_address = decide(&cluster, &observed, &hashes).requeue_after;
+    assert!(with_address < without_address, "{with_address:?}, {without_address:?}");
 }

@@ -1,4 +1,5 @@
-//! Metrics from the spans of several tenants: how Prometheus fetches them, and whose Secrets receivers are shown.
+//! Tests of span metrics with several tenants: scraping by Prometheus, and which tenant's Secrets supply the
+//! remote-write credentials.
 
 use serde_json::{Value, json};
 use vivace_operator::cluster::span_metrics::{Source, sources};
@@ -20,8 +21,8 @@ const RECEIVER: &str =
     "remoteWrite: [{name: own, url: 'https://metrics.example/w', bearerTokenSecretRef: {name: receiver, key: token}}]";
 
 /// A TracingTenant `namespace/name` of the cluster.
-fn tenant(place: &str, id: &str, span_metrics: &str) -> String {
-    let (namespace, name) = place.split_once('/').unwrap();
+fn tenant(namespaced_name: &str, id: &str, span_metrics: &str) -> String {
+    let (namespace, name) = namespaced_name.split_once('/').unwrap();
     format!(
         "---
 apiVersion: tracing.vivace.dev/v1alpha1
@@ -32,7 +33,7 @@ spec: {{clusterRef: {{name: main, namespace: tracing}}, tenantId: {id}, spanMetr
     )
 }
 
-/// The PodMonitor for metrics from spans.
+/// The spec of the PodMonitor for span metrics.
 fn monitor(objects: &Objects) -> Option<&Value> {
     let mut found = objects.foreign.iter();
     let found = found.find(|object| object.metadata.name.as_deref() == Some("main-span-metrics"))?;
@@ -40,7 +41,7 @@ fn monitor(objects: &Objects) -> Option<&Value> {
 }
 
 #[test]
-fn prometheus_fetches_metrics_of_each_tenant_with_its_token() {
+fn prometheus_scrapes_each_tenant_with_its_token() {
     let text = [
         CLUSTER.to_owned(),
         tenant("tracing/shop", "web", ""),
@@ -54,8 +55,8 @@ fn prometheus_fetches_metrics_of_each_tenant_with_its_token() {
     assert_eq!(monitor(&build(&cluster, &input.given)), None);
 
     for name in ["shop", "stock", "quiet", "elsewhere"] {
-        let place = format!("tracing/trt-{name}-read");
-        input.given.tokens.insert(place, Token::random());
+        let namespaced_name = format!("tracing/trt-{name}-read");
+        input.given.tokens.insert(namespaced_name, Token::random());
     }
     let objects = build(&cluster, &input.given);
     let endpoints = monitor(&objects).unwrap()["podMetricsEndpoints"].as_array().unwrap();
@@ -74,7 +75,7 @@ fn prometheus_fetches_metrics_of_each_tenant_with_its_token() {
     }
 }
 
-/// A TracingTenant that is refused would otherwise send the metrics of another one into its own account.
+/// Otherwise a rejected TracingTenant could send another tenant's metrics to its own account.
 #[test]
 fn only_the_accepted_tenant_supplies_receiver_credentials() {
     let text = [

@@ -1,4 +1,5 @@
-//! A cluster's status across reconciliations: nothing new where nothing has changed, and nothing that was not seen.
+//! Tests of a cluster's status across reconciliations: it changes only when the cluster does, and reports only observed
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ use vivace_operator::status::tenant_status::of_tenant;
 use vivace_operator::status::{self, by_type, has_changed};
 
 use crate::kubernetes::{Kubernetes, merge};
-use crate::sim::at_rest;
+use crate::sim::converged;
 
 struct Operator {
     cluster: Cluster,
@@ -35,7 +36,7 @@ struct Operator {
     observed: Observed,
     /// The resource as the API server stores it.
     resource: TracingCluster,
-    /// The same of one of its tenants.
+    /// One of the cluster's tenants, as the API server stores it.
     tenant: TracingTenant,
     tenant_writes: u32,
     kubernetes: Kubernetes,
@@ -44,11 +45,11 @@ struct Operator {
 
 impl Operator {
     async fn new() -> Self {
-        Box::pin(Self::at_rest()).await
+        Box::pin(Self::converged()).await
     }
 
-    async fn at_rest() -> Self {
-        let (cluster, hashes, mut observed) = at_rest();
+    async fn converged() -> Self {
+        let (cluster, hashes, mut observed) = converged();
         observed.certificates = CertificateState {
             ca_not_after: Some("2031-11-22T00:00:00.123456789Z".parse().unwrap()),
             leaf_not_after: Some("2027-02-22T00:00:00.5Z".parse().unwrap()),
@@ -71,7 +72,7 @@ impl Operator {
     }
 
     /// Reconciles some seconds after the last run; returns whether the status was written, and the events.
-    async fn look(&mut self) -> (bool, Vec<String>) {
+    async fn reconcile(&mut self) -> (bool, Vec<String>) {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
             pods: self.observed.saved.groups.values().copied().collect(),
@@ -99,7 +100,7 @@ impl Operator {
         let is_written = has_changed(self.resource.status.as_ref(), &status);
         let before = self.resource.status.clone().unwrap_or_default();
         let reasons = between(&before, &status).into_iter().map(|event| event.reason);
-        // As it comes back from an API server.
+        // Round-trip the status through JSON, as the API server does.
         self.resource.status = Some(serde_json::from_value(serde_json::to_value(&status).unwrap()).unwrap());
         let of_tenant = of_tenant(&self.tenant, &verdict(), &self.cluster, &self.observed, &applied);
         self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
@@ -109,16 +110,16 @@ impl Operator {
         (is_written, reasons.collect())
     }
 
-    fn said(&self) -> &TracingClusterStatus {
+    fn status(&self) -> &TracingClusterStatus {
         self.resource.status.as_ref().unwrap()
     }
 
-    fn said_to_tenant(&self) -> &TracingTenantStatus {
+    fn tenant_status(&self) -> &TracingTenantStatus {
         self.tenant.status.as_ref().unwrap()
     }
 
     fn condition(&self, kind: &str) -> Condition {
-        let conditions = &self.said().conditions;
+        let conditions = &self.status().conditions;
         let found = by_type(conditions)[kind];
         Condition {
             message: text_of(conditions, found).to_owned(),
@@ -127,7 +128,7 @@ impl Operator {
     }
 }
 
-/// The text of a condition, which may stand in the one that it leads to.
+/// A condition's message, following a reference to another condition.
 fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str {
     match condition.message.strip_prefix("see condition ") {
         Some(holder) => &by_type(conditions)[holder].message,
@@ -139,12 +140,12 @@ fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str
 pub(crate) fn check(status: &TracingClusterStatus) {
     let conditions = by_type(&status.conditions);
     let is_true = |kind: &str| conditions.get(kind).is_some_and(|condition| condition.status == "True");
-    // kstatus goes by the first that it finds, and Flux would wait for a manual step.
+    // kstatus reads the first true condition that it finds, and Flux would keep waiting while a manual step is needed.
     let [is_ready, is_stalled, is_reconciling] = ["Ready", "Stalled", "Reconciling"].map(is_true);
-    let said = u8::from(is_ready) + u8::from(is_stalled) + u8::from(is_reconciling);
-    assert!(said <= 1, "{:#?}", status.conditions);
+    let true_count = u8::from(is_ready) + u8::from(is_stalled) + u8::from(is_reconciling);
+    assert!(true_count <= 1, "{:#?}", status.conditions);
     assert!(status.phase.as_deref() != Some("Running") || is_ready, "{status:#?}");
-    // Each text stands once, and the others lead to it.
+    // Each message appears once, and other conditions refer to it.
     let texts = status
         .conditions
         .iter()
@@ -155,7 +156,7 @@ pub(crate) fn check(status: &TracingClusterStatus) {
     assert_eq!(written.len(), texts.len(), "{:#?}", status.conditions);
 }
 
-/// The tenant counts.
+/// The verdict of an accepted tenant.
 fn verdict() -> Verdict {
     Verdict {
         namespace: "tracing".to_owned(),
@@ -173,8 +174,8 @@ fn verdict() -> Verdict {
 #[tokio::test]
 async fn an_unchanged_status_is_not_written_again() {
     let mut operator = Operator::new().await;
-    assert!(operator.look().await.0);
-    assert_eq!(operator.condition("Ready").status, "True", "{:#?}", operator.said());
+    assert!(operator.reconcile().await.0);
+    assert_eq!(operator.condition("Ready").status, "True", "{:#?}", operator.status());
     // Values that change even in an idle cluster.
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
@@ -184,31 +185,31 @@ async fn an_unchanged_status_is_not_written_again() {
             member.wal_bytes += 4_096;
         });
     }
-    let before = operator.said().clone();
-    let written = operator.look().await;
-    assert_eq!(written, (false, vec![]), "{before:#?}\n{:#?}", operator.said());
+    let before = operator.status().clone();
+    let written = operator.reconcile().await;
+    assert_eq!(written, (false, vec![]), "{before:#?}\n{:#?}", operator.status());
 }
 
 /// Spec changes made during the pause are not applied yet.
 #[tokio::test]
-async fn a_paused_cluster_is_as_it_was_written_last() {
+async fn a_paused_cluster_reports_its_last_applied_state() {
     let mut operator = Operator::new().await;
-    operator.look().await;
-    let before = operator.said().clone();
+    operator.reconcile().await;
+    let before = operator.status().clone();
     operator.cluster.spec.paused = true;
     operator.hashes.values_mut().for_each(|hash| hash.push('x'));
     operator.has_grafana = false;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("Paused").status, "True");
-    // Otherwise a tool that waits for Ready after the pause would be told so before anything is done. The alert
-    // VivaceClusterNotReady knows the reason.
+    // Otherwise a tool that waits for Ready after the pause would succeed before the changes are applied. The alert
+    // VivaceClusterNotReady excludes this reason.
     let ready = operator.condition("Ready");
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Paused"));
     assert_eq!(
         operator.condition("GrafanaReady"),
         *by_type(&before.conditions)["GrafanaReady"]
     );
-    assert_eq!(operator.said().datasources, before.datasources);
+    assert_eq!(operator.status().datasources, before.datasources);
     assert_eq!(before.datasources.len(), 1);
 }
 
@@ -229,33 +230,40 @@ async fn a_tenants_data_source_is_reported_while_it_exists() {
         );
     }
     kubernetes.runs("a", "main", 8).await;
-    let said = || kubernetes.get(TENANT).unwrap()["status"]["datasourceUid"].take();
-    let uid = said();
+    let reported_uid = || kubernetes.get(TENANT).unwrap()["status"]["datasourceUid"].take();
+    let uid = reported_uid();
     assert!(uid.is_string(), "{uid}");
     kubernetes.put(CLUSTER, json!({"spec": {"paused": true}}));
     kubernetes.put(TENANT, json!({"spec": {"grafana": {"enabled": false}}}));
     kubernetes.runs("a", "main", 3).await;
-    assert_eq!(said(), uid, "a paused cluster takes nothing away");
+    assert_eq!(reported_uid(), uid, "a paused cluster keeps the data source");
     kubernetes.put(CLUSTER, json!({"spec": {"paused": false}}));
     kubernetes.runs("a", "main", 3).await;
-    assert_eq!(said(), Value::Null);
+    assert_eq!(reported_uid(), Value::Null);
     let writes = kubernetes.writes();
     kubernetes.runs("a", "main", 3).await;
-    assert_eq!(kubernetes.writes(), writes, "what is gone is taken away once");
+    assert_eq!(kubernetes.writes(), writes, "the uid is cleared only once");
 }
 
 /// A remote-write receiver's error appears in the status.
 #[tokio::test]
 async fn a_receivers_error_appears_in_a_condition() {
     let mut operator = Operator::new().await;
-    operator.look().await;
-    assert!(!by_type(&operator.said().conditions).contains_key("SpanMetricsWritten"));
+    operator.reconcile().await;
+    assert!(!by_type(&operator.status().conditions).contains_key("SpanMetricsWritten"));
     let text = "span_metrics: {remote_write: [{name: main, url: 'http://a/w'}]}";
     operator.cluster.settings.span_metrics = settings::parse(text).unwrap().span_metrics;
-    operator.look().await;
-    let said = operator.condition("SpanMetricsWritten");
-    assert_eq!((said.status.as_str(), said.reason.as_str()), ("True", "Written"));
-    assert!(said.message.contains("metricsDatasourceUid"), "{}", said.message);
+    operator.reconcile().await;
+    let condition = operator.condition("SpanMetricsWritten");
+    assert_eq!(
+        (condition.status.as_str(), condition.reason.as_str()),
+        ("True", "Written")
+    );
+    assert!(
+        condition.message.contains("metricsDatasourceUid"),
+        "{}",
+        condition.message
+    );
 
     let node = operator.observed.nodes.values_mut().next().unwrap();
     node.span_metrics = Some(SpanMetricsView {
@@ -268,16 +276,20 @@ async fn a_receivers_error_appears_in_a_condition() {
         }],
         ..SpanMetricsView::default()
     });
-    operator.look().await;
-    let said = operator.condition("SpanMetricsWritten");
-    assert_eq!((said.status.as_str(), said.reason.as_str()), ("False", "NotTaken"));
+    operator.reconcile().await;
+    let condition = operator.condition("SpanMetricsWritten");
+    assert_eq!(
+        (condition.status.as_str(), condition.reason.as_str()),
+        ("False", "NotTaken")
+    );
     assert!(
-        said.message
+        condition
+            .message
             .ends_with("sends to main: nothing is taken: 401 Unauthorized: no such key"),
         "{}",
-        said.message
+        condition.message
     );
-    let numbers = operator.said().span_metrics.clone().unwrap();
+    let numbers = operator.status().span_metrics.clone().unwrap();
     assert_eq!(
         (numbers.label_sets, numbers.last_written.unwrap().0.as_second()),
         (1_200, 1_699_999_800)
@@ -296,15 +308,15 @@ async fn a_missing_secret_is_reported_on_the_resource_that_names_it() {
     ] {
         let missing = (file.to_owned(), "there is no token in Secret a/b".to_owned());
         operator.cluster.span_metrics_missing = [missing].into();
-        operator.look().await;
-        let of_tenant = by_type(&operator.said_to_tenant().conditions)["SpanMetricsWritten"];
+        operator.reconcile().await;
+        let of_tenant = by_type(&operator.tenant_status().conditions)["SpanMetricsWritten"];
         let of_cluster = operator.condition("SpanMetricsWritten");
         let reasons = [&of_cluster, of_tenant].map(|condition| condition.reason.as_str());
         assert_eq!(reasons, [to_cluster, to_tenant], "{file}");
     }
 }
 
-/// A scrape names no tenant but by its token.
+/// A scrape identifies its tenant only by its token.
 #[tokio::test]
 async fn scraping_several_tenants_reports_that_it_needs_tokens() {
     let mut operator = Operator::new().await;
@@ -316,18 +328,18 @@ async fn scraping_several_tenants_reports_that_it_needs_tokens() {
         (When::Auto, "True", "ForScraping"),
     ] {
         operator.cluster.spec.span_metrics.scrape = scrape;
-        operator.look().await;
-        let said = operator.condition("SpanMetricsWritten");
-        assert_eq!((said.status.as_str(), said.reason.as_str()), (status, reason));
-        assert!(said.message.contains("spec.auth.access"), "{}", said.message);
+        operator.reconcile().await;
+        let condition = operator.condition("SpanMetricsWritten");
+        assert_eq!((condition.status.as_str(), condition.reason.as_str()), (status, reason));
+        assert!(condition.message.contains("spec.auth.access"), "{}", condition.message);
     }
 }
 
 #[tokio::test]
-async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
+async fn tenant_span_metrics_are_summed_and_written_only_on_large_changes() {
     let mut operator = Operator::new().await;
-    operator.look().await;
-    assert_eq!(operator.said_to_tenant().span_metrics, None);
+    operator.reconcile().await;
+    assert_eq!(operator.tenant_status().span_metrics, None);
     let mut writes = operator.tenant_writes;
     // Each row: two nodes' reports on the tenant, the resulting status, and whether it changed.
     for (nodes, expected, has_changed) in [
@@ -347,7 +359,7 @@ async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
             json!({"labelSets": 40, "overflowed": 1_200, "lastWritten": "2026-12-21T10:10:00Z"}),
             false,
         ),
-        // The next step is reached, but not by much.
+        // The sums cross a rounding step, but stay within the hysteresis.
         (
             [
                 json!({"labelSets": 20, "overflowed": 1_300, "lastWritten": "2026-12-21T11:09:00Z"}),
@@ -356,46 +368,46 @@ async fn a_tenants_metrics_are_summed_up_and_written_when_they_move_by_much() {
             json!({"labelSets": 40, "overflowed": 1_200, "lastWritten": "2026-12-21T10:10:00Z"}),
             false,
         ),
-        // Both have restarted.
+        // Both nodes have restarted.
         (
             [json!({"labelSets": 1}), json!({"labelSets": 2})],
             json!({"labelSets": 3, "overflowed": 0, "lastWritten": "2026-12-21T10:10:00Z"}),
             true,
         ),
     ] {
-        for (node, said) in operator.observed.nodes.values_mut().zip(nodes) {
-            node.span_metrics = serde_json::from_value(json!({"tenants": {"shop": said}})).unwrap();
+        for (node, report) in operator.observed.nodes.values_mut().zip(nodes) {
+            node.span_metrics = serde_json::from_value(json!({"tenants": {"shop": report}})).unwrap();
         }
-        operator.look().await;
-        let said = serde_json::to_value(&operator.said_to_tenant().span_metrics).unwrap();
-        assert_eq!(said, expected);
+        operator.reconcile().await;
+        let reported = serde_json::to_value(&operator.tenant_status().span_metrics).unwrap();
+        assert_eq!(reported, expected);
         writes += u32::from(has_changed);
         assert_eq!(operator.tenant_writes, writes, "{expected}");
     }
-    // Metrics are made no more: that is written once.
+    // Metrics generation stops, which causes exactly one write.
     for node in operator.observed.nodes.values_mut() {
         node.span_metrics = None;
     }
-    operator.look().await;
-    operator.look().await;
-    assert_eq!(operator.said_to_tenant().span_metrics, None);
+    operator.reconcile().await;
+    operator.reconcile().await;
+    assert_eq!(operator.tenant_status().span_metrics, None);
     assert_eq!(operator.tenant_writes, writes + 1);
 }
 
 #[tokio::test]
-async fn a_leader_that_was_not_seen_is_no_loss_of_the_quorum() {
+async fn an_unreachable_leader_is_not_reported_as_a_lost_quorum() {
     let mut operator = Operator::new().await;
-    operator.look().await;
-    let seen = operator.said().clone();
+    operator.reconcile().await;
+    let seen = operator.status().clone();
     let leader = seen.raft.as_ref().unwrap().leader.clone().unwrap();
     let silent = operator.observed.nodes.remove(&leader).unwrap();
-    assert_eq!(operator.look().await, (true, vec![]));
+    assert_eq!(operator.reconcile().await, (true, vec![]));
     for kind in ["Ready", "Available", "QuorumHealthy", "ReplicationHealthy"] {
         let condition = operator.condition(kind);
         assert_eq!(condition.status, "Unknown", "{condition:#?}");
         assert!(condition.message.contains(&leader), "{condition:#?}");
     }
-    let now = operator.said();
+    let now = operator.status();
     assert_eq!(now.ring, seen.ring);
     let ids = |status: &TracingClusterStatus| -> Vec<_> {
         let members = status.members.iter();
@@ -405,29 +417,29 @@ async fn a_leader_that_was_not_seen_is_no_loss_of_the_quorum() {
     let since = now.raft.as_ref().unwrap().unseen_since.clone();
     assert!(since.is_some());
     // The status stays unchanged while the problem lasts.
-    assert_eq!(operator.look().await, (false, vec![]));
+    assert_eq!(operator.reconcile().await, (false, vec![]));
     operator.observed.nodes.insert(leader, silent);
-    operator.look().await;
-    assert_eq!(operator.said().raft, seen.raft);
+    operator.reconcile().await;
+    assert_eq!(operator.status().raft, seen.raft);
     assert_eq!(operator.condition("QuorumHealthy").status, "True");
 }
 
 #[tokio::test]
 async fn a_lost_quorum_is_reported() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         (view.leader, view.has_quorum) = (None, false);
     }
-    assert_eq!(operator.look().await, (true, vec!["QuorumLost".to_owned()]));
+    assert_eq!(operator.reconcile().await, (true, vec!["QuorumLost".to_owned()]));
     assert_eq!(operator.condition("QuorumHealthy").status, "False");
 }
 
 #[tokio::test]
 async fn missing_external_dependencies_are_reported_in_their_conditions() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("CertificatesReady").status, "True");
     for (mode, reason) in [
         (TlsMode::Secret, "SecretNotFound"),
@@ -435,7 +447,7 @@ async fn missing_external_dependencies_are_reported_in_their_conditions() {
     ] {
         operator.cluster.spec.tls.mode = mode;
         operator.cluster.spec.tls.issuer_ref = serde_json::from_value(json!({"name": "ca"})).ok();
-        operator.look().await;
+        operator.reconcile().await;
         let condition = operator.condition("CertificatesReady");
         assert_eq!(
             (condition.status.as_str(), condition.reason.as_str()),
@@ -444,33 +456,33 @@ async fn missing_external_dependencies_are_reported_in_their_conditions() {
         assert_eq!(operator.condition("GrafanaReady").status, "True");
     }
     operator.kubernetes.forbid(&["ingresses"]);
-    assert_eq!(operator.look().await.1, ["Refused"]);
+    assert_eq!(operator.reconcile().await.1, ["Refused"]);
     assert!(operator.condition("ObjectsRefused").message.contains("denied"));
     assert_eq!(operator.condition("GrafanaReady").status, "True");
     operator.observed.external_state.served = DiscoveredKinds([DiscoveredKinds::GRAFANA_DATASOURCE].into());
     operator.kubernetes.forbid(&["grafanadatasources"]);
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("GrafanaReady").status, "False");
-    assert!(!by_type(&operator.said().conditions).contains_key("ObjectsRefused"));
+    assert!(!by_type(&operator.status().conditions).contains_key("ObjectsRefused"));
     // Without a Grafana the condition is absent.
     operator.observed.external_state.served = DiscoveredKinds::default();
     operator.has_grafana = false;
-    operator.look().await;
-    assert!(!by_type(&operator.said().conditions).contains_key("GrafanaReady"));
+    operator.reconcile().await;
+    assert!(!by_type(&operator.status().conditions).contains_key("GrafanaReady"));
 }
 
 #[tokio::test]
 async fn replication_health_counts_the_existing_copies() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("ReplicationHealthy").status, "True");
-    // A ring that has just been founded: every shard has the one copy that it was given.
+    // A newly founded ring, in which every shard has only one replica.
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         let leader = view.leader;
         view.members.retain(|member| Some(member.raft_id) == leader);
     }
-    operator.look().await;
+    operator.reconcile().await;
     let condition = operator.condition("ReplicationHealthy");
     assert_eq!(condition.status, "False", "{condition:#?}");
     assert!(
@@ -484,32 +496,32 @@ async fn replication_health_counts_the_existing_copies() {
 #[tokio::test]
 async fn conditions_name_what_the_operator_waits_for() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     let name = operator.observed.pods.keys().next().unwrap().clone();
     operator.observed.pods.get_mut(&name).unwrap().is_ready = false;
-    operator.look().await;
+    operator.reconcile().await;
     for kind in ["Ready", "Reconciling"] {
         let message = &operator.condition(kind).message;
         assert!(message.contains(&name), "{kind}: {message}");
     }
 }
 
-/// The claim that is made before the pod has no volume yet either: that is not why there is no pod.
+/// The claim is created before the pod and is still unbound, but that is not why the pod is missing.
 #[tokio::test]
 async fn a_refused_pod_is_reported_before_its_claim() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     let name = operator.observed.pods.keys().next().unwrap().clone();
     operator.observed.pods.remove(&name);
     let claim = operator.observed.claims.get_mut(&names::claim(&name)).unwrap();
     claim.has_volume = false;
     claim.pending = Some(Pending::Provisioner("no persistent volumes available".to_owned()));
-    operator.look().await;
+    operator.reconcile().await;
     let message = &operator.condition("Ready").message;
     assert!(message.contains("no persistent volumes"), "{message}");
     let set = operator.observed.sets.values_mut().next().unwrap();
     set.refusal = Some("service account tracing/nobody not found".to_owned());
-    operator.look().await;
+    operator.reconcile().await;
     let message = &operator.condition("Ready").message;
     assert!(message.contains("tracing/nobody not found"), "{message}");
 }
@@ -517,7 +529,7 @@ async fn a_refused_pod_is_reported_before_its_claim() {
 #[tokio::test]
 async fn a_running_cluster_reports_the_object_stores_error() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     let message =
         "object store: cannot read a/owner.json: the credentials are missing, wrong or expired (403)".to_owned();
     for node in operator.observed.nodes.values_mut() {
@@ -526,7 +538,7 @@ async fn a_running_cluster_reports_the_object_stores_error() {
             message: message.clone(),
         };
     }
-    assert_eq!(operator.look().await, (true, vec!["AccessDenied".to_owned()]));
+    assert_eq!(operator.reconcile().await, (true, vec!["AccessDenied".to_owned()]));
     for kind in ["Ready", "StorageReady"] {
         let condition = operator.condition(kind);
         assert_eq!((condition.status.as_str(), &condition.message), ("False", &message));
@@ -535,7 +547,7 @@ async fn a_running_cluster_reports_the_object_stores_error() {
 }
 
 #[tokio::test]
-async fn erased_needs_every_node_with_the_present_queries_and_the_leaders_word_on_the_bucket() {
+async fn erased_needs_current_queries_on_every_node_and_the_leaders_bucket_check() {
     let mut operator = Operator::new().await;
     operator.cluster.settings.limits.defaults.erase = vec!["{ .a = 1 }".to_owned()];
     for (at, node) in operator.observed.nodes.values_mut().enumerate() {
@@ -560,24 +572,24 @@ async fn erased_needs_every_node_with_the_present_queries_and_the_leaders_word_o
             3 => report.pending.extend([("shop".to_owned(), "2 blocks".to_owned())]),
             _ => {}
         }
-        operator.look().await;
+        operator.reconcile().await;
         let erased = operator.condition("Erased");
         assert_eq!((erased.status == "True", &*erased.reason), (case == 4, reason));
     }
 }
 
 #[tokio::test]
-async fn other_settings_are_no_upgrade() {
+async fn a_settings_change_is_a_restart_and_a_version_change_an_upgrade() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     operator.hashes.values_mut().for_each(|hash| hash.push('x'));
     let begun = async |operator: &mut Operator| {
         operator.observed.saved = decide(&operator.cluster, &operator.observed, &operator.hashes).saved;
-        operator.look().await;
-        let operation = operator.said().operation.clone().unwrap();
+        operator.reconcile().await;
+        let operation = operator.status().operation.clone().unwrap();
         (
             operation.kind,
-            operator.said().phase.clone().unwrap(),
+            operator.status().phase.clone().unwrap(),
             operator.condition("Reconciling").reason,
         )
     };
@@ -593,23 +605,23 @@ async fn other_settings_are_no_upgrade() {
 #[tokio::test]
 async fn all_conditions_report_the_same_obstacle() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     for node in operator.observed.nodes.values_mut() {
         let (problem, message) = (StorageProblem::AccessDenied, "denied".to_owned());
         node.storage = StorageView::Unusable { problem, message };
     }
-    operator.look().await;
-    assert_eq!(operator.said().phase.as_deref(), Some("Degraded"));
+    operator.reconcile().await;
+    assert_eq!(operator.status().phase.as_deref(), Some("Degraded"));
     let usable = StorageView::Usable { used_bytes: None };
     operator
         .observed
         .nodes
         .values_mut()
         .for_each(|node| node.storage = usable.clone());
-    // The version that is asked for cannot follow the one that runs.
+    // The desired version skips minor versions, so the upgrade is blocked.
     operator.hashes.values_mut().for_each(|hash| hash.push('x'));
     operator.cluster.version = "0.9.0".to_owned();
-    operator.look().await;
+    operator.reconcile().await;
     for kind in ["Ready", "Stalled"] {
         assert_eq!(operator.condition(kind).reason, "UpgradeBlocked");
     }
@@ -620,10 +632,10 @@ async fn all_conditions_report_the_same_obstacle() {
 #[tokio::test]
 async fn pods_that_are_held_back_do_not_make_a_cluster_unready() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     operator.cluster.spec.upgrade.strategy = UpgradeStrategy::Manual;
     operator.hashes.values_mut().for_each(|hash| hash.push('x'));
-    operator.look().await;
+    operator.reconcile().await;
     let ready = operator.condition("Ready");
     assert_eq!(ready.status, "True", "{ready:#?}");
     assert!(
@@ -631,21 +643,21 @@ async fn pods_that_are_held_back_do_not_make_a_cluster_unready() {
         "{}",
         ready.message
     );
-    assert!(!by_type(&operator.said().conditions).contains_key("Reconciling"));
+    assert!(!by_type(&operator.status().conditions).contains_key("Reconciling"));
 }
 
 #[tokio::test]
 async fn a_hibernated_cluster_reports_no_fault() {
     let mut operator = Operator::new().await;
-    operator.look().await;
+    operator.reconcile().await;
     operator.cluster.spec.hibernated = true;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("Reconciling").reason, "Hibernating");
     operator.observed.sets.values_mut().for_each(|set| set.replicas = 0);
     operator.observed.pods.clear();
     operator.observed.nodes.clear();
-    assert_eq!(operator.look().await, (true, vec!["Hibernated".to_owned()]));
-    assert_eq!(operator.said().phase.as_deref(), Some("Hibernated"));
+    assert_eq!(operator.reconcile().await, (true, vec!["Hibernated".to_owned()]));
+    assert_eq!(operator.status().phase.as_deref(), Some("Hibernated"));
     for (kind, status) in [
         ("Hibernated", "True"),
         ("Ready", "False"),
@@ -654,27 +666,31 @@ async fn a_hibernated_cluster_reports_no_fault() {
     ] {
         assert_eq!(operator.condition(kind).status, status, "{kind}");
     }
-    let conditions = by_type(&operator.said().conditions);
+    let conditions = by_type(&operator.status().conditions);
     assert!(!conditions.contains_key("Stalled") && !conditions.contains_key("Reconciling"));
-    assert_eq!(operator.look().await, (false, vec![]), "nobody writes to it");
+    assert_eq!(
+        operator.reconcile().await,
+        (false, vec![]),
+        "the status of a hibernated cluster must not change"
+    );
 }
 
-/// The alert VivaceQuorumLost goes by the reason, and images may take minutes to come.
+/// The alert VivaceQuorumLost depends on the reason, and pulling images may take minutes.
 #[tokio::test]
-async fn a_first_start_is_no_lost_quorum() {
+async fn bootstrap_is_not_reported_as_a_lost_quorum() {
     let mut operator = Operator::new().await;
     let nodes = std::mem::take(&mut operator.observed.nodes);
     operator.observed.saved.bootstrapped = false;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("QuorumHealthy").reason, "Bootstrapping");
     operator.observed.nodes = nodes;
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("QuorumHealthy").reason, "AllVotersCaughtUp");
     operator.observed.saved.bootstrapped = true;
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         (view.leader, view.has_quorum) = (None, false);
     }
-    operator.look().await;
+    operator.reconcile().await;
     assert_eq!(operator.condition("QuorumHealthy").reason, "NoLeader");
 }

@@ -5,11 +5,11 @@ use vivace_operator::objects::build;
 use vivace_operator::plan::{PlannedAction, decide};
 
 use crate::objects::{hash_of, input, validated};
-use crate::sim::at_rest;
+use crate::sim::converged;
 
 #[test]
 fn volumes_grow_before_nodes_restart() {
-    let (mut cluster, mut hashes, mut observed) = at_rest();
+    let (mut cluster, mut hashes, mut observed) = converged();
     cluster.volume_bytes *= 5;
     hashes.values_mut().for_each(|hash| hash.push('x'));
     let decision = decide(&cluster, &observed, &hashes);
@@ -29,7 +29,7 @@ fn volumes_grow_before_nodes_restart() {
 }
 
 #[test]
-fn the_log_may_take_its_part_of_the_volume_that_there_is() {
+fn the_wal_quota_follows_the_existing_volume() {
     let text = "# pods=3\napiVersion: tracing.vivace.dev/v1alpha1\nkind: TracingCluster\nmetadata: {name: main, namespace: tracing}\n\
                 spec:\n  persistence: {size: SIZE}\n  storage: {type: S3, s3: {bucket: traces}, credentials: {mode: NodeIdentity}}\n";
     let of = |size: &str, volume: Option<u64>| {

@@ -47,24 +47,24 @@ fn status() -> String {
     serde_json::to_string(&status).unwrap()
 }
 
-async fn asked(code: StatusCode, body: String) -> Result<NodeStatus, AdminError> {
+async fn status_from(code: StatusCode, body: String) -> Result<NodeStatus, AdminError> {
     let app = Router::new().route("/admin/v1/status", get(async move || (code, body)));
     plain(serve(app).await).status(&node()).await
 }
 
 #[tokio::test]
 async fn a_status_is_parsed_and_a_malformed_one_counts_as_unreachable() {
-    assert_eq!(asked(StatusCode::OK, status()).await.unwrap().version, "0.1.0");
+    assert_eq!(status_from(StatusCode::OK, status()).await.unwrap().version, "0.1.0");
     // A node of another version may send unknown fields.
     let more = status().replacen('{', "{\"somethingNew\": [1, 2], ", 1);
-    assert_eq!(asked(StatusCode::OK, more).await.unwrap().version, "0.1.0");
+    assert_eq!(status_from(StatusCode::OK, more).await.unwrap().version, "0.1.0");
     for (code, body) in [
         (StatusCode::OK, "{}".to_owned()),
         (StatusCode::OK, "<html>".to_owned()),
         (StatusCode::SERVICE_UNAVAILABLE, status()),
         (StatusCode::NOT_FOUND, String::new()),
     ] {
-        let error = asked(code, body).await.unwrap_err();
+        let error = status_from(code, body).await.unwrap_err();
         assert!(matches!(error, AdminError::Unreachable { .. }), "{code}: {error}");
     }
 }
@@ -72,7 +72,7 @@ async fn a_status_is_parsed_and_a_malformed_one_counts_as_unreachable() {
 /// A status as a clustered node writes it. Omitted fields are unknown, and nothing is concluded from them.
 #[tokio::test]
 async fn a_clustered_nodes_status_json_is_parsed() {
-    let said = r#"{
+    let json = r#"{
         "version": "0.1.0", "incarnation": "00000000000004d2", "clusterId": "000000000000000000000000000000ab", "raftId": 1234,
         "ready": true, "drain": "RestartReady", "formats": 1,
         "storage": {"state": "Usable"},
@@ -89,7 +89,7 @@ async fn a_clustered_nodes_status_json_is_parsed() {
                 "worst": [{"id": 3, "live": 2, "want": 3, "owners": ["main-a-0"]}]}
         }
     }"#;
-    let status = asked(StatusCode::OK, said.to_owned()).await.unwrap();
+    let status = status_from(StatusCode::OK, json.to_owned()).await.unwrap();
     assert_eq!(
         (status.raft_id, status.limits, status.trust),
         (Some(RaftId(1234)), None, None)
@@ -100,20 +100,26 @@ async fn a_clustered_nodes_status_json_is_parsed() {
         [1234, u64::MAX]
     );
     assert_eq!((view.shards.total, view.shards.worst[0].want), (16, 3));
-    let failed = said.replace(
+    let failed = json.replace(
         r#"{"state": "Usable"}"#,
         r#"{"state": "Unusable", "problem": "Unreachable", "message": "away"}"#,
     );
-    let status = asked(StatusCode::OK, failed).await.unwrap();
+    let status = status_from(StatusCode::OK, failed).await.unwrap();
     assert!(matches!(status.storage, crate::admin::StorageView::Unusable { .. }));
 }
 
 #[tokio::test]
-async fn an_answer_is_read_up_to_its_bound() {
+async fn response_size_is_bounded() {
     let padded = |length: usize| format!("{}{}", status(), " ".repeat(length - status().len()));
-    assert!(asked(StatusCode::OK, padded(ANSWER_MAX - 1)).await.is_ok());
-    assert!(asked(StatusCode::OK, padded(ANSWER_MAX)).await.is_ok());
-    let error = asked(StatusCode::OK, padded(ANSWER_MAX + 1)).await.unwrap_err();
+    assert!(
+        status_from(StatusCode::OK, padded(RESPONSE_BYTES_MAX - 1))
+            .await
+            .is_ok()
+    );
+    assert!(status_from(StatusCode::OK, padded(RESPONSE_BYTES_MAX)).await.is_ok());
+    let error = status_from(StatusCode::OK, padded(RESPONSE_BYTES_MAX + 1))
+        .await
+        .unwrap_err();
     assert!(matches!(error, AdminError::Refused { .. }), "{error}");
 }
 
@@ -158,7 +164,7 @@ async fn a_refused_command_is_distinguished_from_an_unreachable_node() {
 }
 
 #[tokio::test]
-async fn a_node_that_hangs_is_not_waited_for() {
+async fn a_request_to_a_hanging_node_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let admin = plain(listener.local_addr().unwrap().port());
     let began = std::time::Instant::now();
@@ -201,12 +207,12 @@ impl Authority {
     }
 }
 
-/// A node that shows a certificate for a name, and trusts only certificates that `believes` has signed.
-async fn serve_tls(shows: (String, String), believes: &Authority) -> u16 {
+/// Starts a node that presents the certificate `presented`, and accepts only client certificates signed by `client_ca`.
+async fn serve_tls(presented: (String, String), client_ca: &Authority) -> u16 {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots
-        .add(CertificateDer::from_pem_slice(believes.0.pem().as_bytes()).unwrap())
+        .add(CertificateDer::from_pem_slice(client_ca.0.pem().as_bytes()).unwrap())
         .unwrap();
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
         .build()
@@ -216,8 +222,8 @@ async fn serve_tls(shows: (String, String), believes: &Authority) -> u16 {
         .unwrap()
         .with_client_cert_verifier(clients)
         .with_single_cert(
-            vec![CertificateDer::from_pem_slice(shows.0.as_bytes()).unwrap()],
-            PrivateKeyDer::from_pem_slice(shows.1.as_bytes()).unwrap(),
+            vec![CertificateDer::from_pem_slice(presented.0.as_bytes()).unwrap()],
+            PrivateKeyDer::from_pem_slice(presented.1.as_bytes()).unwrap(),
         )
         .unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
@@ -232,11 +238,11 @@ async fn serve_tls(shows: (String, String), believes: &Authority) -> u16 {
             let mut request = [0; 4096];
             let _ = stream.read(&mut request).await;
             let body = status();
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
                 body.len()
             );
-            let _ = stream.write_all(answer.as_bytes()).await;
+            let _ = stream.write_all(response.as_bytes()).await;
             let _ = stream.shutdown().await;
         }
     });
@@ -252,20 +258,20 @@ async fn over_tls(trust: TlsIdentity, port: u16) -> Result<NodeStatus, AdminErro
 
 #[tokio::test]
 async fn mutual_tls_trusts_only_the_clusters_own_ca() {
-    let (ours, stranger) = (Authority::new(), Authority::new());
+    let (ours, foreign) = (Authority::new(), Authority::new());
     let port = serve_tls(ours.sign(HOST), &ours).await;
     let me = || Some(ours.sign("main"));
     assert_eq!(over_tls(ours.trust(me()), port).await.unwrap().version, "0.1.0");
     // A foreign CA, no client certificate, and a client certificate from a foreign CA.
     for trust in [
-        stranger.trust(me()),
+        foreign.trust(me()),
         ours.trust(None),
-        ours.trust(Some(stranger.sign("main"))),
+        ours.trust(Some(foreign.sign("main"))),
     ] {
         let error = over_tls(trust, port).await.unwrap_err();
         assert!(matches!(error, AdminError::Unreachable { .. }), "{error}");
     }
-    // A node under another node's name.
+    // A node that presents another node's certificate.
     let port = serve_tls(ours.sign("main-b-0.main-peers.tracing.svc"), &ours).await;
     assert!(over_tls(ours.trust(me()), port).await.is_err());
 }

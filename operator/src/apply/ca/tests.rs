@@ -40,7 +40,7 @@ fn at(days: i64) -> Timestamp {
 }
 
 /// Whether a client that trusts a PEM bundle accepts a node's certificate.
-fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
+fn trusts(bundle: &str, presented: &str, name: &str, now: Timestamp) -> bool {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
         roots.add(certificate.unwrap()).unwrap();
@@ -49,7 +49,7 @@ fn believes(bundle: &str, shown: &str, name: &str, now: Timestamp) -> bool {
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .unwrap();
-    let leaf = CertificateDer::from_pem_slice(shown.as_bytes()).unwrap();
+    let leaf = CertificateDer::from_pem_slice(presented.as_bytes()).unwrap();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let now = UnixTime::since_unix_epoch(seconds(now));
     verifier.verify_server_cert(&leaf, &[], &name, &[], now).is_ok()
@@ -75,10 +75,10 @@ fn node_certificates_verify_for_their_names_and_validity() {
     let cluster = cluster("");
     let ca = new_ca(&cluster, None, at(0)).unwrap();
     let leaf = new_leaf(&cluster, &ca, at(0)).unwrap();
-    let shown = part(&leaf, "tls.crt");
+    let presented = part(&leaf, "tls.crt");
     for (name, now, wanted) in [
         (HOST, at(0), true),
-        // Clocks differ by minutes.
+        // Certificates are backdated to tolerate clock skew.
         (HOST, at(0) - jiff::SignedDuration::from_mins(4), true),
         (HOST, at(0) - jiff::SignedDuration::from_mins(6), false),
         (HOST, at(29), true),
@@ -87,36 +87,31 @@ fn node_certificates_verify_for_their_names_and_validity() {
         ("main-node-0.main-peers.elsewhere.svc", at(0), false),
     ] {
         assert_eq!(
-            believes(&part(&leaf, "ca.crt"), &shown, name, now),
+            trusts(&part(&leaf, "ca.crt"), &presented, name, now),
             wanted,
             "{name} {now}"
         );
     }
     // The expiry as it is parsed from externally managed certificates.
-    assert_eq!(not_after(&shown), time(&leaf, NOT_AFTER));
+    assert_eq!(not_after(&presented), time(&leaf, NOT_AFTER));
     // A certificate issued late in its CA's life expires with the CA.
     let late = new_leaf(&cluster, &ca, at(90)).unwrap();
     assert_eq!(time(&late, NOT_AFTER), Some(at(100)));
-    assert!(!believes(
-        &part(&late, "ca.crt"),
-        &part(&late, "tls.crt"),
-        HOST,
-        at(101)
-    ));
+    assert!(!trusts(&part(&late, "ca.crt"), &part(&late, "tls.crt"), HOST, at(101)));
 }
 
 #[test]
-fn an_authority_is_due_when_it_is_old_or_asked_for() {
+fn a_ca_is_due_when_it_is_old_or_its_rotation_is_requested() {
     let plain = cluster("");
     let ca = new_ca(&plain, None, at(0)).unwrap();
     let leaf = new_leaf(&plain, &ca, at(0)).unwrap();
     let is_due = |cluster: &Cluster, days: i64| state(cluster, &ca, &leaf, at(days)).is_ca_due;
     assert!(!is_due(&plain, 0) && !is_due(&plain, 79) && is_due(&plain, 81));
-    let asked = cluster("tracing.vivace.dev/renew-ca: 'now'");
-    assert!(is_due(&asked, 0));
+    let requested = cluster("tracing.vivace.dev/renew-ca: 'now'");
+    assert!(is_due(&requested, 0));
     // An annotation value triggers only one rotation.
-    let renewed = new_ca(&asked, None, at(1)).unwrap();
-    assert!(!state(&asked, &renewed, &leaf, at(1)).is_ca_due);
+    let renewed = new_ca(&requested, None, at(1)).unwrap();
+    assert!(!state(&requested, &renewed, &leaf, at(1)).is_ca_due);
     let again = cluster("tracing.vivace.dev/renew-ca: 'again'");
     assert!(state(&again, &renewed, &leaf, at(1)).is_ca_due);
 }
@@ -134,15 +129,18 @@ fn missing_or_expiring_certificates_are_issued() {
     };
     // A new CA that is neither in the leaf's trust bundle nor issuing yet.
     let changed = secrets(&new_ca(&cluster, text(&ca, "ca.crt"), at(1)).unwrap(), &leaf);
-    for (secrets, day, makes_ca, wanted) in [
-        (&CertificateSecrets::default(), 0, true, LeafUpkeep::Renew),
-        (&without(true), 0, false, LeafUpkeep::Renew),
-        (&without(false), 0, true, LeafUpkeep::UpdateTrust),
-        (&both, 19, false, LeafUpkeep::Keep),
-        (&both, 21, false, LeafUpkeep::Renew),
-        (&changed, 21, false, LeafUpkeep::UpdateTrust),
+    for (secrets, day, creates_ca, wanted) in [
+        (&CertificateSecrets::default(), 0, true, LeafAction::Renew),
+        (&without(true), 0, false, LeafAction::Renew),
+        (&without(false), 0, true, LeafAction::UpdateTrust),
+        (&both, 19, false, LeafAction::Keep),
+        (&both, 21, false, LeafAction::Renew),
+        (&changed, 21, false, LeafAction::UpdateTrust),
     ] {
-        let wanted = CertificateRenewal { makes_ca, leaf: wanted };
+        let wanted = CertificateRenewal {
+            creates_ca,
+            leaf: wanted,
+        };
         assert_eq!(renewal(&cluster, secrets, at(day)), wanted, "{secrets:?} on day {day}");
     }
 }
@@ -152,7 +150,7 @@ fn nodes_trust_each_other_at_every_step_of_a_ca_rotation() {
     let cluster = cluster("");
     let old_ca = new_ca(&cluster, None, at(0)).unwrap();
     let old_leaf = new_leaf(&cluster, &old_ca, at(0)).unwrap();
-    let (old_bundle, old_shown) = (part(&old_leaf, "ca.crt"), part(&old_leaf, "tls.crt"));
+    let (old_bundle, old_presented) = (part(&old_leaf, "ca.crt"), part(&old_leaf, "tls.crt"));
     let before = state(&cluster, &old_ca, &old_leaf, at(0));
     assert!(before.is_leaf_of_current && !before.has_previous);
 
@@ -162,21 +160,21 @@ fn nodes_trust_each_other_at_every_step_of_a_ca_rotation() {
     let between = state(&cluster, &both_ca, &old_leaf, at(85));
     assert!(between.has_previous && !between.is_leaf_of_current && !between.is_ca_due);
     let new_leaf = new_leaf(&cluster, &both_ca, at(85)).unwrap();
-    let new_shown = part(&new_leaf, "tls.crt");
+    let new_presented = part(&new_leaf, "tls.crt");
     assert_eq!(part(&new_leaf, "ca.crt"), both_bundle);
     let now = at(20);
-    assert!(believes(&old_bundle, &old_shown, HOST, now));
-    assert!(believes(&both_bundle, &old_shown, HOST, now));
-    assert!(believes(&both_bundle, &new_shown, HOST, at(86)));
+    assert!(trusts(&old_bundle, &old_presented, HOST, now));
+    assert!(trusts(&both_bundle, &old_presented, HOST, now));
+    assert!(trusts(&both_bundle, &new_presented, HOST, at(86)));
     // Hence the new certificate is presented only once all nodes trust its CA.
-    assert!(!believes(&old_bundle, &new_shown, HOST, at(86)));
+    assert!(!trusts(&old_bundle, &new_presented, HOST, at(86)));
 
-    // At the end the old one is forgotten.
+    // Finally the old CA is removed from the trust bundle.
     let mut last_ca = both_ca.clone();
     last_ca.data.as_mut().unwrap().remove("previous.crt");
     let last_bundle = bundle(&last_ca);
-    assert!(believes(&last_bundle, &new_shown, HOST, at(86)));
-    assert!(!believes(&last_bundle, &old_shown, HOST, now));
+    assert!(trusts(&last_bundle, &new_presented, HOST, at(86)));
+    assert!(!trusts(&last_bundle, &old_presented, HOST, now));
     let after = state(&cluster, &last_ca, &new_leaf, at(86));
     assert!(after.is_leaf_of_current && !after.has_previous);
 }
@@ -210,6 +208,6 @@ fn private_keys_stay_in_their_secrets() {
             .values()
             .all(|bytes| !String::from_utf8_lossy(&bytes.0).contains(&key))
     );
-    // Nor is it taken for one of the objects that are applied, and taken away.
+    // The CA Secret lacks the managed-by label, so it is never pruned as an obsolete object.
     assert!(!ca.metadata.labels.unwrap().contains_key(names::MANAGED_BY));
 }

@@ -1,4 +1,4 @@
-//! TracingTenants in, limits and verdicts out.
+//! Tests of the limits and verdicts that result from TracingTenants.
 
 use crds::TracingClusterSpec;
 
@@ -8,7 +8,7 @@ fn spec(text: &str) -> TracingClusterSpec {
     serde_saphyr::from_str(&format!("{{storage: {{type: S3}}, {text}}}")).unwrap()
 }
 
-/// `namespace/name day spec`, with labels of the namespace.
+/// Parses a candidate from `namespace/name creation-day spec`; `labels` are those of its namespace.
 fn candidate(written: &str, labels: &[(&str, &str)]) -> Candidate {
     let mut words = written.splitn(3, ' ');
     let (namespace, name) = words.next().unwrap().split_once('/').unwrap();
@@ -28,7 +28,7 @@ fn candidate(written: &str, labels: &[(&str, &str)]) -> Candidate {
 }
 
 fn resolved(cluster: &str, candidates: &[Candidate]) -> Tenants {
-    resolved_where(&StoredTenants::NotAsked, cluster, candidates)
+    resolved_where(&StoredTenants::NotPolled, cluster, candidates)
 }
 
 fn resolved_where(stored: &StoredTenants, cluster: &str, candidates: &[Candidate]) -> Tenants {
@@ -45,7 +45,7 @@ fn outcome(tenants: &Tenants, name: &str) -> Result<String, Rejection> {
         Err((rejection, message)) => {
             assert!(
                 message.contains(':') || message.contains("label"),
-                "says what to do: {message}"
+                "the message has no remedy: {message}"
             );
             Err(*rejection)
         }
@@ -55,7 +55,7 @@ fn outcome(tenants: &Tenants, name: &str) -> Result<String, Rejection> {
 const HEADER: &str = "auth: {mode: Header}";
 
 #[test]
-fn retention_is_the_tenants_the_clusters_and_at_most_the_maximum() {
+fn retention_defaults_to_the_clusters_and_is_capped_at_the_maximum() {
     let tenants = resolved(
         "auth: {mode: Header}, retention: {default: 14d, maximum: 30d}",
         &[
@@ -76,8 +76,8 @@ fn retention_is_the_tenants_the_clusters_and_at_most_the_maximum() {
 #[test]
 fn the_older_of_two_tenants_wins_in_any_list_order() {
     let older = candidate("tracing/b 01 tenantId: pay, retention: {default: 2d}", &[]);
-    let younger = candidate("tracing/a 02 tenantId: pay, retention: {default: 3d}", &[]);
-    for candidates in [[older.clone(), younger.clone()], [younger, older]] {
+    let newer = candidate("tracing/a 02 tenantId: pay, retention: {default: 3d}", &[]);
+    for candidates in [[older.clone(), newer.clone()], [newer, older]] {
         let tenants = resolved(HEADER, &candidates);
         assert_eq!(outcome(&tenants, "b"), Ok("2d".to_owned()));
         assert_eq!(outcome(&tenants, "a"), Err(Rejection::Conflict));
@@ -108,10 +108,10 @@ fn tenants_of_other_namespaces_need_the_namespace_selector() {
 #[test]
 fn a_rejected_tenant_does_not_reserve_its_id() {
     let cluster = "auth: {mode: Header, access: {mode: Required}, tenancy: {namespaceSelector: {}}}";
-    let stranger = candidate("team/a 01 tenantId: pay", &[]);
+    let foreign = candidate("team/a 01 tenantId: pay", &[]);
     let rightful = candidate("tracing/b 02 tenantId: pay, retention: {default: 2d}", &[]);
     let stored = StoredTenants::Known(["pay".to_owned()].into());
-    let tenants = resolved_where(&stored, cluster, &[stranger, rightful]);
+    let tenants = resolved_where(&stored, cluster, &[foreign, rightful]);
     assert_eq!(outcome(&tenants, "a"), Err(Rejection::Claimed));
     assert_eq!(outcome(&tenants, "b"), Ok("2d".to_owned()));
     assert_eq!(tenants.patches["pay"].retention, Some(settings::Period::days(2)));
@@ -146,7 +146,7 @@ fn a_tenant_deleted_with_its_spans_gets_the_shortest_retention() {
 }
 
 #[test]
-fn limits_are_spelled_as_the_node_spells_them() {
+fn limits_are_converted_to_node_settings() {
     let tenants = resolved(
         "auth: {mode: Header}, limits: {ingestBytesPerSecond: 50Mi, maxSearchRange: 30d, queryConcurrency: 7}",
         &[candidate(
@@ -166,7 +166,7 @@ fn limits_are_spelled_as_the_node_spells_them() {
 }
 
 #[test]
-fn a_tenants_wrong_rule_deletes_nothing_and_leaves_its_other_settings() {
+fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
     let wrong = candidate(
         "tracing/wrong 01 retention: {default: 400d, keep: ['{ status = }'], erase: ['{', '{ .a = 1 }']}",
         &[],

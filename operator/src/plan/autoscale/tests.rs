@@ -1,4 +1,4 @@
-//! A load over time in, how many nodes are wished out.
+//! Tests of the autoscaler's node count under a load that changes over time.
 
 use crds::TracingCluster;
 
@@ -22,7 +22,7 @@ fn cluster() -> Cluster {
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }
 
-/// A cluster whose nodes follow the wish at once.
+/// A cluster that scales to the recommended node count immediately.
 struct Scenario {
     cluster: Cluster,
     scaling: Option<AutoscalingStatus>,
@@ -40,17 +40,17 @@ impl Scenario {
         }
     }
 
-    /// `load` bytes per second over all nodes, for so many minutes, looked at every 15 seconds.
+    /// Applies `load` bytes per second over all nodes for `minutes`, with a decision every 15 seconds.
     fn run(&mut self, load: impl Fn(u32) -> u64, minutes: u32) {
         for step in 0..minutes * 4 {
             self.now += SignedDuration::from_secs(15);
             let nodes = self.scaling.as_ref().map_or(3, |scaling| scaling.desired_replicas);
             let observed = self.observed(u32::try_from(nodes).unwrap(), load(step), 0);
-            let wish = decide(&self.cluster, &observed).unwrap();
-            if wish.desired_replicas != nodes {
-                self.changes.push(wish.desired_replicas);
+            let recommendation = decide(&self.cluster, &observed).unwrap();
+            if recommendation.desired_replicas != nodes {
+                self.changes.push(recommendation.desired_replicas);
             }
-            self.scaling = Some(wish);
+            self.scaling = Some(recommendation);
         }
     }
 
@@ -78,51 +78,51 @@ impl Scenario {
 
 #[test]
 fn the_autoscaler_follows_the_load_up_and_later_down() {
-    let mut play = Scenario::new();
-    play.run(|_| 3_000, 10);
-    assert_eq!(play.changes, [] as [i32; 0]);
-    play.run(|_| 6_000, 15);
-    assert_eq!(play.changes, [6]);
-    play.run(|_| 3_000, 29);
-    assert_eq!(play.changes, [6], "not down before the window is over");
-    play.run(|_| 3_000, 120);
-    // One at a time, and only as far as the load on the rest stays below four fifths of the target.
-    assert_eq!(play.changes, [6, 5, 4]);
-    let scaling = play.scaling.clone().unwrap();
-    play.run(|_| 3_000, 30);
-    assert_eq!(play.scaling.unwrap(), scaling, "a settled status does not change");
+    let mut scenario = Scenario::new();
+    scenario.run(|_| 3_000, 10);
+    assert_eq!(scenario.changes, [] as [i32; 0]);
+    scenario.run(|_| 6_000, 15);
+    assert_eq!(scenario.changes, [6]);
+    scenario.run(|_| 3_000, 29);
+    assert_eq!(scenario.changes, [6], "no scale-down before the window ends");
+    scenario.run(|_| 3_000, 120);
+    // Scale-down goes one node at a time, and only while the remaining nodes stay below 80 % of the target.
+    assert_eq!(scenario.changes, [6, 5, 4]);
+    let scaling = scenario.scaling.clone().unwrap();
+    scenario.run(|_| 3_000, 30);
+    assert_eq!(scenario.scaling.unwrap(), scaling, "a settled status does not change");
 }
 
 #[test]
-fn a_load_that_swings_does_not_make_it_flap() {
-    let mut play = Scenario::new();
-    play.run(|step| if step % 40 < 20 { 6_000 } else { 2_000 }, 240);
+fn an_oscillating_load_does_not_cause_flapping() {
+    let mut scenario = Scenario::new();
+    scenario.run(|step| if step % 40 < 20 { 6_000 } else { 2_000 }, 240);
     assert_eq!(
-        play.changes,
+        scenario.changes,
         [6],
-        "up once, and never down while the peaks come back within the window"
+        "one scale-up, and no scale-down while peaks recur within the window"
     );
-    play.changes.clear();
-    // Spikes that are shorter than the window up do nothing at all.
-    let mut play = Scenario::new();
-    play.run(|step| if step % 8 == 0 { 9_000 } else { 3_000 }, 60);
-    assert_eq!(play.changes, [] as [i32; 0]);
+    scenario.changes.clear();
+    // Spikes shorter than the scale-up stabilization window cause no scaling.
+    let mut scenario = Scenario::new();
+    scenario.run(|step| if step % 8 == 0 { 9_000 } else { 3_000 }, 60);
+    assert_eq!(scenario.changes, [] as [i32; 0]);
 }
 
 #[test]
 fn refused_spans_count_at_once_and_bounds_hold() {
-    let play = Scenario::new();
-    let wish = decide(&play.cluster, &play.observed(3, 100, 1)).unwrap();
-    assert_eq!(wish.desired_replicas, 4);
-    let mut play = Scenario::new();
-    play.run(|_| 1_000_000, 60);
-    assert_eq!(play.changes, [6, 9]);
+    let scenario = Scenario::new();
+    let recommendation = decide(&scenario.cluster, &scenario.observed(3, 100, 1)).unwrap();
+    assert_eq!(recommendation.desired_replicas, 4);
+    let mut scenario = Scenario::new();
+    scenario.run(|_| 1_000_000, 60);
+    assert_eq!(scenario.changes, [6, 9]);
 }
 
 #[test]
-fn nothing_is_decided_without_fresh_numbers() {
-    let play = Scenario::new();
-    let mut observed = play.observed(5, 100_000, 9);
+fn nothing_is_decided_without_fresh_signals() {
+    let scenario = Scenario::new();
+    let mut observed = scenario.observed(5, 100_000, 9);
     observed.saved.groups = [("node".to_owned(), 3)].into();
     for node in observed.nodes.values_mut() {
         node.signals = node.signals.map(|signals| Signals {
@@ -130,22 +130,22 @@ fn nothing_is_decided_without_fresh_numbers() {
             ..signals
         });
     }
-    let wish = decide(&play.cluster, &observed).unwrap();
-    assert_eq!(wish.desired_replicas, 3);
+    let recommendation = decide(&scenario.cluster, &observed).unwrap();
+    assert_eq!(recommendation.desired_replicas, 3);
 }
 
 #[test]
 fn small_load_changes_do_not_change_the_status() {
     let mut before = None;
-    let mut said = Vec::new();
+    let mut reported = Vec::new();
     for load in [99, 101, 96, 104, 140, 170, 160, 151, 149, 40] {
         let current = damped_load(load, 1_000, before.as_ref());
-        said.push(current);
+        reported.push(current);
         before = Some(SignalStatus {
             name: "ingest".to_owned(),
             current: number(current),
             target: 1_000,
         });
     }
-    assert_eq!(said, [0, 0, 0, 0, 0, 100, 100, 100, 100, 0]);
+    assert_eq!(reported, [0, 0, 0, 0, 0, 100, 100, 100, 100, 0]);
 }

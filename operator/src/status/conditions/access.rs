@@ -20,16 +20,16 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     let mode = cluster.spec.auth.access_mode();
     let AccessState { have, of, waiting, .. } = state;
     if mode == AccessMode::Open {
-        let way = outside(cluster);
-        let who = way.map_or_else(
+        let entry_point = outside(cluster);
+        let clients = entry_point.map_or_else(
             || "any client that reaches the nodes".to_owned(),
-            |way| format!("{way} leads to the nodes from outside, and any client that reaches them"),
+            |entry_point| format!("{entry_point} leads to the nodes from outside, and any client that reaches them"),
         );
         let message = format!(
-            "{who} reads and writes everything: write spec.auth.access.mode: Observe, give the clients their tokens, then write \
+            "{clients} reads and writes everything: write spec.auth.access.mode: Observe, give the clients their tokens, then write \
              Required"
         );
-        return (false, way.map_or("Open", |_| OPEN_TO_OUTSIDE), message);
+        return (false, entry_point.map_or("Open", |_| OPEN_TO_OUTSIDE), message);
     }
     if !state.is_configured {
         let message = "a node runs a version without access control, or does not answer: the setting takes effect when all nodes support it";
@@ -52,15 +52,15 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
     });
     let problem = issuers.chain(secrets).chain(grants).next().unwrap_or_default();
     if mode == AccessMode::Observe {
-        let message = "everybody is served; write Required when vivace_access_requests_total{outcome=\"would_refuse\"} of the \
-                       nodes stands still";
+        let message = "all requests are served; write Required when vivace_access_requests_total{outcome=\"would_refuse\"} of the \
+                       nodes stops increasing";
         return (false, "Observing", format!("{message}{problem}"));
     }
     if have < of {
         return (
             false,
             "Pushing",
-            format!("{have} of {of} nodes ask for the tokens that are wanted{problem}"),
+            format!("{have} of {of} nodes enforce the current access policy{problem}"),
         );
     }
     let waits = if *waiting > 0 {

@@ -10,8 +10,8 @@ use crate::objects::{DiscoveredKinds, client_tls};
 use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
 
-/// This condition does not affect Ready: nodes serve clients by plain text meanwhile. Absent where TLS is not
-/// configured and nothing is to be kept secret.
+/// This condition does not affect Ready: nodes serve clients in plaintext meanwhile. It is absent if neither client TLS
+/// nor access control is configured.
 pub(super) fn client_tls_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
     if let Some((is_ready, reason, message)) = evaluate(cluster, observed) {
         conditions.set("ClientTlsReady", is_ready, reason, message);

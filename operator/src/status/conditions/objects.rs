@@ -5,7 +5,7 @@ use crate::apply::Applied;
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::status::numbers::{datasources, is_for_sidecar};
 
-/// Whether Grafana has its data sources; nothing where no Grafana was found or named.
+/// Sets whether Grafana has its data sources. The condition is absent if no Grafana was discovered or configured.
 pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
     let Some(objects) = applied.objects() else {
         return conditions.keep("GrafanaReady");

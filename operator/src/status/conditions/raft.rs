@@ -58,7 +58,7 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
     replication(conditions, cluster, ring);
 }
 
-/// Whether every shard has as many copies as are wanted.
+/// Sets whether every shard has the desired number of replicas.
 fn replication(conditions: &mut Conditions<'_>, cluster: &Cluster, ring: &RingView) {
     let shards = &ring.shards;
     let wanted = cluster.replication_factor;

@@ -65,19 +65,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_fits_what_went_wrong_and_is_given_once() {
-        let said = |words: &str| storage_condition(&Observed::default(), Some(words)).2;
-        let refused = said("error sending request: Connection refused");
+    fn the_remedy_matches_the_error_and_is_not_repeated() {
+        let message_for = |error: &str| storage_condition(&Observed::default(), Some(error)).2;
+        let refused = message_for("error sending request: Connection refused");
         assert!(refused.contains("endpoint") && !refused.contains("Secret"), "{refused}");
-        assert!(said("403 Forbidden").contains("Secret"));
+        assert!(message_for("403 Forbidden").contains("Secret"));
         let by_node = "object store: cannot write probe: it cannot be reached: check endpoint and network (refused)";
-        assert_eq!(said(by_node), by_node);
+        assert_eq!(message_for(by_node), by_node);
     }
 
     #[test]
     fn a_prefix_owner_error_proves_the_store_usable() {
-        let words = "the prefix \"a/b\" of the object store belongs to cluster 0f, and this data directory is new";
-        let (is_usable, reason, _) = storage_condition(&Observed::default(), Some(words));
+        let error = "the prefix \"a/b\" of the object store belongs to cluster 0f, and this data directory is new";
+        let (is_usable, reason, _) = storage_condition(&Observed::default(), Some(error));
         assert_eq!((is_usable, reason), (true, "Usable"));
     }
 }

@@ -1,4 +1,4 @@
-//! Conditions before and after.
+//! Tests of the transition times of conditions.
 
 use super::*;
 
