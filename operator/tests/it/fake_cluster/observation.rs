@@ -1,0 +1,163 @@
+//! The fake cluster as the operator observes it: Kubernetes objects and the nodes' status.
+
+use std::collections::BTreeMap;
+
+use vivace_operator::admin::{AccessView, Member, NodeStatus, RaftId, RingView, StorageView};
+use vivace_operator::cluster::Lookups;
+use vivace_operator::names;
+use vivace_operator::observe::certificates::{CertificateSecrets, CertificateState};
+use vivace_operator::observe::client_tls::ClientTlsState;
+use vivace_operator::observe::state::{ExternalState, Observed, ObservedClaim, ObservedPod, ObservedSet};
+
+use super::{Claim, FakeCluster, incarnation};
+
+impl FakeCluster {
+    pub(crate) fn observe(&self) -> Observed {
+        let pods = self.pods.iter().map(|(name, pod)| {
+            let is_volume_lost = self.claims.get(&names::claim(name)).is_some_and(Claim::is_gone);
+            let observed = ObservedPod {
+                uid: pod.uid.to_string(),
+                hash: Some(pod.hash.clone()),
+                credentials: None,
+                restarted_at: None,
+                is_ready: self.is_ready(name),
+                ready_since: pod.ready_since,
+                is_terminating: pod.is_terminating,
+                is_volume_lost,
+                is_retire_wanted: false,
+                ip: None,
+                has_client_tls: false,
+                failure_message: self
+                    .cannot_find_cluster(name)
+                    .then(|| "try `vivace catalog rebuild`".to_owned()),
+            };
+            (name.clone(), observed)
+        });
+        let claims = self.claims.iter().map(|(name, claim)| {
+            let observed = ObservedClaim {
+                created_at: Some(claim.created_at),
+                uid: claim.uid.to_string(),
+                version: String::new(),
+                has_volume: true,
+                pending: None,
+                requested_bytes: claim.bytes,
+                capacity_bytes: Some(claim.bytes),
+                is_lost: claim.is_lost,
+                is_resize_pending: false,
+                is_terminating: claim.is_terminating,
+                retired: claim.retired.clone(),
+                retired_at: claim.retired_at,
+            };
+            (name.clone(), observed)
+        });
+        let sets = self.sets.iter().map(|(name, set)| {
+            let observed = ObservedSet {
+                uid: set.uid.to_string(),
+                created_at: None,
+                replicas: set.replicas,
+                template_bytes: Some(set.template_bytes),
+                pod_hash: Some(set.template.clone()),
+                is_terminating: false,
+                refusal: None,
+            };
+            (name.clone(), observed)
+        });
+        let nodes = self
+            .pods
+            .keys()
+            // A node that has not joined does not answer.
+            .filter(|pod| self.is_up(pod) && self.disk_of(pod).is_some_and(|id| self.disks[&id].raft_id.is_some()))
+            .map(|pod| (pod.clone(), self.status(pod)));
+        Observed {
+            now: self.now,
+            rollouts: Vec::new(),
+            saved: self.saved.clone(),
+            sets: sets.collect(),
+            pods: pods.collect(),
+            claims: claims.collect(),
+            nodes: nodes.collect(),
+            expandable: Some(true),
+            certificates: CertificateState {
+                is_ca_due: self.is_rotation_requested,
+                has_previous: self.certificates.has_previous,
+                is_leaf_of_current: self.certificates.signed_by == self.certificates.authority,
+                bundle_hash: self.certificates.trust(),
+                leaf_hash: self.certificates.signed_by.to_string(),
+                ..CertificateState::default()
+            },
+            certificate_secrets: CertificateSecrets::default(),
+            client_tls: ClientTlsState::default(),
+            client_tls_secrets: Box::default(),
+            token_secrets: None,
+            service_accounts: None,
+            lookups: Lookups::default(),
+            external_state: ExternalState::default(),
+        }
+    }
+
+    fn status(&self, pod: &str) -> NodeStatus {
+        let id = self.disk_of(pod).unwrap();
+        let disk = &self.disks[&id];
+        NodeStatus {
+            version: "0.4.1".to_owned(),
+            incarnation: incarnation(id),
+            cluster_id: disk.cluster.clone(),
+            raft_id: disk.raft_id.filter(|id| self.member(*id).is_some()),
+            ready: self.is_ready(pod),
+            drain: disk.drain,
+            formats: 1,
+            storage: StorageView::Usable { used_bytes: None },
+            view: disk.raft_id.map(|raft_id| self.view(raft_id)),
+            signals: None,
+            span_metrics: None,
+            limits: None,
+            erasure: None,
+            access: AccessView::Absent,
+            trust: Some(self.pods[pod].certificates.trust()),
+            certificate: Some(self.pods[pod].certificates.signed_by.to_string()),
+            tenants: None,
+        }
+    }
+
+    fn view(&self, of: RaftId) -> RingView {
+        let members = self.ring.members.iter().map(|member| Member {
+            raft_id: member.id,
+            incarnation: incarnation(member.disk),
+            pod: member.pod.clone(),
+            zone: member.zone.clone(),
+            role: member.role,
+            state: member.state,
+            reachable: self.is_alive(member),
+            lag: member.lag,
+            shards: u32::try_from(
+                self.ring
+                    .shards
+                    .iter()
+                    .filter(|replicas| replicas.0.contains_key(&member.id))
+                    .count(),
+            )
+            .unwrap(),
+            shards_behind: u32::try_from(
+                self.ring
+                    .shards
+                    .iter()
+                    .filter(|replicas| replicas.0.get(&member.id) == Some(&false))
+                    .count(),
+            )
+            .unwrap(),
+            wal_bytes: member.wal,
+            uploads: 0,
+        });
+        RingView {
+            term: self.ring.term,
+            commit_index: self.ring.index,
+            last_index: self.ring.index,
+            leader: self.ring.leader,
+            has_quorum: self.has_quorum() && self.ring.leader == Some(of),
+            format: self.ring.format,
+            members: members.collect(),
+            shards: self.shards(),
+            tenants: Some(BTreeMap::new()),
+        }
+    }
+}
