@@ -18,7 +18,7 @@
 //! | [`ledger`] | access tokens and their rotation |
 //! | [`admin`] | the client of the nodes' admin API |
 //!
-//! [`deletion`] and [`orphans`] handle finalizers; [`plugin`] is `kubectl tracing`. `tests/it/arrows.rs` lists every import
+//! [`deletion`] and [`orphans`] handle finalizers; [`plugin`] is `kubectl tracing`. `tests/it/imports.rs` lists every import
 //! between modules.
 //!
 //! **Always holds:** the resource's status is the only state kept between runs; every disruption happens under the one lock

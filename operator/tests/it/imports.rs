@@ -6,7 +6,7 @@ use std::path::Path;
 /// Each module with exactly the modules that it imports, all of which are listed before it. So a step never imports a
 /// later one; code that two steps need goes into a base module.
 #[rustfmt::skip]
-const ARROWS: &[(&str, &str)] = &[
+const IMPORTS: &[(&str, &str)] = &[
     // Base modules, which import no step of reconciliation.
     ("leader", ""),
     ("names", ""),
@@ -71,25 +71,25 @@ fn modules_import_only_earlier_modules() {
         }
     }
     let mut wrong = Vec::new();
-    for (index, (module, listed)) in ARROWS.iter().enumerate() {
+    for (index, (module, listed)) in IMPORTS.iter().enumerate() {
         let imports = found
             .remove(*module)
             .unwrap_or_else(|| panic!("there is no module {module}"));
         let listed: BTreeSet<String> = listed.split_whitespace().map(str::to_owned).collect();
         for import in imports.union(&listed) {
-            if !ARROWS[..index].iter().any(|(earlier, _)| earlier == import) {
+            if !IMPORTS[..index].iter().any(|(earlier, _)| earlier == import) {
                 wrong.push(format!(
                     "{module} must not import {import}, which is not listed before it"
                 ));
             } else if !listed.contains(import) {
                 wrong.push(format!(
-                    "{module} imports {import}: add that to ARROWS if it is intended"
+                    "{module} imports {import}: add that to IMPORTS if it is intended"
                 ));
             } else if !imports.contains(import) {
-                wrong.push(format!("{module} no longer imports {import}: remove that from ARROWS"));
+                wrong.push(format!("{module} no longer imports {import}: remove that from IMPORTS"));
             }
         }
     }
-    wrong.extend(found.keys().map(|module| format!("{module} has no row in ARROWS")));
+    wrong.extend(found.keys().map(|module| format!("{module} has no row in IMPORTS")));
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
