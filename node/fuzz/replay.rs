@@ -1,14 +1,14 @@
-//! Replays a fuzzer's corpus in a plain test and mutates it a little, so that past findings stay covered and a parser
-//! that breaks is noticed without a fuzzer. Each crate's corpus test includes this file.
+//! Replays a fuzz corpus, and mutations of it, in an ordinary test. Past findings stay covered, and a broken parser is
+//! noticed without a fuzzer. Each crate's corpus test includes this file.
 //!
-//! The corpus of a target lies in `fuzz/corpus/<target>` of the crate. Mutations are the same in every run.
-//! `WRITE_TESTDATA=1` writes the first seeds where a target has none; `FUZZ_ROUNDS=100000` looks longer.
+//! A target's corpus is in the crate's `fuzz/corpus/<target>`. Mutations are deterministic. `WRITE_TESTDATA=1` writes
+//! the initial seeds of a target that has none; `FUZZ_ROUNDS=100000` runs more mutations.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 
-/// Inputs do not grow beyond this.
+/// Maximum size of a mutated input.
 const BYTES_MAX: usize = 256 << 10;
 
 /// Feeds `parse` the corpus of `target`, then `rounds` mutations of it. `parse` panics on a bug only.
@@ -25,7 +25,7 @@ pub(crate) fn replay(target: &str, parse: fn(&[u8]), rounds: u32, seeds: impl Fn
         .map(|entry| entry.unwrap().path())
         .collect();
     files.sort();
-    assert!(!files.is_empty(), "{target} has a corpus");
+    assert!(!files.is_empty(), "{target} has no corpus");
     let corpus: Vec<Vec<u8>> = files.iter().map(|file| fs::read(file).unwrap()).collect();
     for (file, bytes) in files.iter().zip(&corpus) {
         check(target, parse, bytes, &file.display().to_string());
@@ -38,13 +38,13 @@ pub(crate) fn replay(target: &str, parse: fn(&[u8]), rounds: u32, seeds: impl Fn
     }
 }
 
-/// Keeps the input of a panic, then lets it go on.
-fn check(target: &str, parse: fn(&[u8]), bytes: &[u8], what: &str) {
+/// Runs `parse`. If it panics, saves the input to a temporary file and resumes the panic.
+fn check(target: &str, parse: fn(&[u8]), bytes: &[u8], label: &str) {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| parse(bytes))) {
-        let kept = std::env::temp_dir().join(format!("{target}-{}", what.rsplit('/').next().unwrap_or("input")));
+        let kept = std::env::temp_dir().join(format!("{target}-{}", label.rsplit('/').next().unwrap_or("input")));
         let kept = kept.display().to_string().replace(' ', "-");
         fs::write(&kept, bytes).unwrap();
-        eprintln!("{target}: {what} of {} bytes, kept as {kept}", bytes.len());
+        eprintln!("{target}: {label} of {} bytes, kept as {kept}", bytes.len());
         resume_unwind(panic);
     }
 }
@@ -60,18 +60,18 @@ impl Random {
     }
 
     fn byte(&mut self) -> u8 {
-        const TELLING: [u8; 12] = [0, 1, 2, 8, 0x0a, 0x20, 0x22, 0x7f, 0x80, 0xfe, 0xff, b'\\'];
+        const INTERESTING: [u8; 12] = [0, 1, 2, 8, 0x0a, 0x20, 0x22, 0x7f, 0x80, 0xfe, 0xff, b'\\'];
         match self.below(2) {
-            0 => TELLING[self.below(TELLING.len())],
+            0 => INTERESTING[self.below(INTERESTING.len())],
             _ => self.below(256) as u8,
         }
     }
 
-    /// A range of at most `most` bytes in `length`.
-    fn range(&mut self, length: usize, most: usize) -> std::ops::Range<usize> {
+    /// A random range of at most `length_max` bytes within `0..length`.
+    fn range(&mut self, length: usize, length_max: usize) -> std::ops::Range<usize> {
         let start = self.below(length + 1);
-        let most = most.min(length - start);
-        start..start + self.below(most + 1)
+        let length_max = length_max.min(length - start);
+        start..start + self.below(length_max + 1)
     }
 }
 
@@ -87,8 +87,8 @@ fn mutate(random: &mut Random, corpus: &[Vec<u8>]) -> Vec<u8> {
                 bytes.splice(at..at, new);
             }
             4 => {
-                let gone = random.range(bytes.len(), 32);
-                bytes.drain(gone);
+                let removed = random.range(bytes.len(), 32);
+                bytes.drain(removed);
             }
             5 => {
                 let copied = random.range(bytes.len(), 64);

@@ -6,7 +6,7 @@
 
 use crate::proto::take_varint;
 
-/// A position in bytes that may be damaged or hostile.
+/// A cursor over untrusted bytes.
 #[derive(Debug, Clone)]
 pub struct ByteReader<'a> {
     rest: &'a [u8],
@@ -90,7 +90,8 @@ impl<'a> ByteReader<'a> {
         self.varint()?.try_into().ok()
     }
 
-    /// A varint count of items of at least one byte each; `None` above `limit` or the bytes that are left.
+    /// A varint count of items of at least one byte each; `None` if it exceeds `limit` or the number of remaining
+    /// bytes.
     #[inline]
     pub fn count(&mut self, limit: usize) -> Option<usize> {
         let count = usize::try_from(self.varint()?).ok()?;

@@ -18,9 +18,9 @@ use crate::proto::{take_varint, write_varint};
 /// The shortest interval. Interval `k` covers the starts in `((k - 1) * INTERVAL_NANOS, k * INTERVAL_NANOS]`.
 pub const INTERVAL_NANOS: u64 = 300 * 1_000_000_000;
 
-/// Bucket 0 holds durations of zero; any other is its [`crate::log_buckets::code`] less this.
+/// Bucket 0 holds durations of zero; any other bucket is the duration's [`crate::log_buckets::code`] minus this.
 const CODE_BASE: i32 = 48_963;
-/// Durations up to `i64::MAX` nanoseconds take 2,186.
+/// Durations up to `i64::MAX` nanoseconds need 2,186 buckets.
 const BUCKETS: usize = 2_200;
 
 /// The interval in which a span with this start counts.
@@ -50,7 +50,7 @@ impl Cell<'_> {
     }
 }
 
-/// Cells, with their histograms end to end in one buffer.
+/// A list of cells, with their histograms concatenated in one buffer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CellTable<Buffer = Vec<u8>> {
     /// Group, interval, spans, and the end of the histogram in `durations`.
@@ -59,7 +59,7 @@ pub struct CellTable<Buffer = Vec<u8>> {
 }
 
 impl CellTable {
-    /// An empty table with room for so many cells and bytes of histograms.
+    /// An empty table with capacity for `cells` cells and `bytes` bytes of histograms.
     pub fn with_capacity(cells: usize, bytes: usize) -> Self {
         Self {
             cells: Vec::with_capacity(cells),
@@ -105,7 +105,7 @@ impl CellTable {
         self.cells.push((group, interval, spans, self.durations.len()));
     }
 
-    /// The same table with a buffer that answers can share instead of copying their histograms.
+    /// Converts the buffer to [`Bytes`], so that query results can share it instead of copying their histograms.
     pub fn into_shared(self) -> CellTable<Bytes> {
         CellTable {
             cells: self.cells,
@@ -131,13 +131,13 @@ impl<Buffer: Deref<Target = [u8]>> CellTable<Buffer> {
         })
     }
 
-    /// Bytes in use, for budgets of memory.
+    /// Bytes in use, for memory accounting.
     pub fn heap_bytes(&self) -> usize {
         size_of_val(self.cells.as_slice()) + self.durations.len()
     }
 }
 
-/// The durations of one cell while they are collected.
+/// An unpacked histogram that accumulates the durations of one cell.
 #[derive(Debug)]
 pub struct Histogram {
     counts: Vec<u64>,
@@ -215,19 +215,19 @@ impl Histogram {
     }
 }
 
-/// A packed histogram. Iterates over [`crate::log_buckets::code`] and spans, the longest durations first.
+/// A packed histogram. Iterates over pairs of [`crate::log_buckets::code`] and span count, longest durations first.
 #[derive(Debug, Clone)]
 pub struct Durations<'a> {
     /// Exact, so that a percentile never lies outside of the durations that occurred.
     pub min_nanos: u64,
     pub max_nanos: u64,
-    /// The bucket above the next one.
+    /// The next bucket to read, plus one.
     above: usize,
     rest: &'a [u8],
 }
 
 impl<'a> Durations<'a> {
-    /// `None` if the cell only counts.
+    /// `None` if the cell has no histogram.
     #[inline]
     pub fn new(packed: &'a [u8]) -> Option<Self> {
         let mut rest = packed;
@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Runs of counts of one size, as busy services have them, and gaps.
+        /// Generates runs of counts of similar magnitude, as busy services have, and gaps between them.
         #[test]
         fn dense_histograms_add_up_bucket_by_bucket(
             lowest in 0..20usize,

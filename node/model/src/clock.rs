@@ -1,12 +1,12 @@
-//! The injectable clock. `server` gives the system's clock, simulations give their own.
+//! The injectable clock. `server` provides the system clock; simulations provide their own.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The two clocks a node may look at.
+/// A node's wall clock and monotonic clock.
 ///
 /// Safety never depends on either: elections and leases use [`Clock::monotonic`], names and retention use
-/// [`Clock::unix_nanos`], and retention distrusts even that.
+/// [`Clock::unix_nanos`], and retention allows for a wrong wall clock.
 pub trait Clock: Send + Sync + 'static {
     /// Wall time in nanoseconds since the Unix epoch. May jump in both directions.
     fn unix_nanos(&self) -> u64;
@@ -14,7 +14,7 @@ pub trait Clock: Send + Sync + 'static {
     fn monotonic(&self) -> Duration;
 }
 
-/// A clock that moves only when told to.
+/// A clock for tests, which moves only when it is advanced or set.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     unix_nanos: AtomicU64,

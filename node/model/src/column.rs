@@ -1,7 +1,7 @@
 //! A query's view of stored spans: typed columns over the rows of one chunk, borrowed from a head or a decoded block.
 //!
-//! A predicate is evaluated once per dictionary value and then on ids; the view therefore shows dictionaries as they are
-//! stored and never one string per row.
+//! A predicate is evaluated once per dictionary value and then on ids, so the view exposes dictionaries as they are
+//! stored, never as one string per row.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,20 +30,21 @@ pub enum DictView<'a> {
         offsets: &'a [u32],
         bytes: &'a [u8],
     },
-    /// Values of any type, as resource and scope attributes are. `None`: absent there. Values may repeat.
+    /// Values of any type, for resource and scope attributes. `None` means that the attribute is absent. Values may
+    /// repeat.
     Values(&'a [Option<Value>]),
 }
 
 /// The values of a column.
 #[derive(Debug, Clone, Copy)]
 pub enum Values<'a> {
-    /// Ids into a dictionary; [`NULL_ID`] where a row of [`Rows::All`] has none.
+    /// Ids into a dictionary; [`NULL_ID`] where a row of [`Rows::All`] has no value.
     Dict {
         /// One per value.
         ids: &'a [u32],
         dict: DictView<'a>,
     },
-    /// Text that was not worth a dictionary.
+    /// Text without dictionary encoding.
     Bytes {
         /// Where value `i` starts; the last entry is the length of `bytes`.
         offsets: &'a [u32],
@@ -85,7 +86,7 @@ impl<'a> DictView<'a> {
     }
 }
 
-/// Entry `index` of values laid end to end; empty when there is no such entry.
+/// Entry `index` of concatenated values; empty when there is no such entry.
 #[inline]
 pub fn slice_at<'a>(offsets: &[u32], bytes: &'a [u8], index: usize) -> &'a [u8] {
     let bounds = offsets.get(index).zip(offsets.get(index + 1));
@@ -169,13 +170,13 @@ pub enum Verdict {
 /// A filter's result as row bitmaps. Row `r` is bit `r % 64` of word `r / 64`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sorted {
-    /// Rows with a value that is kept.
+    /// Rows with a matching value.
     pub kept: Vec<u64>,
     /// Rows whose result is undecided; empty if there are none.
     pub unsure: Vec<u64>,
 }
 
-/// When the spans of a chunk start, to the second.
+/// The start times of a chunk's spans, at a resolution of one second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seconds {
     /// Per row: index into `bounds`.
@@ -260,7 +261,7 @@ impl ColumnCow<'_> {
     }
 }
 
-/// A column the engine may ask for. The physical forms accepted for each are listed; forms may be mixed in one answer.
+/// A column that the engine can read. Each variant lists its accepted physical forms; a chunk may return a mix of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ColumnRef {
     /// Span name: dictionary or bytes, every row.
@@ -299,9 +300,9 @@ pub enum ColumnRef {
     TraceState,
     /// An attribute. One view per physical type it has in this chunk: text, integer, double, bool, raw `AnyValue`.
     /// Resource and scope attributes are dictionaries whose ids are the resources, so that a predicate is evaluated once
-    /// per resource. Of events and links a row repeats per value.
+    /// per resource. For attributes of events and links, a row repeats per value.
     Attribute(Scope, Arc<str>),
-    /// Trace id. Never asked of a chunk's columns (see its trace rows), only of its filters.
+    /// Trace id. Only used with a chunk's filters, never read as a column (the chunk's trace rows hold the ids).
     TraceId,
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-/// The 16 bytes that name a trace. Never all zero once it has passed ingest.
+/// A 16-byte trace id. Never all zero once it has passed ingest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct TraceId(pub [u8; 16]);
 
-/// The 8 bytes that name a span inside its trace. All zero means "no span" where a parent is meant.
+/// An 8-byte span id. As a parent id, all zero means "no parent".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SpanId(pub [u8; 8]);
 
@@ -73,7 +73,7 @@ impl fmt::Debug for SpanId {
     }
 }
 
-/// Why a tenant name was refused. The text is for the client.
+/// Why a tenant name was rejected. The message is returned to the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTenant {
     /// No name at all.
@@ -85,7 +85,7 @@ pub enum InvalidTenant {
     /// A byte outside the allowed set.
     #[error("tenant ID contains unsupported character {0:?}")]
     Character(char),
-    /// `.` or `..`, which mean something to file systems.
+    /// `.` or `..`, which are special in paths.
     #[error("tenant ID is '.' or '..'")]
     Dots,
 }
@@ -100,7 +100,7 @@ impl TenantId {
     /// The one tenant of a node that runs without multitenancy.
     pub const SINGLE: &'static str = "single-tenant";
 
-    /// Checks and takes a name: letters, digits and `!-_.*'()`, at most 150 bytes, not `.` or `..`.
+    /// Validates a name: letters, digits and `!-_.*'()`, at most 150 bytes, not `.` or `..`.
     pub fn new(name: &str) -> Result<Self, InvalidTenant> {
         if name.is_empty() {
             return Err(InvalidTenant::Empty);
@@ -144,7 +144,7 @@ impl TenantId {
         segment
     }
 
-    /// The hash that places a trace of this tenant: xxh3 over tenant, a zero byte, and the trace id.
+    /// The hash that assigns a trace of this tenant to a shard: xxh3 over tenant, a zero byte, and the trace id.
     ///
     /// Part of the on-disk contract: a shard owns a range of this value.
     pub fn placement_hash(&self, trace: &TraceId) -> u64 {
@@ -224,12 +224,12 @@ impl ShardId {
     }
 }
 
-/// A block's permanent id: a version 7 UUID, so that ids sort by the time they were made.
+/// A block's permanent id: a version 7 UUID, so that ids sort by creation time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BlockId(pub u128);
 
 impl BlockId {
-    /// Milliseconds since the Unix epoch when the id was made, from the UUID's first 48 bits.
+    /// Creation time in milliseconds since the Unix epoch, from the UUID's first 48 bits.
     pub fn unix_millis(self) -> u64 {
         u64::try_from(self.0 >> 80).unwrap_or(u64::MAX)
     }
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_are_checked_at_the_door() {
+    fn tenant_names_are_validated() {
         assert!(TenantId::new(&"a".repeat(149)).is_ok());
         assert!(TenantId::new(&"a".repeat(150)).is_ok());
         assert_eq!(TenantId::new(&"a".repeat(151)), Err(InvalidTenant::TooLong));

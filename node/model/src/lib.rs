@@ -5,9 +5,9 @@
 //!
 //! Invariants:
 //! - Raw OTLP bytes are the lossless form of a row. A `Resource`, an `InstrumentationScope`, events and links are kept as
-//!   the bytes they arrived in; [`otlp::write_span`] gives back an OTLP span equal, field by field, to the one appended.
-//! - A [`TenantId`] was checked when it was made, so it may be used in keys and paths after [`TenantId::path_segment`].
-//! - Nothing here reads a clock; [`Clock`] is handed down from `server`.
+//!   the bytes they arrived in; [`otlp::write_span`] returns an OTLP span equal, field by field, to the one appended.
+//! - A [`TenantId`] is validated on construction, so it may be used in keys and paths after [`TenantId::path_segment`].
+//! - Nothing here reads a clock; `server` injects a [`Clock`].
 //!
 //! Out of scope: HTTP and gRPC messages (`wire`), the log (`wal`), files (`block`), TraceQL (`query`).
 

@@ -1,6 +1,7 @@
 //! The uniform wording of a limit in messages: its setting and its value.
 //!
-//! A refusal or truncation message names the excess and then the limit; [`Limit`] is the second half of that sentence.
+//! A rejection or truncation message states the excess and then the limit; [`Limit`] is the second half of that
+//! sentence.
 //! Out of scope: the limits themselves (`settings`).
 
 use std::fmt;
@@ -8,7 +9,7 @@ use std::fmt;
 /// A limit that was reached. Prints as `limit trace_spans_max 50,000`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// The limit's name in the settings file; empty for one that no setting changes.
+    /// The limit's name in the settings file; empty if the limit is not configurable.
     pub setting: &'static str,
     pub max: u64,
 }

@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-/// The answered quantile differs from the exact one by at most this part of it.
+/// The maximum relative error of a quantile.
 pub const RELATIVE_ERROR: f64 = 0.01;
 /// Smaller magnitudes count as zero: a thousandth of a nanosecond, in seconds.
 pub const SMALLEST: f64 = 1e-12;
@@ -15,7 +15,7 @@ const GAMMA: f64 = (1.0 + RELATIVE_ERROR) / (1.0 - RELATIVE_ERROR);
 /// Added to bucket numbers, so that codes of positive values are positive: finite doubles reach ±37 300 buckets.
 const CODE_OFFSET: i32 = 50_000;
 
-/// The bucket of a value as a number that orders like the value. None for NaN and infinities, which are not values.
+/// The bucket of a value as a number that orders like the value. `None` for NaN and infinities.
 #[inline]
 pub fn code(value: f64) -> Option<i32> {
     if !value.is_finite() {
@@ -27,7 +27,7 @@ pub fn code(value: f64) -> Option<i32> {
     }
     // Bucket `b` holds sizes in `(γ^(b-1), γ^b]`.
     let scaled = size.ln() * BUCKETS_PER_E_FOLD;
-    // Rounded up; without an instruction for it, `ceil` is a call.
+    // Rounds up by hand: on targets without a rounding instruction, `ceil` is a function call.
     let whole = scaled as i32;
     let bucket = whole + i32::from(scaled > f64::from(whole));
     Some(if value > 0.0 {
@@ -37,15 +37,15 @@ pub fn code(value: f64) -> Option<i32> {
     })
 }
 
-/// Cells per doubling: narrower than a bucket, so that a cell meets one edge at most. No more, so that those of common
-/// durations stay in the nearest cache.
+/// Cells of the lookup table per doubling of the duration. A cell is narrower than a bucket, so it contains at most one
+/// bucket edge. With more cells, those of common durations would not stay in the L1 cache.
 const CELLS: usize = 64;
-/// Bits of a double below those that tell cells apart.
+/// The number of low bits of a double that do not affect its cell.
 const CELL_SHIFT: u32 = 52 - CELLS.ilog2();
 /// The cell of one nanosecond.
 const FIRST_CELL: usize = 1023 * CELLS;
 
-/// Per cell of durations, up to which nanosecond they are in the bucket of its first, and that bucket.
+/// Per cell: the longest duration that is still in the bucket of the cell's shortest duration, and that bucket.
 static EDGES: LazyLock<Vec<(i64, i32)>> = LazyLock::new(|| {
     let of = |nanos: i64| code(nanos as f64 / 1e9).unwrap_or_default();
     let first_of = |cell: usize| f64::from_bits(((FIRST_CELL + cell) as u64) << CELL_SHIFT).ceil() as i64;
@@ -69,7 +69,7 @@ static EDGES: LazyLock<Vec<(i64, i32)>> = LazyLock::new(|| {
     (0..63 * CELLS).map(edge).collect()
 });
 
-/// [`code`] of durations, without a logarithm.
+/// Computes the [`code`] of durations with a lookup table instead of a logarithm.
 #[derive(Clone, Copy, Debug)]
 pub struct NanosCodes {
     edges: &'static [(i64, i32)],
@@ -88,7 +88,7 @@ impl NanosCodes {
             return 0;
         }
         let cell = ((nanos as f64).to_bits() >> CELL_SHIFT) as usize - FIRST_CELL;
-        // The largest numbers round up to 2^63, the cell behind the last.
+        // The largest numbers round up to 2^63, which is one cell past the end of the table.
         match self.edges.get(cell) {
             Some((last, bucket)) => bucket + i32::from(nanos > *last),
             None => code(nanos as f64 / 1e9).unwrap_or_default(),
@@ -96,7 +96,7 @@ impl NanosCodes {
     }
 }
 
-/// The value that is nearest, in proportion, to everything in a bucket.
+/// The value with the smallest relative error for all values in a bucket.
 pub fn representative(code: i32) -> f64 {
     let of = |bucket: i32| 2.0 * GAMMA.powi(bucket) / (GAMMA + 1.0);
     match code {
@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn durations_need_no_logarithm(bits in 0..63u32, fraction in any::<u64>()) {
+        fn table_lookup_equals_the_logarithmic_code(bits in 0..63u32, fraction in any::<u64>()) {
             let nanos = ((1u64 << bits) | (fraction & ((1 << bits) - 1))).cast_signed();
             for nanos in [nanos, nanos - 1, nanos.saturating_add(1), -nanos, 1 << bits] {
                 prop_assert_eq!(Some(NanosCodes::get().of(nanos)), code(nanos.max(0) as f64 / 1e9), "{}", nanos);

@@ -5,8 +5,7 @@
 //!   1 ResourceSpans ── 1 Resource, 2 ScopeSpans …, 3 schema_url
 //!                         └─ 1 InstrumentationScope, 2 Span …, 3 schema_url
 //! ```
-//! The walker finds structure only. Whether strings are UTF-8, ids well-formed and limits kept is decided once, by
-//! `wire::ingest`.
+//! The walker only parses the structure. `wire::ingest` validates UTF-8, ids and limits, once.
 
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 
@@ -47,7 +46,7 @@ pub fn spans(body: &[u8]) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     members(body, 1).map(inner).flat_map(flat).map(inner).flat_map(flat)
 }
 
-/// The members of repeated field `number`, which must be messages.
+/// The elements of repeated field `number`, which must be messages.
 fn members(message: &[u8], number: u32) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     let mut fields = Fields::new(message);
     let mut failed = false;
@@ -99,7 +98,8 @@ pub struct SpanView<'a> {
     pub flags: u32,
 }
 
-/// A repeated or unknown field of a span, or one sent twice, met while reading it.
+/// A span field that [`read_span`] passes to its callback: a repeated field, an unknown one, or one that was sent
+/// twice.
 #[derive(Debug, Clone, Copy)]
 pub enum Repeated<'a> {
     /// A `KeyValue` message.
@@ -122,7 +122,8 @@ pub enum Repeated<'a> {
 /// The tag of a span's `attributes` field.
 const ATTRIBUTE_TAG: u8 = (span_field::ATTRIBUTES as u8) << 3 | 2;
 
-/// Reads one span in one pass: single-valued fields into the view, everything else through `each` in the order met.
+/// Reads one span in one pass: single-valued fields go into the view, and all others are passed to `each` in wire
+/// order.
 #[inline]
 pub fn read_span<'a, E: From<Malformed>>(
     span: &'a [u8],
@@ -270,7 +271,7 @@ pub fn attributes(message: &[u8], number: u32) -> impl Iterator<Item = Result<(&
     members(message, number).map(|pair| read_key_value(pair?).map(|pair| (pair.key, pair.value)))
 }
 
-/// A span's fields in the form the table keeps them, ready to be written as OTLP.
+/// A span's fields as the table stores them, ready to be written as OTLP.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SpanParts<'a> {
     pub trace_id: [u8; 16],
@@ -301,14 +302,14 @@ pub struct SpanParts<'a> {
     pub events: &'a [u8],
     /// Raw `links` fields, tags included.
     pub links: &'a [u8],
-    /// Raw fields that have no column: unknown ones and unusual spellings of known ones.
+    /// Raw fields that have no column: unknown fields and unusual encodings of known ones.
     pub extra: &'a [u8],
 }
 
 /// Writes a `Span` message; `attributes` writes the attribute fields (tag 9 included).
 ///
-/// The inverse of appending to a table up to field order and the spelling of defaults, neither of which means anything in
-/// protobuf.
+/// The inverse of appending to a table, except for field order and the encoding of defaults, which are not significant
+/// in protobuf.
 pub fn write_span(out: &mut Vec<u8>, parts: &SpanParts<'_>, attributes: impl FnOnce(&mut Vec<u8>)) {
     proto::write_bytes(out, span_field::TRACE_ID, &parts.trace_id);
     proto::write_bytes(out, span_field::SPAN_ID, &parts.span_id);
@@ -374,7 +375,7 @@ mod tests {
             proto::write_bytes(&mut message, 1, key.as_bytes());
             proto::write_bytes(&mut message, 2, &value);
             prop_assert_eq!(read_key_value(&message), read_any_key_value(&message));
-            // A damaged message must not pass for the usual form.
+            // The fast path must not accept a damaged message.
             message.truncate(cut);
             if let Some(byte) = message.get_mut(usize::from(flip.0)) {
                 *byte = flip.1;

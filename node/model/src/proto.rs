@@ -1,7 +1,7 @@
 //! Protobuf's wire form, read without copying and written without a schema.
 //!
 //! Hand-written because the ingest path must not build one owned struct per span: walking the same bytes is nine times
-//! cheaper than decoding them. Everything read here is bounds-checked; a bad length or a bad wire type is [`Malformed`].
+//! cheaper than decoding them. Every read is bounds-checked; a bad length or a bad wire type is [`Malformed`].
 
 /// Why bytes are not a protobuf message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -70,7 +70,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The next field, or `None` at the end of the message.
-    // Inlined by force: returned through memory, the result costs more than the parsing (a third of `wire`'s scan).
+    // Always inlined: returning the result through memory costs more than the parsing (a third of `wire`'s scan).
     #[inline(always)]
     pub fn next_field(&mut self) -> Result<Option<Entry<'a>>, Malformed> {
         let start = self.rest;
@@ -96,8 +96,8 @@ impl<'a> Fields<'a> {
         Ok(Some(Entry { number, value, raw }))
     }
 
-    /// The next field if it is length-delimited, has a one-byte tag, this one, and fewer than 128 bytes; else nothing is
-    /// read. For messages that mostly consist of such fields.
+    /// The next field if it is length-delimited, has the one-byte tag `tag`, and is shorter than 128 bytes; otherwise
+    /// nothing is consumed. A fast path for messages that mostly consist of such fields.
     #[inline]
     pub fn next_short(&mut self, tag: u8) -> Option<Entry<'a>> {
         match self.rest {
@@ -136,7 +136,7 @@ impl<'a> Fields<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// The value as a length-delimited one.
+    /// The value of a length-delimited field.
     #[inline]
     pub fn bytes(&self) -> Result<&'a [u8], Malformed> {
         match self.value {
@@ -154,7 +154,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The value as a fixed 64-bit one.
+    /// The value of a fixed 64-bit field.
     #[inline]
     pub fn fixed64(&self) -> Result<u64, Malformed> {
         match self.value {
@@ -163,7 +163,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The value as a fixed 32-bit one.
+    /// The value of a fixed 32-bit field.
     #[inline]
     pub fn fixed32(&self) -> Result<u32, Malformed> {
         match self.value {
@@ -173,7 +173,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Takes a varint from the front; on an error nothing is taken.
+/// Reads a varint from the front; on an error nothing is consumed.
 #[inline]
 pub(crate) fn take_varint(from: &mut &[u8]) -> Result<u64, Malformed> {
     if let [first, rest @ ..] = *from
@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_come_back_as_written() {
+    fn fields_round_trip() {
         let mut message = Vec::new();
         write_varint_field(&mut message, 1, 300);
         write_bytes(&mut message, 2, b"abc");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn varint_length_matches_what_is_written() {
+    fn varint_len_matches_the_encoding() {
         for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
             let mut out = Vec::new();
             write_varint(&mut out, value);

@@ -1,9 +1,9 @@
 //! The columnar table of spans of one tenant: the head's in-memory format and the block writer's input.
 //!
-//! A row is appended straight from OTLP bytes, once. Traces, resources, scopes, names and repeated attribute values are
-//! interned, so that a predicate looks at each distinct value once, and so that the block writer gets its dictionaries for
-//! nothing. Attributes are sparse: a column exists per (key, type) and lists only the rows that have it; that is half the
-//! cost of one dense builder per key and a fifth of the memory of owned structs.
+//! A row is appended once, straight from OTLP bytes. Traces, resources, scopes, names and repeated attribute values are
+//! interned, so that a predicate is evaluated once per distinct value, and the block writer need not build
+//! dictionaries. Attributes are sparse: there is a column per (key, type), which lists only the rows that have a value.
+//! That takes half the time of one dense builder per key and a fifth of the memory of owned structs.
 //!
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;
@@ -34,8 +34,8 @@ use crate::times::TimeCoverage;
 use crate::tree::ShownAs;
 use crate::value::ValueRef;
 
-/// Attribute columns one table may have. A sender that invents keys fills the tail instead of memory: real services have
-/// a few hundred keys (447 in the data set the layout was measured on).
+/// The maximum number of attribute columns in a table. Further keys go into `tail`, so a sender that generates keys
+/// cannot exhaust memory. Real services have a few hundred keys (447 in the data set the layout was measured on).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 4096;
 
 /// The entity that an attribute belongs to.
@@ -55,7 +55,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// As TraceQL writes it before the dot.
+    /// The scope's TraceQL prefix, without the dot.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Span => "span",
@@ -67,7 +67,7 @@ impl Scope {
     }
 }
 
-/// How much of one trace a table holds.
+/// The size of one trace's spans in a table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TraceSize {
     /// OTLP bytes of its spans.
@@ -81,7 +81,7 @@ const NO_COLUMN: u32 = u32::MAX;
 #[derive(Debug, Clone, Default)]
 pub struct SpanTable {
     traces: Vec<TraceId>,
-    /// Per trace: OTLP bytes and spans so far, for the limit on one trace.
+    /// Per trace: OTLP bytes and spans so far, for the trace size limit.
     trace_sizes: Vec<TraceSize>,
     /// Upper bounds of the bytes and of the spans of any one trace.
     largest_trace: TraceSize,
@@ -114,19 +114,19 @@ pub struct SpanTable {
     extra: SparseBytes,
     attributes: Vec<AttributeColumn>,
     attribute_index: HashTable<u32>,
-    /// Which column followed column `i - 1` last time; entry 0 is for a span's first attribute. SDKs send the same keys in
-    /// the same order, so one comparison replaces one hash in nine cases of ten.
+    /// Entry `i` is the column that last followed column `i - 1`; entry 0 is for a span's first attribute. SDKs send
+    /// the same keys in the same order, so one comparison replaces a hash lookup in nine cases out of ten.
     next_column: Vec<u32>,
     span_bytes: Vec<u32>,
-    /// OTLP bytes of all rows, for the size a log range will have.
+    /// OTLP bytes of all rows.
     otlp_bytes: u64,
     min_start: u64,
     max_end: u64,
     /// The part of each span that lies within [`crate::times::JOINED_WITHIN_NANOS`] of its end.
     joined_times: TimeCoverage,
-    /// The remaining times at which longer spans count.
+    /// The times of the spans that are longer than that.
     long_times: TimeCoverage,
-    /// Traces of such spans, in arrival order.
+    /// The traces of those long spans, in arrival order.
     long_traces: Vec<u32>,
 }
 
@@ -148,12 +148,12 @@ impl SpanTable {
         self.trace.is_empty()
     }
 
-    /// The id of a resource: its message (`None` when the sender left it out) and schema URL.
+    /// Interns a resource, given its message (`None` when the sender left it out) and schema URL, and returns its id.
     pub fn intern_resource(&mut self, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
         self.resources.intern(&owner_blob(message, schema_url))
     }
 
-    /// The id of an instrumentation scope, likewise.
+    /// Like [`SpanTable::intern_resource`], for an instrumentation scope.
     pub fn intern_scope(&mut self, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
         self.scopes.intern(&owner_blob(message, schema_url))
     }
@@ -171,7 +171,7 @@ impl SpanTable {
             .copied()
     }
 
-    /// How much of the trace with index `trace` is here.
+    /// The size in this table of the trace with index `trace`.
     pub fn trace_size(&self, trace: u32) -> TraceSize {
         self.trace_sizes.get(trace as usize).copied().unwrap_or_default()
     }
@@ -182,7 +182,7 @@ impl SpanTable {
         self.largest_trace
     }
 
-    /// Per row: which trace.
+    /// Per row: index into [`SpanTable::traces`].
     pub fn trace(&self) -> &[u32] {
         &self.trace
     }
@@ -322,14 +322,15 @@ impl SpanTable {
         self.max_end
     }
 
-    /// The times at which its spans count for windows ([`SpanTimes`]).
+    /// The times at which the table's spans match a query window ([`SpanTimes`]).
     pub fn times(&self) -> TimeCoverage {
         let mut times = self.joined_times.clone();
         times.add_all(&self.long_times);
         times
     }
 
-    /// The times near which other parts of its traces are looked for. Those of [`SpanTable::long_traces`] may lie elsewhere.
+    /// The times near which queries search for other parts of the table's traces. Parts of [`SpanTable::long_traces`]
+    /// may lie elsewhere.
     pub fn joined_times(&self) -> &TimeCoverage {
         &self.joined_times
     }
@@ -357,7 +358,7 @@ impl SpanTable {
         self.write_parts(row, &self.parts(row), out);
     }
 
-    /// Writes the row `shown.row` with other ids than it came with: see [`crate::tree::distinct_ids`].
+    /// Writes the row `shown.row` with substituted ids: see [`crate::tree::distinct_ids`].
     pub fn write_span_as(&self, shown: &ShownAs, out: &mut Vec<u8>) {
         let parts = SpanParts {
             span_id: shown.id.to_be_bytes(),
@@ -456,7 +457,7 @@ pub fn write_attribute(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) {
 }
 
 /// The bytes under which a resource or scope is interned: `[0|1 message present][varint length][schema url][message]`.
-/// [`read_owner`] takes them apart.
+/// [`read_owner`] decodes them.
 pub fn owner_blob(message: Option<&[u8]>, schema_url: &[u8]) -> Vec<u8> {
     let mut blob = Vec::with_capacity(3 + schema_url.len() + message.map_or(0, <[u8]>::len));
     blob.push(u8::from(message.is_some()));
@@ -465,8 +466,8 @@ pub fn owner_blob(message: Option<&[u8]>, schema_url: &[u8]) -> Vec<u8> {
     blob
 }
 
-/// Takes a blob of [`owner_blob`] apart: the `Resource` or `InstrumentationScope` message (`None` when the sender left it out) and the
-/// schema URL.
+/// Decodes an [`owner_blob`] into the `Resource` or `InstrumentationScope` message (`None` when the sender left it out)
+/// and the schema URL.
 pub fn read_owner(blob: &[u8]) -> Result<(Option<&[u8]>, &[u8]), Malformed> {
     let (present, rest) = blob.split_first().ok_or(Malformed::Truncated)?;
     let mut length = 0u64;

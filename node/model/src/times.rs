@@ -1,19 +1,20 @@
 //! Time ranges of spans: which query windows a span belongs to, and the times of many spans as a few intervals.
 //!
-//! One span with a wrong clock, or one that lasts for weeks, must not make its whole block appear to cover that time. So
-//! stored spans are described by several intervals instead of one, and a span counts with a bounded part of its duration.
+//! One span with a wrong clock, or one that lasts for weeks, must not make its whole block appear to cover that time.
+//! So stored spans are described by several intervals instead of one, and only a bounded part of a span's duration
+//! counts.
 
 /// Queries join the parts of a trace that lie at most this far apart.
 pub const JOINED_WITHIN_NANOS: u64 = 3_600 * 1_000_000_000;
-/// A span counts with its start and with this much of its duration before its end.
+/// A span matches query windows at its start and during this much time before its end.
 pub const SPAN_REACH_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
-/// Most intervals of one [`TimeCoverage`]: one for the bulk of a flush, and a few for outliers.
+/// The maximum number of intervals in a [`TimeCoverage`]: one for the bulk of a flush, and a few for outliers.
 const INTERVALS_MAX: usize = 8;
 /// Intervals with a shorter gap between them are merged.
 const GAP_NANOS: u64 = 60 * 1_000_000_000;
 
-/// The times at which one span counts for a window: all of its duration, or its start and its last day.
+/// The times at which one span matches a query window: all of its duration, or its start and its last day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpanTimes {
     start: u64,
@@ -22,8 +23,8 @@ pub struct SpanTimes {
 }
 
 impl SpanTimes {
-    /// The times of a span from `start` to `end`. One that ends before it starts has no duration; one without a start
-    /// counts as of its end.
+    /// The times of a span from `start` to `end`. A span that ends before it starts has no duration; a span without a
+    /// start is placed at its end.
     pub fn new(start_unix_nanos: u64, end_unix_nanos: u64) -> Self {
         let end = end_unix_nanos.max(start_unix_nanos);
         let start = if start_unix_nanos == 0 { end } else { start_unix_nanos };
@@ -40,7 +41,7 @@ impl SpanTimes {
         starts_inside || (self.recent <= end_unix_nanos && start_unix_nanos <= self.end)
     }
 
-    /// The span's last part, near which other parts of its trace are looked for.
+    /// The span's last part, near which queries search for other parts of its trace.
     pub fn joined(&self) -> (u64, u64) {
         (self.start.max(self.end.saturating_sub(JOINED_WITHIN_NANOS)), self.end)
     }
@@ -51,7 +52,7 @@ impl SpanTimes {
     }
 }
 
-/// Times as a few intervals, which may cover more than was added but never less.
+/// A set of times, approximated by a few intervals that may cover more than was added but never less.
 ///
 /// Invariant: intervals ascend and do not touch; there are at most [`INTERVALS_MAX`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl TimeCoverage {
         self.intervals.is_empty()
     }
 
-    /// Covers the interval too.
+    /// Extends the coverage to include this interval.
     #[inline]
     pub fn add(&mut self, start: u64, end: u64) {
         // New spans are mostly the latest ones.
@@ -93,7 +94,7 @@ impl TimeCoverage {
         }
     }
 
-    /// Covers the times at which a span counts.
+    /// Adds the times at which a span matches query windows.
     pub fn add_span(&mut self, times: &SpanTimes) {
         self.add(times.start, times.start);
         self.add(times.recent, times.end);
@@ -130,14 +131,14 @@ impl TimeCoverage {
         are_near(&self.intervals, &other.intervals, within)
     }
 
-    /// The latest time it covers that is not after `end_unix_nanos`.
+    /// The latest covered time that is not after `end_unix_nanos`.
     pub fn latest_until(&self, end_unix_nanos: u64) -> Option<u64> {
         let reached = self.intervals.iter().rev().find(|(from, _)| *from <= end_unix_nanos);
         reached.map(|(_, to)| (*to).min(end_unix_nanos))
     }
 }
 
-/// Whether an interval of each lies no more than `within` nanoseconds from one of the other.
+/// Whether an interval of `some` is within `within` nanoseconds of an interval of `others`.
 pub fn are_near(some: &[(u64, u64)], others: &[(u64, u64)], within: u64) -> bool {
     some.iter().any(|(from, to)| {
         let (from, to) = (from.saturating_sub(within), to.saturating_add(within));
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn near_is_measured_between_ends() {
+    fn distance_is_measured_between_interval_ends() {
         let (one, other) = (TimeCoverage::of(HOUR, 2 * HOUR), TimeCoverage::of(3 * HOUR, 4 * HOUR));
         assert!(one.is_near(&other, HOUR) && other.is_near(&one, HOUR));
         assert!(!one.is_near(&other, HOUR - 1) && !other.is_near(&one, HOUR - 1));
@@ -196,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_was_added_is_covered(added in prop::collection::vec((0..100_000u64, 0..5_000u64), 1..60)) {
+        fn every_added_interval_is_covered(added in prop::collection::vec((0..100_000u64, 0..5_000u64), 1..60)) {
             let minute = 60_000_000_000;
             let spans: Vec<_> = added.iter().map(|(at, length)| (at * minute, (at + length) * minute)).collect();
             let coverage: TimeCoverage = spans.iter().copied().collect();

@@ -1,8 +1,8 @@
-//! Parent-child links in a trace: one rule for blocks, live spans, answers and everything that draws a tree.
+//! Parent-child links in a trace: one rule for blocks, live spans, query results and everything that draws a tree.
 //!
-//! The parent of a span is the span of its trace whose id is its parent id; of several with that id the earliest, and never
-//! the span itself. One case is different: instrumentation for Zipkin, Envoy and Istio give the client's and the server's
-//! span of a call the same id. Where spans of one id are of both kinds, CLIENT and SERVER,
+//! The parent of a span is the span of its trace whose id is its parent id. If several have that id, it is the
+//! earliest; it is never the span itself. There is one exception: instrumentation for Zipkin, Envoy and Istio gives the
+//! client and the server span of a call the same id. Where an id is shared by CLIENT and SERVER spans:
 //!
 //! ```text
 //! sent                              tree
@@ -11,10 +11,10 @@
 //! any     id 3, parent 2
 //! ```
 //! - each server span is a child of the earliest client span, whatever its own parent id is;
-//! - a span that names that id as its parent was called by the server: by the last one that had started by then, as a
-//!   call that was repeated has several, or by the first if none had.
+//! - a span with that id as its parent id is a child of a server span. A retried call has several: the parent is the
+//!   last one that had started when the child started, or the first if none had.
 //!
-//! Spans are stored with the ids they came with. Answers to clients, which know spans by id alone, give the server span
+//! Spans are stored with their original ids. Clients identify spans by id alone, so responses give the server span
 //! another id ([`distinct_ids`]).
 //!
 //! Out of scope: cycles, which the caller must break, and the order of siblings.
@@ -39,7 +39,7 @@ pub struct Node {
     pub id: u64,
     /// The id of its parent; 0 for none.
     pub parent: u64,
-    /// The caller's number of the span.
+    /// The span's row number, chosen by the caller.
     pub row: u32,
 }
 
@@ -50,13 +50,13 @@ impl Node {
     }
 }
 
-/// Spans of both sides of a call that have one id.
+/// The client and server spans of one call, which share an id.
 #[derive(Debug, Clone, Copy)]
 struct Call {
     id: u64,
     /// The earliest client span.
     client: u32,
-    /// First and end in [`Linker::servers`].
+    /// Start and end of the call's range in [`Linker::servers`].
     servers: (u32, u32),
 }
 
@@ -64,7 +64,7 @@ struct Call {
 #[derive(Debug, Default)]
 pub struct Linker {
     by_id: Vec<(u64, u32)>,
-    /// By id.
+    /// Sorted by id.
     calls: Vec<Call>,
     /// Server spans, grouped by call and ordered by start.
     servers: Vec<u32>,
@@ -73,7 +73,7 @@ pub struct Linker {
 impl Linker {
     /// Writes for each of `spans`, which are sorted by [`Node::order`], the index of its parent among them, or [`NONE`].
     ///
-    /// `kind` gives OTLP's `SpanKind`. It is only asked where an id occurs twice.
+    /// `kind` returns OTLP's `SpanKind`. It is only called where an id occurs twice.
     pub fn link(&mut self, spans: &[Node], kind: impl Fn(&Node) -> u8, parents: &mut Vec<u32>) {
         self.by_id.clear();
         self.by_id.extend((0u32..).zip(spans).map(|(at, span)| (span.id, at)));
@@ -92,7 +92,7 @@ impl Linker {
         }
     }
 
-    /// Whether any span of the last trace shares the id of its client's.
+    /// Whether a server span of the last linked trace shares its id with a client span.
     pub fn has_calls(&self) -> bool {
         !self.calls.is_empty()
     }
@@ -128,7 +128,7 @@ impl Linker {
         for ((at, span), parent) in (0u32..).zip(spans).zip(&mut *parents) {
             let Some(call) = self.call(span.parent) else { continue };
             *parent = match span.id == call.id && kind(span) == CLIENT {
-                // A client span that names its own id did not come from the server that it called.
+                // A client span whose parent id is its own id is not a child of the server span that it called.
                 true if at == call.client => NONE,
                 true => call.client,
                 false => self.server_at(call, spans, span.start),
@@ -157,7 +157,7 @@ impl Linker {
     }
 }
 
-/// A span that is shown with other ids than it has.
+/// The substitute ids with which a span is returned to clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShownAs {
     /// [`Node::row`] of the span.
@@ -167,10 +167,11 @@ pub struct ShownAs {
     pub parent: u64,
 }
 
-/// The spans to show with other ids so that every span of a trace can be found by its id, ascending by row: server
-/// spans that share their client's, and their children. Usually empty.
+/// The spans that need substitute ids so that every span of a trace has a unique id, ascending by row: server spans
+/// that share their client span's id, and their children. Usually empty.
 ///
-/// The new id of a span is a hash of its trace, id and start, so that links to it last. Copies of one span get one id.
+/// The new id of a span is a hash of its trace, id and start, so that links to it stay valid. Copies of a span get the
+/// same id.
 pub fn distinct_ids(trace: TraceId, mut spans: Vec<Node>, kind: impl Fn(&Node) -> u8) -> Vec<ShownAs> {
     spans.sort_unstable_by_key(Node::order);
     let (mut linker, mut parents) = (Linker::default(), Vec::new());

@@ -2,7 +2,7 @@
 
 use crate::proto::{self, Field, Malformed};
 
-/// One attribute value as OTLP's `AnyValue` knows it.
+/// One attribute value, as in OTLP's `AnyValue`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     /// `AnyValue` without any member set.
@@ -52,7 +52,7 @@ impl<'a> ValueRef<'a> {
     /// raw, so that nothing is lost.
     #[inline]
     pub fn from_any_value(message: &'a [u8]) -> Result<Self, Malformed> {
-        // Nine values of ten are short texts.
+        // Nine values out of ten are short strings.
         if let [0x0a, length @ 0..0x80, text @ ..] = message
             && text.len() == usize::from(*length)
         {
@@ -89,10 +89,11 @@ impl<'a> ValueRef<'a> {
 }
 
 impl Value {
-    /// How deep [`Value::from_any_value`] follows nested lists and maps. Ingest refuses deeper ones.
+    /// The maximum nesting of lists and maps that [`Value::from_any_value`] decodes. Ingest rejects deeper values.
     pub const DEPTH_MAX: usize = 33;
 
-    /// Decodes an `AnyValue` message whole. Text that is not UTF-8 is refused at ingest, so it is replaced here.
+    /// Decodes an `AnyValue` message recursively. Ingest rejects invalid UTF-8, so here it is replaced without an
+    /// error.
     pub fn from_any_value(message: &[u8]) -> Result<Self, Malformed> {
         Self::decode(message, Self::DEPTH_MAX)
     }

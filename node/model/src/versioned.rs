@@ -1,17 +1,17 @@
-//! Messages that Vivace stores or sends to itself: a format byte, then protobuf fields without a schema file.
+//! Versioned encoding of Vivace's stored and peer messages: a format byte, then protobuf fields without a schema file.
 //!
-//! Fields are only ever added, with new numbers, and a reader ignores those it does not know. Equal values have equal bytes
-//! as long as the writer puts fields in order and sorts its maps.
+//! Fields are only ever added, with new numbers, and a reader ignores unknown fields. Equal values have equal bytes as
+//! long as the writer puts fields in order and sorts its maps.
 
 use std::sync::Arc;
 
 use crate::InvalidTenant;
 use crate::proto::{Entry, Fields, Malformed, write_bytes};
 
-/// Why bytes are not the message that was expected.
+/// Why a versioned message could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Not even well-formed fields.
+    /// The bytes are not valid protobuf.
     #[error("malformed")]
     Malformed(#[from] Malformed),
     /// Written by a newer program.
@@ -25,7 +25,7 @@ pub enum DecodeError {
     /// No bytes at all.
     #[error("empty")]
     Empty,
-    /// A required field is not there, or it is one that this program does not know.
+    /// A required field is absent, or is of a kind that this version does not know.
     #[error("{0} is missing")]
     Missing(&'static str),
     /// A field holds a value that no version wrote.
@@ -41,7 +41,7 @@ pub enum DecodeError {
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// The fields of a message behind its format byte, which must be `known`.
+/// The fields of a message after its format byte, which must be `known`.
 pub fn fields_of(known: u8, message: &[u8]) -> Result<&[u8]> {
     match message {
         [] => Err(DecodeError::Empty),
@@ -50,7 +50,7 @@ pub fn fields_of(known: u8, message: &[u8]) -> Result<&[u8]> {
     }
 }
 
-/// Hands every field to `take`, in the order they were written.
+/// Calls `take` for every field, in wire order.
 pub fn each_field(fields: &[u8], mut take: impl FnMut(&Entry<'_>) -> Result<()>) -> Result<()> {
     let mut fields = Fields::new(fields);
     while let Some(entry) = fields.next_field()? {
@@ -59,7 +59,7 @@ pub fn each_field(fields: &[u8], mut take: impl FnMut(&Entry<'_>) -> Result<()>)
     Ok(())
 }
 
-/// The last field of this number. Looking again for each field is cheap where messages are small.
+/// The last field with this number. Each call scans the message, which is cheap if it is small.
 pub fn find_field(fields: &[u8], number: u32) -> Result<Option<Entry<'_>>> {
     let mut fields = Fields::new(fields);
     let mut found = None;
@@ -88,7 +88,7 @@ pub fn get_text(entry: &Entry<'_>) -> Result<Arc<str>> {
     Ok(Arc::from(text))
 }
 
-/// Appends a field that is a message itself.
+/// Appends a nested message field.
 pub fn write_message(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut inner = Vec::new();
     write(&mut inner);

@@ -1,23 +1,23 @@
 //! Adjusted counts: how many spans a span stands for after its sender's sampling.
 //!
 //! Senders that sample by OpenTelemetry's rules write the rejection threshold into `tracestate`
-//! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). A weight is a whole number of parts,
-//! so that sums do not depend on their order.
+//! (<https://opentelemetry.io/docs/specs/otel/trace/tracestate-probability-sampling/>). Weights are fixed-point
+//! integers, so that sums do not depend on their order.
 
 /// The fixed-point weight of an unsampled span.
 pub const ONE: u64 = 1 << 14;
-/// A span stands for at most 2^18 spans, more than any sampler drops: any sender may write any threshold, and no sum of
-/// weights may overflow.
+/// The maximum weight, 2^18 spans, which exceeds any real sampling ratio. A sender may write any threshold, and sums of
+/// weights must not overflow.
 pub const HEAVIEST: u64 = ONE << 18;
 const _: () = assert!(HEAVIEST.checked_mul(u32::MAX as u64).is_some());
-/// Digits of a rejection threshold; shorter ones lack zeros at the end.
+/// Hex digits of a rejection threshold; a shorter one omits trailing zeros.
 const THRESHOLD_DIGITS: usize = 14;
 
 /// The weight that a `tracestate` gives; `None` if it has no valid threshold.
 pub fn of_trace_state(trace_state: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(trace_state).ok()?;
-    let ours = text.split(',').find_map(|member| member.trim().strip_prefix("ot="))?;
-    let threshold = ours.split(';').find_map(|pair| pair.strip_prefix("th:"))?;
+    let ot_value = text.split(',').find_map(|member| member.trim().strip_prefix("ot="))?;
+    let threshold = ot_value.split(';').find_map(|pair| pair.strip_prefix("th:"))?;
     let is_hex = threshold.bytes().all(|digit| digit.is_ascii_hexdigit());
     if threshold.is_empty() || threshold.len() > THRESHOLD_DIGITS || !is_hex {
         return None;
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thresholds_are_read_as_the_rules_say() {
+    fn thresholds_are_parsed_as_specified() {
         for (text, expected) in [
             ("ot=th:8", Some(2.0)),
             ("ot=th:c;rv:d29d6a7215ced0", Some(4.0)),

@@ -1,14 +1,14 @@
-//! The outer messages of a request, walked once from front to back.
+//! A single-pass visitor over the outer messages of an OTLP request.
 //!
-//! Resource and scope fields may precede or follow the spans: OTLP's encoders write the schema url last. Looking for it
-//! first would read a request twice, so a visitor is given spans as they come, and their resource and scope once these
-//! are known to be whole.
+//! Resource and scope fields may precede or follow the spans: OTLP's encoders write the schema URL last. Searching for
+//! it first would read a request twice, so the visitor receives spans in wire order, and their resource and scope once
+//! these are complete.
 
 use std::borrow::Cow;
 
 use super::{Fields, Malformed};
 
-/// Where a request is malformed, and how.
+/// The malformed message and its error.
 pub type Fault<'a> = (&'a [u8], Malformed);
 
 /// The data that all spans of a `ResourceSpans` or `ScopeSpans` share: the resource or the instrumentation scope.
@@ -23,13 +23,15 @@ pub struct Owner<'a> {
 
 /// The visitor that [`walk`] calls for each part of a request.
 pub trait Visit<'a> {
-    /// A `Span` message. Its scope and resource come later.
+    /// Visits a `Span` message. Its scope and resource are visited later.
     fn span(&mut self, span: &'a [u8]) -> Result<(), Fault<'a>>;
 
-    /// A `ScopeSpans` ends: the spans since the last one belong to this scope. `place` is the `ScopeSpans`.
+    /// Ends a `ScopeSpans`: the spans since the previous call belong to this scope. `place` is the `ScopeSpans`
+    /// message.
     fn scope_ends(&mut self, scope: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>>;
 
-    /// A `ResourceSpans` ends: the scopes since the last one belong to this resource. `place` is the `ResourceSpans`.
+    /// Ends a `ResourceSpans`: the scopes since the previous call belong to this resource. `place` is the
+    /// `ResourceSpans` message.
     fn resource_ends(&mut self, resource: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>>;
 }
 
@@ -51,7 +53,7 @@ fn resource_spans<'a>(message: &'a [u8], visitor: &mut impl Visit<'a>) -> Result
     let mut fields = Fields::new(message);
     while let Some(entry) = fields.next_field().map_err(fault)? {
         match entry.number {
-            1 => resource.piece(entry.bytes().map_err(fault)?).map_err(fault)?,
+            1 => resource.merge_piece(entry.bytes().map_err(fault)?).map_err(fault)?,
             2 => scope_spans(entry.bytes().map_err(fault)?, visitor)?,
             3 => resource.schema_url = entry.bytes().map_err(fault)?,
             _ => {}
@@ -66,7 +68,7 @@ fn scope_spans<'a>(message: &'a [u8], visitor: &mut impl Visit<'a>) -> Result<()
     let mut fields = Fields::new(message);
     while let Some(entry) = fields.next_field().map_err(fault)? {
         match entry.number {
-            1 => scope.piece(entry.bytes().map_err(fault)?).map_err(fault)?,
+            1 => scope.merge_piece(entry.bytes().map_err(fault)?).map_err(fault)?,
             2 => visitor.span(entry.bytes().map_err(fault)?)?,
             3 => scope.schema_url = entry.bytes().map_err(fault)?,
             _ => {}
@@ -76,22 +78,22 @@ fn scope_spans<'a>(message: &'a [u8], visitor: &mut impl Visit<'a>) -> Result<()
 }
 
 impl<'a> Owner<'a> {
-    fn piece(&mut self, message: &'a [u8]) -> Result<(), Malformed> {
+    fn merge_piece(&mut self, message: &'a [u8]) -> Result<(), Malformed> {
         let Some(before) = &mut self.message else {
             self.message = Some(Cow::Borrowed(message));
             return Ok(());
         };
         // A piece that ends inside a field would be completed by the next.
         if let Cow::Borrowed(first) = before {
-            ends_between_fields(first)?;
+            check_complete_fields(first)?;
         }
-        ends_between_fields(message)?;
+        check_complete_fields(message)?;
         before.to_mut().extend_from_slice(message);
         Ok(())
     }
 }
 
-fn ends_between_fields(message: &[u8]) -> Result<(), Malformed> {
+fn check_complete_fields(message: &[u8]) -> Result<(), Malformed> {
     let mut fields = Fields::new(message);
     while fields.next_field()?.is_some() {}
     Ok(())

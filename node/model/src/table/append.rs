@@ -33,7 +33,7 @@ impl SpanTable {
                 self.extra.extend(row, entry.raw);
                 Ok(())
             }
-            // The last one counts. A status in pieces was joined at ingest.
+            // The last value wins. Ingest has already merged a status that was sent in pieces.
             Repeated::Again { .. } => Ok(()),
         });
         match read.and_then(|view| self.append_fields(row, resource, scope, &view)) {
@@ -50,16 +50,16 @@ impl SpanTable {
                 Ok(row)
             }
             Err(error) => {
-                self.forget(row);
+                self.roll_back(row);
                 Err(error)
             }
         }
     }
 
-    /// Appends one span unless the table already holds an equal one: the same trace, span id, and every other field. A
-    /// sender that repeats a span in another batch, after a lost answer, is thereby counted once.
+    /// Appends one span unless the table already holds an equal one: the same trace, span id, and every other field. So
+    /// a span that a sender retries in another batch, after a lost response, is counted once.
     ///
-    /// Returns the new row, or `None` for a span that was there. Errors as [`SpanTable::append`].
+    /// Returns the new row, or `None` for a duplicate. Errors as [`SpanTable::append`].
     pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
         let row = self.append(resource, scope, span)?;
         let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
@@ -96,7 +96,7 @@ impl SpanTable {
 
     /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
     fn pop_row(&mut self, row: u32, otlp_bytes: usize) {
-        self.forget(row);
+        self.roll_back(row);
         let trace = self.trace.pop();
         if let Some(size) = trace.and_then(|trace| self.trace_sizes.get_mut(trace as usize)) {
             size.bytes -= otlp_bytes as u64;
@@ -113,9 +113,9 @@ impl SpanTable {
         self.name.pop();
         self.resource.pop();
         self.scope.pop();
-        self.dropped_attributes.forget(row);
-        self.dropped_events.forget(row);
-        self.dropped_links.forget(row);
+        self.dropped_attributes.roll_back(row);
+        self.dropped_events.roll_back(row);
+        self.dropped_links.roll_back(row);
         self.otlp_bytes -= otlp_bytes as u64;
     }
 
@@ -178,11 +178,11 @@ impl SpanTable {
         self.scope.push(scope);
         self.min_start = self.min_start.min(view.start_unix_nanos);
         self.max_end = self.max_end.max(view.end_unix_nanos.max(view.start_unix_nanos));
-        self.cover(trace, &SpanTimes::new(view.start_unix_nanos, view.end_unix_nanos));
+        self.record_times(trace, &SpanTimes::new(view.start_unix_nanos, view.end_unix_nanos));
         Ok(())
     }
 
-    fn cover(&mut self, trace: u32, times: &SpanTimes) {
+    fn record_times(&mut self, trace: u32, times: &SpanTimes) {
         let (start, end) = times.joined();
         self.joined_times.add(start, end);
         if times.is_long() {
@@ -193,7 +193,8 @@ impl SpanTable {
         }
     }
 
-    /// The status byte: code plus one, or 0 with the message kept raw when it says more than a code and a text.
+    /// Returns the status byte: the code plus one. A status with an unknown code or field is kept raw in `extra`, and
+    /// gives 0.
     fn append_status(&mut self, row: u32, message: &[u8]) -> Result<u8, Malformed> {
         let status = otlp::read_status(message)?;
         if status.code > 2 || status.has_unknown {
@@ -296,8 +297,8 @@ impl SpanTable {
     }
 
     /// Rolls back a failed append in the sparse byte columns.
-    fn forget(&mut self, row: u32) {
-        self.attributes.iter_mut().for_each(|column| column.forget(row));
+    fn roll_back(&mut self, row: u32) {
+        self.attributes.iter_mut().for_each(|column| column.roll_back(row));
         for column in [
             &mut self.events,
             &mut self.links,
@@ -306,7 +307,7 @@ impl SpanTable {
             &mut self.trace_state,
             &mut self.status_message,
         ] {
-            column.forget(row);
+            column.roll_back(row);
         }
     }
 }

@@ -31,21 +31,21 @@ impl ValueType {
     }
 }
 
-/// A text column is sampled once, after this many values …
+/// A text column's cardinality is checked once, after this many values.
 const INTERN_SAMPLE: usize = 8192;
-/// … and stops being a dictionary when more than one in this many of them was new.
+/// The column drops its dictionary if more than one in this many of the sampled values were distinct.
 const INTERN_DISTINCT_DIVISOR: usize = 2;
 
-/// The values of an attribute column, beside [`AttributeColumn::rows`].
+/// The values of an attribute column, parallel to [`AttributeColumn::rows`].
 #[derive(Debug, Clone)]
 pub enum AttributeData {
-    /// Text with repetition.
+    /// Dictionary-encoded text.
     Dict {
         /// One per value.
         ids: Vec<u32>,
         dict: Interner,
     },
-    /// Text that hardly repeats. Holds its own row numbers.
+    /// High-cardinality text. Holds its own row numbers.
     Plain(SparseBytes),
     Int(Vec<i64>),
     Double(Vec<f64>),
@@ -100,7 +100,7 @@ impl AttributeColumn {
         }
     }
 
-    /// The values, beside [`AttributeColumn::rows`].
+    /// The values, parallel to [`AttributeColumn::rows`].
     pub fn data(&self) -> &AttributeData {
         &self.data
     }
@@ -194,13 +194,13 @@ impl AttributeColumn {
         }
     }
 
-    pub(super) fn forget(&mut self, row: u32) {
+    pub(super) fn roll_back(&mut self, row: u32) {
         if self.rows().last() != Some(&row) {
             return;
         }
         match &mut self.data {
             AttributeData::Dict { ids, .. } => drop(ids.pop()),
-            AttributeData::Plain(values) | AttributeData::Raw(values) => values.forget(row),
+            AttributeData::Plain(values) | AttributeData::Raw(values) => values.roll_back(row),
             AttributeData::Int(values) => drop(values.pop()),
             AttributeData::Double(values) => drop(values.pop()),
             AttributeData::Bool(values) => drop(values.pop()),

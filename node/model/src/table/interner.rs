@@ -27,7 +27,7 @@ impl Default for Interner {
 }
 
 impl Interner {
-    /// The id of `value`, new or known.
+    /// The id of `value`, which is added if it is new.
     #[inline]
     pub fn intern(&mut self, value: &[u8]) -> u32 {
         let hash = self.hasher.hash_one(value);
@@ -50,7 +50,7 @@ impl Interner {
         self.index.find(hash, |id| self.get(*id) == value).copied()
     }
 
-    /// The value behind `id`; empty when there is none.
+    /// The value with this id; empty when there is none.
     #[inline]
     pub fn get(&self, id: u32) -> &[u8] {
         slice_at(&self.offsets, &self.bytes, id as usize)

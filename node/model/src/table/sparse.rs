@@ -1,8 +1,9 @@
-//! Columns in which most rows have no value: the rows that have one, and the values side by side.
+//! Sparse columns, in which most rows have no value: a list of the rows that have one, and a parallel list of the
+//! values.
 
 use crate::column::slice_at;
 
-/// Byte strings of some rows. A row appears once; rows ascend.
+/// A sparse column of byte strings. A row appears once; rows ascend.
 #[derive(Debug, Clone)]
 pub struct SparseBytes {
     rows: Vec<u32>,
@@ -21,7 +22,7 @@ impl Default for SparseBytes {
 }
 
 impl SparseBytes {
-    /// Adds `value` to the value of `row`, which must not be below the last row that has one.
+    /// Appends `value` to the value of `row`, which must not be below the last row that has one.
     #[inline]
     pub fn extend(&mut self, row: u32, value: &[u8]) {
         self.bytes.extend_from_slice(value);
@@ -62,8 +63,8 @@ impl SparseBytes {
         &self.bytes
     }
 
-    /// Forgets the value of `row` if it is the last one.
-    pub(super) fn forget(&mut self, row: u32) {
+    /// Removes the value of `row` if it is the last one.
+    pub(super) fn roll_back(&mut self, row: u32) {
         if self.rows.last() == Some(&row) {
             self.rows.pop();
             self.offsets.pop();
@@ -76,7 +77,7 @@ impl SparseBytes {
     }
 }
 
-/// Numbers of some rows. A row appears once; rows ascend.
+/// A sparse column of counts. A row appears once; rows ascend.
 #[derive(Debug, Clone, Default)]
 pub struct SparseCounts {
     rows: Vec<u32>,
@@ -84,14 +85,14 @@ pub struct SparseCounts {
 }
 
 impl SparseCounts {
-    /// Sets the number of `row`, which must be above the last row that has one.
+    /// Sets the count of `row`, which must be above the last row that has one.
     pub fn push(&mut self, row: u32, count: u32) {
         debug_assert!(self.rows.last().is_none_or(|last| *last < row));
         self.rows.push(row);
         self.counts.push(count);
     }
 
-    /// The number of `row`, 0 when it has none.
+    /// The count of `row`, 0 when it has none.
     pub fn get(&self, row: u32) -> u32 {
         self.rows
             .binary_search(&row)
@@ -100,18 +101,18 @@ impl SparseCounts {
             .unwrap_or(0)
     }
 
-    /// Rows that have a number, ascending.
+    /// Rows that have a count, ascending.
     pub fn rows(&self) -> &[u32] {
         &self.rows
     }
 
-    /// The numbers, beside [`SparseCounts::rows`].
+    /// The counts, parallel to [`SparseCounts::rows`].
     pub fn counts(&self) -> &[u32] {
         &self.counts
     }
 
-    /// Forgets the number of `row` if it is the last one.
-    pub(super) fn forget(&mut self, row: u32) {
+    /// Removes the count of `row` if it is the last one.
+    pub(super) fn roll_back(&mut self, row: u32) {
         if self.rows.last() == Some(&row) {
             self.rows.pop();
             self.counts.pop();

@@ -1,4 +1,4 @@
-//! The table against OTLP: everything comes back, nothing twice, nothing grows without bound.
+//! Tests of the span table: OTLP round trips, deduplication, and the limit on columns.
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
 use opentelemetry_proto::tonic::trace::v1::{Span, Status, span};
@@ -80,7 +80,7 @@ prop_compose! {
     }
 }
 
-/// Attribute order means nothing in OTLP, and the table does not keep it.
+/// Attribute order is not significant in OTLP, and the table does not keep it.
 fn sorted(mut span: Span) -> Span {
     span.attributes.sort_by_key(Message::encode_to_vec);
     span
@@ -88,7 +88,7 @@ fn sorted(mut span: Span) -> Span {
 
 proptest! {
     #[test]
-    fn every_span_comes_back_whole(spans in proptest::collection::vec(arbitrary_span(), 1..20)) {
+    fn every_span_round_trips(spans in proptest::collection::vec(arbitrary_span(), 1..20)) {
         let mut table = SpanTable::new();
         let resource = table.intern_resource(Some(b"\x10\x01"), b"url");
         let scope = table.intern_scope(None, b"");
@@ -140,7 +140,7 @@ fn text(key: &str, value: &str) -> KeyValue {
 }
 
 #[test]
-fn text_that_hardly_repeats_leaves_the_dictionary() {
+fn high_cardinality_text_drops_its_dictionary() {
     let mut table = SpanTable::new();
     for n in 0..9000 {
         table
@@ -161,7 +161,7 @@ fn text_that_hardly_repeats_leaves_the_dictionary() {
 }
 
 #[test]
-fn invented_keys_fill_the_tail_and_not_memory() {
+fn keys_beyond_the_column_limit_go_into_the_tail() {
     let mut table = SpanTable::new();
     for n in 0..ATTRIBUTE_COLUMNS_MAX + 1 {
         table.append(0, 0, &minimal(vec![text(&format!("k{n}"), "v")])).unwrap();
@@ -171,7 +171,7 @@ fn invented_keys_fill_the_tail_and_not_memory() {
 }
 
 #[test]
-fn one_key_of_two_types_and_twice_in_one_span() {
+fn a_key_has_a_column_per_type_and_repeats_go_into_the_tail() {
     let mut table = SpanTable::new();
     let int = KeyValue {
         key: "k".into(),
@@ -208,7 +208,7 @@ fn owner_blobs_round_trip() {
 }
 
 #[test]
-fn a_span_sent_twice_is_kept_once_and_a_shared_id_is_not_a_copy() {
+fn duplicates_are_dropped_but_distinct_spans_may_share_an_id() {
     let span = |name: &str, start: u64, attribute: &str| {
         let (trace_id, span_id) = (vec![1; 16], vec![2; 8]);
         let attributes = vec![text("k", attribute)];

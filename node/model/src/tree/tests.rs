@@ -1,4 +1,4 @@
-//! Parents of hand-made traces, and of random ones against a literal implementation of the rule.
+//! Tests of parent resolution: example traces, and random ones against a naive implementation of the rule.
 
 use proptest::prelude::*;
 
@@ -9,10 +9,10 @@ const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 
 /// Id, parent id, start, kind.
-type Made = (u64, u64, u64, u8);
+type TestSpan = (u64, u64, u64, u8);
 
-fn nodes(spans: &[Made]) -> Vec<Node> {
-    let node = |(row, (id, parent, start, _)): (u32, &Made)| Node {
+fn nodes(spans: &[TestSpan]) -> Vec<Node> {
+    let node = |(row, (id, parent, start, _)): (u32, &TestSpan)| Node {
         start: *start,
         id: *id,
         parent: *parent,
@@ -21,8 +21,8 @@ fn nodes(spans: &[Made]) -> Vec<Node> {
     (0u32..).zip(spans).map(node).collect()
 }
 
-/// By span, in the order given: the number of its parent.
-fn parents(spans: &[Made]) -> Vec<Option<usize>> {
+/// For each span, in the order given: the index of its parent.
+fn parents(spans: &[TestSpan]) -> Vec<Option<usize>> {
     let mut sorted = nodes(spans);
     sorted.sort_unstable_by_key(Node::order);
     let mut places = Vec::new();
@@ -38,7 +38,7 @@ fn parents(spans: &[Made]) -> Vec<Option<usize>> {
 fn the_two_sides_of_a_call_may_share_an_id() {
     for (what, spans, expected) in [
         (
-            "Zipkin's: both name the caller's parent",
+            "Zipkin: both spans have the caller's parent id",
             &[
                 (1, 0, 10, SERVER),
                 (2, 1, 20, CLIENT),
@@ -53,7 +53,7 @@ fn the_two_sides_of_a_call_may_share_an_id() {
             &[None, Some(0), Some(1)],
         ),
         (
-            "the call was repeated: each server made its own calls",
+            "the call was retried: each server made its own calls",
             &[
                 (2, 1, 20, CLIENT),
                 (2, 1, 21, SERVER),
@@ -65,7 +65,7 @@ fn the_two_sides_of_a_call_may_share_an_id() {
             &[None, Some(0), Some(0), Some(1), Some(2), Some(1)],
         ),
         (
-            "both name themselves",
+            "the parent id is the span's own id",
             &[(2, 2, 20, CLIENT), (2, 2, 21, SERVER), (2, 2, 22, INTERNAL)],
             &[None, Some(0), Some(1)],
         ),
@@ -97,12 +97,12 @@ fn the_two_sides_of_a_call_may_share_an_id() {
     }
 }
 
-/// The rule, word for word.
-fn parent_in_words(spans: &[Made], at: usize) -> Option<usize> {
+/// A literal implementation of the rule in the module's documentation.
+fn naive_parent(spans: &[TestSpan], at: usize) -> Option<usize> {
     let (id, parent, start, kind) = spans[at];
-    let earliest = |is_one: &dyn Fn(&Made) -> bool| {
-        let ones = (0..spans.len()).filter(|other| is_one(&spans[*other]));
-        ones.min_by_key(|other| (spans[*other].2, spans[*other].0, *other))
+    let earliest = |is_candidate: &dyn Fn(&TestSpan) -> bool| {
+        let candidates = (0..spans.len()).filter(|other| is_candidate(&spans[*other]));
+        candidates.min_by_key(|other| (spans[*other].2, spans[*other].0, *other))
     };
     let client_of = |wanted: u64| earliest(&|other| other.0 == wanted && other.3 == CLIENT);
     let server_of = |wanted: u64| earliest(&|other| other.0 == wanted && other.3 == SERVER);
@@ -129,8 +129,8 @@ fn parent_in_words(spans: &[Made], at: usize) -> Option<usize> {
 
 proptest! {
     #[test]
-    fn parents_are_those_of_the_rule(spans in prop::collection::vec((1u64..8, 0u64..8, 0u64..6, 0u8..=5), 0..14)) {
-        let expected: Vec<_> = (0..spans.len()).map(|at| parent_in_words(&spans, at)).collect();
+    fn parents_match_the_naive_implementation(spans in prop::collection::vec((1u64..8, 0u64..8, 0u64..6, 0u8..=5), 0..14)) {
+        let expected: Vec<_> = (0..spans.len()).map(|at| naive_parent(&spans, at)).collect();
         prop_assert_eq!(parents(&spans), expected);
     }
 
@@ -140,7 +140,7 @@ proptest! {
         calls in prop::collection::vec((0u64..8, 0u64..6, any::<[bool; 2]>()), 1..8),
         inner in prop::collection::vec((0u64..8, 0u64..6), 0..8),
     ) {
-        let mut spans: Vec<Made> = Vec::new();
+        let mut spans: Vec<TestSpan> = Vec::new();
         for (id, (parent, start, [is_sent, is_received])) in (1..).zip(calls) {
             let parent = if parent == id { 0 } else { parent };
             let sides = [is_sent.then_some((id, parent, start, CLIENT)), is_received.then_some((id, parent, start + 1, SERVER))];
@@ -148,22 +148,22 @@ proptest! {
         }
         spans.extend((100..).zip(inner).map(|(id, (parent, start))| (id, parent, start, INTERNAL)));
         let shown = distinct_ids(TraceId([7; 16]), nodes(&spans), |span| spans[span.row as usize].3);
-        let mut seen = spans.clone();
+        let mut substituted = spans.clone();
         for ShownAs { row, id, parent } in &shown {
-            (seen[*row as usize].0, seen[*row as usize].1) = (*id, *parent);
+            (substituted[*row as usize].0, substituted[*row as usize].1) = (*id, *parent);
         }
-        let mut ids: Vec<u64> = seen.iter().map(|span| span.0).collect();
+        let mut ids: Vec<u64> = substituted.iter().map(|span| span.0).collect();
         ids.sort_unstable();
         prop_assert!(ids.windows(2).all(|pair| pair[0] != pair[1]));
-        prop_assert_eq!(parents(&seen), parents(&spans));
-        // Shown again, nothing changes.
-        prop_assert!(distinct_ids(TraceId([7; 16]), nodes(&seen), |span| seen[span.row as usize].3).is_empty());
+        prop_assert_eq!(parents(&substituted), parents(&spans));
+        // Substituting ids is idempotent.
+        prop_assert!(distinct_ids(TraceId([7; 16]), nodes(&substituted), |span| substituted[span.row as usize].3).is_empty());
     }
 }
 
 #[test]
 fn a_new_id_depends_on_its_own_span_alone() {
-    let shown = |spans: &[Made]| distinct_ids(TraceId([7; 16]), nodes(spans), |span| spans[span.row as usize].3);
+    let shown = |spans: &[TestSpan]| distinct_ids(TraceId([7; 16]), nodes(spans), |span| spans[span.row as usize].3);
     let few = shown(&[(2, 0, 20, CLIENT), (2, 0, 21, SERVER)]);
     let many = shown(&[
         (2, 0, 20, CLIENT),
@@ -175,7 +175,7 @@ fn a_new_id_depends_on_its_own_span_alone() {
     assert_eq!((few.len(), few[0]), (1, many[0]));
     assert_eq!((few[0].row, few[0].parent), (1, 2));
     assert_ne!(many[1].id, few[0].id);
-    // A copy of a span stays its copy.
+    // Copies of a span get the same id.
     assert_eq!((many[2].id, many[2].parent), (few[0].id, 2));
     assert_eq!((many[3].id, many[3].parent), (3, few[0].id));
 }
