@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 pub struct Answer {
     pub result: Outcome,
     pub service: String,
-    /// Names for people.
+    /// Display names of the old and the new side.
     pub old: String,
     pub new: String,
-    /// Minute 0.
+    /// Minute 0: the first request to the new pods.
     pub start: u64,
-    /// The verdict rests on so many minutes of the new pods.
+    /// Minutes of the new pods' traffic on which the verdict is based.
     pub minutes: u64,
     /// Share of the traffic in operations that have enough requests on both sides.
     pub compared: f64,
-    /// Whether old pods took requests in the newer half of that time.
+    /// Whether old pods received requests in the second half of those minutes.
     pub together: bool,
     pub requests: Sides<usize>,
     /// Whether counts are of a sample of the traces.
@@ -35,7 +35,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// An answer without a comparison; `message` says why, and what to do.
+    /// An inconclusive answer; `message` gives the reason and the remedy.
     pub fn inconclusive(message: impl Into<String>) -> Self {
         let result = Outcome {
             verdict: Verdict::Inconclusive,
@@ -80,7 +80,7 @@ pub enum Verdict {
 impl Verdict {
     pub const ALL: [Self; 5] = [Self::Pass, Self::Fail, Self::Different, Self::Same, Self::Inconclusive];
 
-    /// As in JSON.
+    /// The verdict's name in JSON.
     pub fn word(self) -> &'static str {
         match self {
             Self::Pass => "pass",
@@ -130,11 +130,11 @@ pub enum Kind {
     Attribute,
 }
 
-/// A difference that is large and not chance.
+/// A difference that is both large and statistically significant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
     pub kind: Kind,
-    /// False if it is only reported.
+    /// Whether the finding fails the rollout; otherwise it is only reported.
     pub fails: bool,
     pub message: String,
     pub operation: String,
@@ -150,7 +150,7 @@ pub struct Finding {
     /// `new / old`; absent if `old` is 0.
     pub times: Option<f64>,
     pub confidence: f64,
-    /// A TraceQL condition for the spans that are meant.
+    /// A TraceQL condition that selects the affected spans.
     pub filter: String,
     /// Requests that reach the limit, and all that were counted.
     pub requests: Sides<[usize; 2]>,
@@ -163,7 +163,7 @@ pub struct OperationSummary {
     pub service: String,
     pub operation: String,
     pub caller: String,
-    /// Of the old traffic; for a selection, of the selected traces.
+    /// The operation's share of the old traffic; for a selection, of the selected traces.
     pub share: f64,
     pub compared: bool,
     pub old: Option<SideSummary>,
@@ -180,7 +180,7 @@ pub struct SideSummary {
     pub calls: f64,
 }
 
-/// Four decimals, so that JSON does not show the noise of `f32`.
+/// Rounds to four decimals, so that JSON does not show `f32` rounding noise.
 pub(crate) fn rounded(value: f64) -> f64 {
     (value * 1e4).round() / 1e4
 }

@@ -1,4 +1,5 @@
-//! Caches the requests of a row group, so that a verdict extracts only those of spans that came since the last one.
+//! Caches the requests of a row group, so that a verdict extracts requests only from spans that arrived since the last
+//! one.
 //!
 //! Invariant: a cached result is used only if extracting again would give the same sample. Each entry records its inputs, and
 //! is checked against those of the scan: the window, the side of each pod, the sampling levels and the split traces.
@@ -19,14 +20,14 @@ const ROW_BYTES: usize = 80;
 
 struct Entry {
     extracted: Arc<Extracted>,
-    /// Clipped to the chunk, so that the longer window of a later verdict is equal.
+    /// Clipped to the chunk's time range, so that it equals the longer window of a later verdict.
     window: TimeRange,
     /// In the order of [`Extracted::pods`].
     sides: Vec<[bool; 2]>,
     levels: Levels,
 }
 
-/// The requests of a chunk's whole traces, at `levels` or lower ones.
+/// The requests of a chunk's complete traces, sampled at `levels` or at lower levels.
 pub(crate) fn cached_or_extracted(
     scan: &Scan,
     chunk: &dyn Chunk,

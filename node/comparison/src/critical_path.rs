@@ -1,16 +1,18 @@
-//! Each span's own time on the critical path, by the rule that the page uses for one trace.
+//! Each span's self time on the critical path, by the rule that the UI uses for a single trace.
 //!
-//! From a span's end backwards: it waited for the child that ended last, before that child's start for the one that ended last
-//! before it, and so on. Time that no such child covers is the span's own. Own times add up to the duration of the root.
+//! The path is traced backwards from a span's end: the span waited for the child that ended last, before that for the
+//! child that ended last before this child's start, and so on. Time that no such child covers is the span's own. Own
+//! times add up to the duration of the root.
 
 use std::cmp::Reverse;
 
 use query::trace_reader::NONE;
 
-/// Clocks differ, so a child that ends up to this part of the root's duration late still counts as awaited.
+/// To allow for clock skew, a child that ends late by up to the root's duration divided by this still counts as
+/// awaited.
 const TOLERANCE: u64 = 1000;
 
-/// A span among others, parents first. Every span without a parent begins a path.
+/// A span in a list in which parents precede their children. Every span without a parent begins a path.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Interval {
     pub(crate) parent: u32,
@@ -23,13 +25,13 @@ pub(crate) struct Interval {
 pub(crate) struct CriticalPath {
     pub(crate) spans: Vec<Interval>,
     order: Vec<u32>,
-    /// By span: its time on the path in which children may still be awaited.
+    /// By span: the part of its time on the path that no child has been assigned yet.
     open: Vec<(u64, u64)>,
     own: Vec<u64>,
 }
 
 impl CriticalPath {
-    /// Nanoseconds for each of `spans`.
+    /// The own time of each of `spans`, in nanoseconds.
     pub(crate) fn own_times(&mut self) -> &[u64] {
         let Self {
             spans,
@@ -51,7 +53,7 @@ impl CriticalPath {
                 order.push(at);
             }
         }
-        // A span is visited before its children, because its parent stands before it.
+        // A span is visited before its children, because parents precede their children in `spans`.
         order.sort_unstable_by_key(|at| (spans[*at as usize].parent, Reverse(spans[*at as usize].end), *at));
         for at in order.iter().map(|at| *at as usize) {
             let (child, parent) = (spans[at], spans[at].parent as usize);

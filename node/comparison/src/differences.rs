@@ -1,7 +1,8 @@
-//! The one place that decides which differences are large and not chance.
+//! Significance tests: the one place that decides which differences are large and statistically significant.
 //!
-//! Each fact gets a limit from the old requests, and Fisher's test compares how many requests of each side reach it. If the old
-//! pods have changed too, only what they do now counts. Benjamini and Hochberg's procedure allows for the number of tests.
+//! Each fact gets a limit from the old requests, and Fisher's exact test compares how many requests of each side reach
+//! it. If the old pods have drifted too, only their requests since minute 0 count. The Benjamini-Hochberg procedure
+//! corrects for multiple testing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,26 +14,26 @@ use crate::table::{Column, Period, Table};
 
 pub(crate) const OLD_MIN: usize = 20;
 pub(crate) const NEW_MIN: usize = 5;
-/// New requests that a rollout's times need.
+/// The minimum number of new requests for comparing times in a rollout.
 pub(crate) const TIMED_MIN: usize = 20;
 pub(crate) const MEDIAN: f64 = 0.5;
 const QUANTILES: [f64; 2] = [MEDIAN, 0.95];
-/// The least increases that matter, in calls and in milliseconds.
+/// The smallest increases that matter, in calls and in milliseconds.
 const MORE_CALLS: f32 = 0.5;
 const MORE_AWAITED: f32 = 2.0;
 const MORE_TIME: f32 = 2.0;
-/// The share of an attribute's value has to double, but by no less and no more than these. Traces of one user or batch share
-/// values, so small differences pass a test that takes them for independent.
+/// The share of an attribute's value has to double, with the required increase clamped to this range. Traces of one
+/// user or batch share values, so small differences would pass a test that assumes independence.
 const MORE_OFTEN: (f64, f64) = (0.25, 0.4);
-/// Old pods have changed if they take so many times as much.
+/// The old pods have drifted if a value has grown by this factor since minute 0.
 const DRIFT: f32 = 1.2;
 /// Significance level of the tests that involve only the old pods' requests since minute 0.
 const CONCURRENT_LEVEL: f64 = 0.05;
-/// A difference has to show in so many slices of time: one client's bad moment is not the release.
+/// A difference has to show in this many time slices, so that one client's brief trouble is not blamed on the release.
 const SLICES_MIN: usize = 3;
 const SLICE: u64 = 10 * SECOND;
 
-/// The parameters that say which differences matter.
+/// The minimum sizes of differences that matter.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Thresholds {
     /// Increase in the share of requests with an error.
@@ -55,20 +56,20 @@ impl Default for Thresholds {
 
 pub(crate) struct Rules<'a> {
     pub(crate) thresholds: &'a Thresholds,
-    /// The accepted probability of a finding by chance.
+    /// The significance level.
     pub(crate) level: f64,
     /// Whether pods are compared, so that differences between machines, moments and names have to be discounted.
     pub(crate) is_rollout: bool,
-    /// Whether old pods still take requests.
+    /// Whether old pods still receive requests.
     pub(crate) together: bool,
-    /// New requests that times need.
+    /// The minimum number of new requests for comparing times.
     pub(crate) timed_min: usize,
 }
 
 pub(crate) struct Difference<'a> {
     pub(crate) table: &'a Table<'a>,
     pub(crate) column: &'a Column<'a>,
-    /// Of the old requests, from which the limit follows.
+    /// The quantile of the old requests from which the limit is derived.
     pub(crate) quantile: f64,
     pub(crate) limit: f32,
     pub(crate) old_rows: Range<usize>,
@@ -104,21 +105,21 @@ pub(crate) fn differences<'a>(tables: &'a [Table<'a>], rules: &Rules<'_>) -> Vec
     for (at, difference) in found.iter_mut().enumerate().rev() {
         adjusted = adjusted.min(difference.p * tests as f64 / (at + 1) as f64);
         difference.p = adjusted;
-        // The levels of all looks at the same data add up to 1 %.
+        // The significance levels of all repeated tests on the same data add up to 1 %.
         difference.confidence = (1.0 - adjusted * 0.01 / rules.level).min(0.9999);
     }
     found.retain(|difference| difference.p <= rules.level);
     found
 }
 
-/// One fact of one operation.
+/// The significance test for one fact of one operation.
 struct Test<'a, 'r> {
     table: &'a Table<'a>,
     column: &'a Column<'a>,
     rules: &'r Rules<'r>,
     measure: Measure,
     values: Vec<f32>,
-    /// Old requests of the same time as `new`.
+    /// Old requests from the same period as `new`.
     concurrent: Range<usize>,
     new: Range<usize>,
 }
@@ -127,7 +128,7 @@ impl<'a, 'r> Test<'a, 'r> {
     /// `None` if the fact cannot be tested.
     fn new(table: &'a Table<'a>, column: &'a Column<'a>, rules: &'r Rules<'r>) -> Option<Self> {
         let measure = column.fact.measure;
-        // Calls and times count in the newer half only, when caches are warm.
+        // Calls and times are compared only in the second half of the period, when caches are warm.
         let (concurrent, new) = match measure.is_binary() {
             true => (table.rows(Period::OldEarly, Period::OldLate), table.new_rows()),
             false => (
@@ -140,7 +141,8 @@ impl<'a, 'r> Test<'a, 'r> {
         if measure == Measure::Retries || new.len() < NEW_MIN || is_untimed {
             return None;
         }
-        // A call or an error may only have been renamed. It is counted together with those that it may have replaced.
+        // A call or an error may only have been renamed, so it is counted together with the facts that it may have
+        // replaced.
         let is_replaced = |other: &Column<'_>| {
             let is_alike = other.fact.detail == column.fact.detail || other.fact.name == column.fact.name;
             other.fact.measure == measure && other.new == 0 && is_alike
@@ -169,7 +171,7 @@ impl<'a, 'r> Test<'a, 'r> {
         }
     }
 
-    /// New requests that have to reach the limit of this quantile.
+    /// The number of new requests that have to reach the limit of this quantile.
     fn hits_min(&self, quantile: f64) -> usize {
         (self.new.len() as f64 * (1.0 - quantile) - 1e-6).ceil() as usize
     }
@@ -211,7 +213,7 @@ impl<'a, 'r> Test<'a, 'r> {
         if !is_large || !is_spread() {
             return None;
         }
-        // Old pods that are gone cannot show more than they have, so then the time before has to do.
+        // Old pods that no longer run will send no more requests, so in that case the earlier baseline has to suffice.
         let differs_now = concurrent.of == 0 || !self.rules.together || fisher(concurrent, new) <= CONCURRENT_LEVEL;
         Some(Difference {
             table: self.table,
@@ -238,7 +240,7 @@ impl<'a, 'r> Test<'a, 'r> {
         }
     }
 
-    /// Whether the old pods do more since minute 0 than before.
+    /// Whether the old pods' values have grown since minute 0.
     fn has_drifted(&self) -> bool {
         let before = self.table.rows(Period::Before, Period::Before);
         if before.is_empty() || self.concurrent.is_empty() {
@@ -258,7 +260,7 @@ impl<'a, 'r> Test<'a, 'r> {
         }
         let mut usual = quantile(&self.values[old_rows.clone()], at);
         if self.measure.is_time() && self.rules.is_rollout {
-            // Machines differ, so new pods are held against the slowest old one.
+            // Machines differ, so new pods are compared with the slowest old pod.
             let pods = self.by_pod(old_rows, OLD_MIN);
             usual = pods.iter().map(|values| quantile(values, at)).fold(usual, f32::max);
         }
@@ -278,7 +280,8 @@ impl<'a, 'r> Test<'a, 'r> {
             .collect()
     }
 
-    /// Whether the limit is reached at several times, and by this share of the requests of two pods if there are several.
+    /// Whether the limit is reached in several time slices and, if there are several pods, by `share` of the requests
+    /// of at least two.
     fn is_spread(&self, limit: f32, share: f64) -> bool {
         let hits = self.new.clone().filter(|at| self.values[*at] >= limit);
         let slices: BTreeSet<u64> = hits

@@ -1,8 +1,9 @@
 //! Finds the requests in a chunk; [`measure`] then reduces them to facts.
 //!
-//! A request begins with a root, or with a server or consumer span whose parent is not of its pod. It is that span with the pod's
-//! spans below it, so a trace may pass through both versions. Of each trace only the earliest request of an operation counts:
-//! retries and callers in a loop are not independent. For a selection, the whole trace is the request.
+//! A request begins with a root, or with a server or consumer span whose parent is in another pod. It consists of that
+//! span and its descendants in the same pod, so a trace may pass through both versions. Only the earliest request of
+//! each operation in a trace counts, because retries and calls in a loop are not independent. For a selection, the
+//! whole trace is the request.
 
 mod measure;
 
@@ -25,7 +26,7 @@ pub(crate) struct Extracted {
     pub(crate) requests: Requests,
     /// The traces that were read.
     pub(crate) whole: Vec<TraceId>,
-    /// The traces that were passed over, because they may have parts in other chunks.
+    /// The traces that were skipped, because they may have parts in other chunks.
     pub(crate) split: Vec<TraceId>,
     /// Every pod of the chunk.
     pub(crate) pods: Vec<Pod>,
@@ -114,7 +115,7 @@ impl Extraction<'_> {
         &self.pods[self.resources[row as usize] as usize]
     }
 
-    /// Ordinals of the whole traces that have one of these rows. Split ones are noted for joining.
+    /// Ordinals of the complete traces that have one of these rows. Split traces are recorded for joining.
     fn whole_traces(&mut self, rows: &[u32], is_sampled: impl Fn(&TraceId) -> bool) -> Vec<u32> {
         let mut is_seen = vec![false; self.traces.ids.len()];
         let mut whole = Vec::new();

@@ -1,4 +1,4 @@
-//! Requests as rows of numbers. A fact that a request does not list is 0.
+//! Requests reduced to facts: sparse rows of numbers, in which a fact that is not listed is 0.
 
 use std::hash::Hash;
 use std::ops::{Index, Range};
@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use model::TraceId;
 use query::value::Static;
 
-/// Longer names and messages are cut.
+/// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;
 
 /// Only requests of the same operation are compared.
@@ -16,7 +16,8 @@ pub struct Operation {
     /// Empty in a rollout, whose two sides may name their service differently.
     pub service: String,
     pub name: String,
-    /// The service of the parent span. A client that stays on one pod would otherwise look like the release.
+    /// The service of the parent span. Without it, the behaviour of a client that sticks to one pod would be blamed on
+    /// the release.
     pub caller: String,
 }
 
@@ -24,13 +25,14 @@ pub struct Operation {
 pub enum Measure {
     /// 1 if the request's first span failed.
     Failed,
-    /// 1 if such a span failed, and none below it.
+    /// 1 if such a span failed and none of its descendants did.
     Error,
-    /// Client and producer spans.
+    /// The number of client and producer spans.
     Calls,
     /// Calls that follow a failed one of the same name and target. Only used for wording.
     Retries,
-    /// All calls on the critical path. Shows that concurrent calls now wait for each other, however short each is.
+    /// The number of calls on the critical path. Detects concurrent calls that have become sequential, however short
+    /// each is.
     Awaited,
     /// Milliseconds of the whole request.
     Duration,
@@ -51,7 +53,7 @@ impl Measure {
     }
 }
 
-/// Something that is measured of each request.
+/// A quantity that is measured for each request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fact {
     pub measure: Measure,
@@ -88,11 +90,11 @@ pub struct Request {
     pub start_unix_nanos: u64,
     /// A hash of the pod's identity.
     pub pod: u64,
-    /// In [`Requests::operations`].
+    /// Index into [`Requests::operations`].
     pub operation: u32,
-    /// Each stratum is sampled by itself; the scan defines them.
+    /// Each stratum is sampled separately; the scan defines the strata.
     pub stratum: u8,
-    /// In [`Requests::values`].
+    /// Range of [`Requests::values`].
     pub values: Range<usize>,
 }
 
@@ -101,7 +103,7 @@ pub struct Requests {
     pub operations: Dictionary<Operation>,
     pub facts: Dictionary<Fact>,
     pub rows: Vec<Request>,
-    /// Number of a fact, and its value.
+    /// Pairs of an index into `facts` and a value.
     pub values: Vec<(u32, f32)>,
 }
 
@@ -150,7 +152,7 @@ impl Requests {
     }
 }
 
-/// Numbers distinct values from 0.
+/// Assigns dense ids, from 0, to distinct values.
 #[derive(Debug, Clone)]
 pub struct Dictionary<T> {
     pub(crate) entries: Vec<T>,

@@ -1,4 +1,4 @@
-//! Turns significant differences into findings: one for each cause, in words, with example traces, most important first.
+//! Turns significant differences into findings: one per cause, with a message and example traces, most important first.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::statistics::{Count, quantile};
 
 const FINDINGS_MAX: usize = 20;
 const ATTRIBUTES_MAX: usize = 10;
-/// In a selection, a time that grew by less than this part of the largest growth explains nothing.
+/// In a selection, a time that grew by less than this fraction of the largest growth is not reported.
 const PART_MIN: f64 = 0.05;
 
 /// A difference with its typical values.
@@ -26,7 +26,7 @@ struct Effect<'a> {
     is_harmful: bool,
 }
 
-/// `service`: of a rollout, whose facts name none.
+/// `service` is the service of a rollout, whose facts do not include one.
 pub(crate) fn findings(mut differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
     // Where both quantiles differ, the median is reported.
     differences.sort_by_key(|one| (one.table.operation, one.column.fact, one.quantile != MEDIAN));
@@ -90,7 +90,8 @@ impl<'a> Effect<'a> {
             medians(&values)
         };
         let is_harmful = match fact.measure {
-            // A new call that is made once is mostly a feature. Unless its target is called more, it is only a new name.
+            // A new call that is made once is usually a feature. If its target is not called more often, the call was
+            // only renamed.
             Measure::Calls if column.old == 0 => {
                 let of_target =
                     table.sum(|other| other.fact.measure == Measure::Calls && other.fact.detail == fact.detail);
@@ -105,7 +106,7 @@ impl<'a> Effect<'a> {
             Measure::Duration => rules.together,
             _ => true,
         };
-        // A slow tail is shown beside the old tail, not beside the old median.
+        // A slow tail is compared with the old tail, not with the old median.
         let old = match difference.quantile == MEDIAN {
             true => old,
             false => quantile(&values[difference.old_rows.clone()], difference.quantile).into(),
@@ -114,7 +115,7 @@ impl<'a> Effect<'a> {
             let retries = fact.with(Measure::Retries);
             Count::reaching(&of_hits(&table.sum(|other| *other.fact == retries)), 1.0).share() >= 0.5
         };
-        // The request in the middle. Values are not negative, so their bits have their order.
+        // Picks the median request. Values are not negative, so their bit patterns sort in the same order.
         let example = |mut rows: Vec<usize>| {
             if rows.is_empty() {
                 return String::new();
@@ -152,7 +153,7 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// `time`: the time of the same calls, if that differs too.
+    /// `time` is the effect on the time of the same calls, if there is one.
     fn finding(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> Finding {
         let Difference {
             table,
@@ -259,7 +260,7 @@ impl<'a> Effect<'a> {
     }
 }
 
-/// The method of a gRPC name (`shop.v1.Cart/GetCart`); any other name as it is.
+/// The method of a gRPC name (`shop.v1.Cart/GetCart`); any other name unchanged.
 pub(crate) fn short(name: &str) -> &str {
     match name.trim_start_matches('/').split_once('/') {
         Some((service, method)) if service.contains('.') && !name.contains(' ') && !method.is_empty() => method,
@@ -267,7 +268,7 @@ pub(crate) fn short(name: &str) -> &str {
     }
 }
 
-/// About two significant digits, and all before the point.
+/// Formats with about two significant digits, but keeps all digits before the point.
 fn number(value: f64) -> String {
     let scale = match value {
         ..1.0 => 100.0,

@@ -1,16 +1,19 @@
-//! Compares what two sets of requests do, and says which differences are not chance.
+//! Compares two sets of requests (canary analysis, or a selection against its baseline) and reports the significant
+//! differences.
 //!
 //! ```text
 //! rollout:    chunks ─► pods::Inventory ─► plan::Plan ─┐                                   ┌► rollout::judge ───┐
 //!                                                      ├► scan::Collector ─► facts::Requests ┤                    ├► answer::Answer
 //! selection:  selection::Selection ────────────────────┘                                   └► Selection::explain ┘
 //! ```
-//! A request is reduced to facts: it failed with this text, called the database 18 times, waited 15 ms for it. Facts are
-//! compared per operation, by Fisher's exact test. ROLLOUTS.md states the rules; `tests/it/ground_truth.rs` judges them.
+//! A request is reduced to facts, such as: failed with this message, called the database 18 times, waited 15 ms for it.
+//! Facts are compared per operation, by Fisher's exact test. ROLLOUTS.md states the rules; `tests/it/ground_truth.rs`
+//! measures their accuracy.
 //!
 //! Invariants:
 //! - a rollout's answer depends neither on how traces are cut into chunks nor on the order of the chunks;
-//! - nothing here does I/O or reads a clock. The caller brings the chunks, and must not judge if one could not be read.
+//! - nothing here does I/O or reads a clock. The caller supplies the chunks, and must not request a verdict if one
+//!   could not be read.
 
 pub mod answer;
 mod cache;

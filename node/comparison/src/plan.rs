@@ -12,11 +12,11 @@ use crate::rollout::{Checkpoint, MINUTES};
 use crate::scan::{PodSet, Scan, Side, Unit};
 use crate::{MINUTE, SECOND, between};
 
-/// Old requests count from so long before minute 0.
+/// The baseline of old requests begins this long before minute 0.
 const BASELINE: u64 = 10 * MINUTE;
-/// A verdict waits so long for spans that SDKs and Collectors still hold.
+/// A verdict waits this long for spans that SDKs and Collectors still buffer.
 const EXPORT_DELAY: u64 = 10 * SECOND;
-/// A release without spans for so long has ended; pods that start later are another attempt.
+/// A release without spans for this long has ended; pods that start later are another attempt.
 const SILENCE: u64 = 2 * MINUTE;
 /// Releases that begin within this time are ordered by version: both may have run before the window.
 const SAME_START: u64 = MINUTE;
@@ -25,7 +25,7 @@ const VERSIONS_MAX: usize = 50;
 /// The parameter `old` or `new`.
 #[derive(Debug, Clone, Default)]
 pub enum Selector {
-    /// The newest pods; or all others.
+    /// For `new`, the newest pods; for `old`, all others.
     #[default]
     Default,
     /// A version, image tag, pod-template hash or Deployment.
@@ -52,15 +52,15 @@ impl Selector {
 #[derive(Debug, Clone)]
 pub struct Question {
     pub service: Option<String>,
-    /// Pods that name no namespace match any.
+    /// Pods without a namespace match any namespace.
     pub namespace: Option<String>,
     pub old: Selector,
     pub new: Selector,
-    /// Where to look for the new pods.
+    /// The window in which to search for the new pods.
     pub window: TimeRange,
-    /// Old requests are those of so many nanoseconds earlier.
+    /// If set, the old requests are taken from this many nanoseconds earlier.
     pub ago: Option<u64>,
-    /// Whether new pods that have gone silent are taken for an earlier rollout, and not judged.
+    /// Whether new pods that have stopped sending spans are treated as an earlier rollout, and not judged.
     pub only_running: bool,
     pub now_unix_nanos: u64,
 }
@@ -68,7 +68,7 @@ pub struct Question {
 /// The comparison that is due.
 #[derive(Debug)]
 pub struct Plan {
-    /// The answer's names and versions.
+    /// The answer so far, with its names and versions filled in.
     pub heading: Answer,
     pub checkpoint: Checkpoint,
     pub scans: Vec<Scan>,
@@ -82,9 +82,9 @@ struct Release<'a> {
 }
 
 impl Question {
-    /// `inventory` holds the spans of the window that satisfy the filter of `new`, if it is one.
+    /// `inventory` holds the pods with spans in the window. If `new` is a filter, only spans that satisfy it count.
     ///
-    /// Errors: an inconclusive answer that says why nothing can be compared.
+    /// Errors: an inconclusive answer with the reason why nothing can be compared.
     pub fn plan(&self, inventory: &Inventory) -> Result<Plan, Box<Answer>> {
         let mut heading = Answer::default();
         match self.decide(inventory, &mut heading) {
@@ -121,7 +121,7 @@ impl Question {
                 heading.new
             ));
         }
-        // The last verdict stays when the new pods are gone.
+        // The last verdict stays the same after the new pods have stopped.
         let end = (new.last + EXPORT_DELAY)
             .min(self.window.end_unix_nanos)
             .min(self.now_unix_nanos.saturating_sub(EXPORT_DELAY));
@@ -197,7 +197,7 @@ impl Question {
             let (pod, like) = (release.pods[0], newest.pods[0]);
             // A version may run in several Deployments. Its earlier attempts are left out.
             let is_same = self.new.name().is_some_and(|name| pod.runs(name)) && release.last >= newest.first;
-            if pod == like || (pod.is_beside(like) && (is_same || self.new.filter().is_some())) {
+            if pod == like || (pod.is_same_service(like) && (is_same || self.new.filter().is_some())) {
                 new.pods.extend(&release.pods);
                 (new.first, new.last) = (new.first.min(release.first), new.last.max(release.last));
             }
@@ -205,7 +205,7 @@ impl Question {
         Ok(new)
     }
 
-    /// Also names the old side in `heading`.
+    /// Also writes the old side's name to `heading`.
     fn old_pods(&self, pods: &[(&Pod, &Activity)], new: &Release<'_>, heading: &mut Answer) -> Result<PodSet, String> {
         let like = new.pods[0];
         if self.ago.is_some() || self.new.filter().is_some() || self.old.filter().is_some() {
@@ -214,7 +214,7 @@ impl Question {
                 Some(ago) => format!("{} {ago} earlier", named.unwrap_or("itself")),
                 None => named.unwrap_or("its other requests").to_owned(),
             };
-            return Ok(PodSet::Beside(like.clone(), self.old.name().map(str::to_owned)));
+            return Ok(PodSet::SameService(like.clone(), self.old.name().map(str::to_owned)));
         }
         let new_releases: BTreeSet<_> = new.pods.iter().map(|pod| (&pod.workload, pod.release())).collect();
         let active = pods
@@ -225,11 +225,12 @@ impl Question {
             pod.environment == like.environment && !new_releases.contains(&(&pod.workload, pod.release()))
         });
         match self.old.name() {
-            // The service's name may follow that of the Deployment, but a version of another service is not meant.
+            // The service may be named after its Deployment, so it may differ. A version matches only within the same
+            // service.
             Some(name) => old.retain(|pod| {
                 pod.workload == name || pod.template == name || (pod.runs(name) && pod.service == like.service)
             }),
-            None => old.retain(|pod| pod.is_beside(like)),
+            None => old.retain(|pod| pod.is_same_service(like)),
         }
         prefer(&mut old, |pod| pod.namespace == like.namespace);
         prefer(&mut old, |pod| pod.service == like.service);
@@ -279,7 +280,7 @@ fn labels(pods: &[&Pod], name: fn(&Pod) -> &str) -> String {
     names.take(5).collect::<Vec<_>>().join(", ")
 }
 
-/// Newest first.
+/// Groups pods into releases, newest first.
 fn releases<'a>(pods: impl Iterator<Item = (&'a Pod, &'a Activity)>) -> Vec<Release<'a>> {
     let mut pods: Vec<_> = pods.collect();
     pods.sort_by_key(|(_, activity)| activity.first_request());

@@ -1,4 +1,4 @@
-//! Which pods sent spans, when, and which release they run, by the attributes of their resources.
+//! The pod inventory: which pods sent spans, when, and which release they run, according to their resource attributes.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -33,7 +33,7 @@ const KEYS: [&str; 12] = [
 /// Estimated memory of a pod in an inventory.
 pub(crate) const POD_BYTES: usize = 512;
 /// Name of a row group's cached inventory.
-const NOTE: &str = "pods";
+const CACHE_KEY: &str = "pods";
 
 /// An instance of a service. Unknown parts are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,7 +83,7 @@ impl Pod {
         hasher.finish()
     }
 
-    /// Equal for pods that run the same code; empty if that is unknown.
+    /// An identifier that is equal for pods that run the same code; empty if unknown.
     pub(crate) fn release(&self) -> &str {
         if self.template.is_empty() {
             self.label()
@@ -92,14 +92,14 @@ impl Pod {
         }
     }
 
-    /// The release's name for people.
+    /// The release's display name.
     pub(crate) fn label(&self) -> &str {
         let names = [&self.version, &self.image_tag, &self.template];
         names.into_iter().find(|name| !name.is_empty()).map_or("", |name| name)
     }
 
-    /// Whether both are of one service in one environment and namespace.
-    pub(crate) fn is_beside(&self, other: &Self) -> bool {
+    /// Whether both pods belong to the same service, environment and namespace.
+    pub(crate) fn is_same_service(&self, other: &Self) -> bool {
         self.service == other.service && self.environment == other.environment && self.namespace == other.namespace
     }
 
@@ -112,17 +112,18 @@ impl Pod {
     }
 }
 
-/// Splits a ReplicaSet's name. Kubernetes spells the decimal digits of a 32-bit hash with `4-9bcdf`.
+/// Splits a ReplicaSet's name into workload and hash. Kubernetes encodes the decimal digits of a 32-bit hash as
+/// `4-9bcdf`.
 fn split_hash(name: &str) -> Option<(&str, &str)> {
     let is_hash = |text: &str| (5..=10).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.rsplit_once('-').filter(|(_, hash)| is_hash(hash))
 }
 
-/// Starts of a pod's spans, in unix nanoseconds.
+/// The first and last start of a pod's spans, in unix nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
     first: u64,
-    /// Of server and consumer spans.
+    /// The first start of a server or consumer span.
     first_incoming: u64,
     pub(crate) last: u64,
 }
@@ -134,7 +135,7 @@ impl Activity {
         last: 0,
     };
 
-    /// A pod that took requests from `first` to `last`.
+    /// A pod that served requests from `first` to `last`.
     pub fn new(first: u64, last: u64) -> Self {
         Self {
             first,
@@ -143,7 +144,7 @@ impl Activity {
         }
     }
 
-    /// Spans of the start-up, such as migrations, count only for pods that take no requests.
+    /// Start-up spans, such as migrations, count only for pods that serve no requests.
     pub(crate) fn first_request(self) -> u64 {
         if self.first_incoming == u64::MAX {
             self.first
@@ -180,13 +181,13 @@ impl Inventory {
             return Ok(());
         }
         let is_cacheable = filter.is_none() && window.covers(&chunk.start_range());
-        let cached = if is_cacheable { chunk.recall(NOTE)? } else { None };
+        let cached = if is_cacheable { chunk.recall(CACHE_KEY)? } else { None };
         let found = match cached.and_then(|note| note.downcast::<Self>().ok()) {
             Some(cached) => cached,
             None => {
                 let found = Arc::new(Self::read(chunk, window, filter, is_cacheable, budget)?);
                 if is_cacheable {
-                    chunk.remember(NOTE, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
+                    chunk.remember(CACHE_KEY, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
                 }
                 found
             }

@@ -1,7 +1,7 @@
 //! The verdict on a rollout.
 //!
-//! Verdicts are made only at fixed [`MINUTES`], with significance levels that add up to 1 %. Asking more often therefore does not
-//! make more harmless rollouts fail.
+//! Verdicts are made only at fixed [`MINUTES`], with significance levels that add up to 1 %. Polling more often
+//! therefore does not make more harmless rollouts fail.
 
 use crate::MINUTE;
 use crate::answer::{Answer, Finding, Outcome, Sides, Verdict, rounded};
@@ -12,9 +12,10 @@ use crate::findings::{findings, short};
 use crate::scan::NEW;
 use crate::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 
-/// After the first request of the new pods.
+/// The checkpoints, in minutes after the first request to the new pods.
 pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
-/// To pass takes so many minutes, and so many new requests in the operations of this share of the old traffic.
+/// A pass needs `PASS_MINUTES` minutes, and `PASS_REQUESTS` new requests in each of the operations that make up
+/// `PASS_SHARE` of the old traffic.
 const PASS_MINUTES: u64 = 3;
 const PASS_REQUESTS: usize = 50;
 const PASS_SHARE: f64 = 0.9;
@@ -48,7 +49,7 @@ impl Checkpoint {
     }
 }
 
-/// Completes `heading`. Requests after the checkpoint are not looked at.
+/// Completes `heading` with the verdict. Requests after the checkpoint are ignored.
 pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
     let (mut tables, left_out) = tables(requests, |request| checkpoint.period(request));
     tables.sort_by(|a, b| b.share.total_cmp(&a.share));
@@ -60,19 +61,20 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
         together: tables
             .iter()
             .any(|table| !table.rows(Period::OldLate, Period::OldLate).is_empty()),
-        // Times of the first minute are those of a cold start.
+        // Times are not compared in the first minute, which is a cold start.
         timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
     };
     let (confirmed, unconfirmed) = differences(&tables, &rules)
         .into_iter()
         .partition(|one| one.is_confirmed);
-    let [findings, doubts] = [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
+    let [findings, unconfirmed_findings] =
+        [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
     let compared = compared_share(&tables, is_compared);
     let counts = request_counts(&tables);
 
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
         (Verdict::Fail, finding.message.clone())
-    } else if let Some(Finding { message, .. }) = doubts.iter().find(|finding| finding.fails) {
+    } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
         let message = format!("{message}, but the old pods may do the same now; wait for more of their requests");
         (Verdict::Inconclusive, message)
     } else if compared < PASS_SHARE {

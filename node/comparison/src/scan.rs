@@ -1,7 +1,7 @@
-//! Which requests a comparison reads, and the bounded sample that is kept of them.
+//! Scans of a comparison: the requests to read, and a bounded sample of them.
 //!
-//! A stratum at level `n` keeps the traces whose hashed id begins with `n` zero bits. Its level rises while it holds too many, so
-//! the final sample is the same in whatever order chunks arrive.
+//! A stratum at level `n` keeps the traces whose hashed id begins with `n` zero bits. Its level rises while it holds
+//! too many requests, so the final sample does not depend on the order of the chunks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::pods::Pod;
 
 /// Stratum of a rollout's old requests.
 pub const OLD: u8 = 0;
-/// Stratum of its new requests.
+/// Stratum of a rollout's new requests.
 pub const NEW: u8 = 1;
 
 /// The strata of a selection: for each root, traces that do not match, match in the window, and match outside it.
@@ -41,7 +41,7 @@ pub struct Scan {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Unit {
-    /// Requests to pods, by stratum. One that belongs to both sides is new.
+    /// Requests to pods, by stratum. A request that matches both sides counts as new.
     Requests(Box<[Option<Side>; 2]>),
     /// Whole traces with these roots. Without roots: all selected traces, and no facts.
     Traces {
@@ -60,15 +60,17 @@ pub(crate) struct Side {
 #[derive(Debug, Clone)]
 pub(crate) enum PodSet {
     Listed(BTreeSet<u64>),
-    /// The pods beside this one, or those of them that have this name.
-    Beside(Pod, Option<String>),
+    /// The pods of this pod's service, environment and namespace; if a name is given, only those that have it.
+    SameService(Pod, Option<String>),
 }
 
 impl PodSet {
     pub(crate) fn contains(&self, pod: &Pod) -> bool {
         match self {
             Self::Listed(ids) => ids.contains(&pod.id()),
-            Self::Beside(like, name) => pod.is_beside(like) && name.as_ref().is_none_or(|name| pod.has_name(name)),
+            Self::SameService(like, name) => {
+                pod.is_same_service(like) && name.as_ref().is_none_or(|name| pod.has_name(name))
+            }
         }
     }
 }
@@ -90,11 +92,11 @@ impl Scan {
         }
     }
 
-    /// All requests to the pods beside `like`, as old ones.
+    /// A scan of all requests to the service of `like` in its environment and namespace, as the old side.
     pub fn of_service(like: Pod, window: TimeRange) -> Self {
         let service = Some(like.service.clone());
         let old = Side {
-            pods: PodSet::Beside(like, None),
+            pods: PodSet::SameService(like, None),
             filter: None,
         };
         Self {
@@ -122,7 +124,7 @@ impl Levels {
     }
 }
 
-/// The requests that a comparison rests on.
+/// The sampled requests on which a comparison is based.
 #[derive(Debug, Default)]
 pub struct Sample {
     pub requests: Requests,
@@ -179,9 +181,10 @@ impl Collector {
         }
     }
 
-    /// Adds the requests of the chunk's whole traces. Returns the split traces that have to be joined and added as well.
+    /// Adds the requests of the chunk's complete traces. Returns the split traces that have to be joined and added as
+    /// well.
     ///
-    /// Errors: those of the chunk and the budget, in which the sample's memory stays counted.
+    /// Errors: those of the chunk and the budget. The sample's memory stays charged to the budget.
     pub fn add_chunk(
         &self,
         scan: &Scan,
@@ -199,14 +202,14 @@ impl Collector {
             sample.raise_level(full);
         }
         budget.release(std::mem::take(&mut sample.held_bytes));
-        // The tables that the comparison builds take as much again.
+        // The tables that the comparison builds need the same amount again.
         let bytes = 2 * sample.requests.heap_bytes();
         budget.hold(bytes)?;
         sample.held_bytes = bytes;
         Ok(extracted.split.clone())
     }
 
-    /// Takes the sample out.
+    /// Returns the sample and leaves the collector empty.
     pub fn finish(&self) -> Sample {
         std::mem::take(&mut self.sample.lock())
     }

@@ -1,7 +1,8 @@
-//! "What is different here?": the traces that a search selects in a window, against other traces with the same root.
+//! "What is different here?": compares the traces that a search selects in a window with other traces that have the
+//! same root.
 //!
-//! A first scan finds the commonest roots of the selection. A second one samples their traces in the hour around the window, each
-//! root by itself, so that a rare one has a baseline too.
+//! A first scan finds the most common roots of the selection. A second scan samples their traces in the hour around the
+//! window, separately for each root, so that a rare root has a baseline too.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -18,10 +19,10 @@ use crate::statistics::quantile;
 use crate::table::{Period, Table, compared_share, request_counts, tables};
 use crate::{MINUTE, between};
 
-/// Traces of each stratum. Each has a hundred facts or more.
+/// The maximum number of traces per stratum. Each has a hundred facts or more.
 pub const TRACES_MAX: usize = 1_000;
 const BASELINE: u64 = 60 * MINUTE;
-/// With fewer selected traces, those of the hour around the window are tried first.
+/// With fewer selected traces, the matching traces of the hour around the window are tried first.
 const SELECTED_MIN: usize = 20;
 
 #[derive(Debug, Clone)]
@@ -31,7 +32,7 @@ pub struct Selection {
     pub now_unix_nanos: u64,
 }
 
-/// The commonest roots of the selected traces, each with its share of them.
+/// The most common roots of the selected traces, each with its share of them.
 #[derive(Debug)]
 pub struct Roots {
     shares: Vec<(Operation, f64)>,
@@ -116,7 +117,7 @@ impl Selection {
                 .iter()
                 .find(|(root, _)| root == table.operation)
                 .map_or(0.0, |(_, share)| *share);
-            // An attribute by which the traces were selected is no news.
+            // An attribute that the search filters on differs trivially, so it is not reported.
             let is_useless =
                 |key: &str| sample.skipped_keys.contains(key) || self.search.text().contains(&format!("{key} "));
             table
@@ -197,7 +198,7 @@ fn split_tables(split: Split, sample: &Sample) -> (Vec<Table<'_>>, usize) {
             (class(request) == SELECTED).then(|| period(duration(request) > limits[request.operation as usize]))
         });
     }
-    // Matching traces outside the window join one side. Both of its strata are thinned to the same rate.
+    // Matching traces outside the window join one side. Both strata of that side are downsampled to the same rate.
     let joined = if split == Split::Widened { SELECTED } else { UNMATCHED };
     tables(requests, |request| {
         let own = class(request);

@@ -1,6 +1,6 @@
 //! Fisher's exact test, and quantiles.
 
-/// So many of so many requests reach a limit.
+/// `hits` out of `of` requests reach a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) hits: usize,
@@ -21,7 +21,7 @@ impl Count {
     }
 }
 
-/// One-sided: the probability that at least so many of all hits fall on the new side by chance.
+/// The one-sided p-value: the probability that at least `new.hits` of all hits fall on the new side by chance.
 pub(crate) fn fisher(mut old: Count, mut new: Count) -> f64 {
     if new.hits == 0 || old.hits == old.of {
         return 1.0;
@@ -53,7 +53,7 @@ fn ln_choose(n: usize, k: usize) -> f64 {
     ln_factorial(n) - ln_factorial(k) - ln_factorial(n - k)
 }
 
-/// From 20 on by Stirling's series, whose error is below 1e-9 there.
+/// Uses Stirling's series from 20 on, where its error is below 1e-9.
 fn ln_factorial(n: usize) -> f64 {
     if n < 20 {
         return ((1..=n as u64).product::<u64>() as f64).ln();
@@ -62,7 +62,7 @@ fn ln_factorial(n: usize) -> f64 {
     n * n.ln() - n + 0.5 * (std::f64::consts::TAU * n).ln() + 1.0 / (12.0 * n) - 1.0 / (360.0 * n.powi(3))
 }
 
-/// The position of a quantile among so many ascending values.
+/// The position of a quantile among `length` ascending values.
 pub(crate) fn rank(length: usize, quantile: f64) -> usize {
     (length.saturating_sub(1) as f64 * quantile) as usize
 }

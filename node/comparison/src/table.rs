@@ -8,7 +8,7 @@ use crate::facts::{Fact, Measure, Operation, Request, Requests};
 use crate::statistics::{Count, quantile};
 
 pub(crate) const OPERATIONS_MAX: usize = 200;
-/// Facts of each measure in one operation.
+/// The maximum number of facts per measure in one operation.
 const FACTS_MAX: usize = 64;
 const ATTRIBUTES_MAX: usize = 1_000;
 const SIZING_REQUESTS: usize = 1_000;
@@ -27,7 +27,7 @@ pub(crate) struct Column<'a> {
     pub(crate) fact: &'a Fact,
     /// Position of the request, ascending, and its value.
     values: Vec<(u32, f32)>,
-    /// Requests that list the fact.
+    /// The number of old requests that list the fact.
     pub(crate) old: usize,
     pub(crate) new: usize,
 }
@@ -43,7 +43,8 @@ pub(crate) struct Table<'a> {
     pub(crate) share: f64,
 }
 
-/// The tables of the commonest operations, and how many operations and facts were left out. Shares are of the old requests.
+/// The tables of the most common operations, and how many operations and facts were left out. Shares are of the old
+/// requests.
 pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>) -> (Vec<Table<'_>>, usize) {
     let mut operations: Vec<(&Operation, [Vec<&Request>; 5])> = all
         .operations
@@ -128,7 +129,8 @@ impl<'a> Table<'a> {
             }
         });
         self.columns = columns.collect();
-        // By the larger of the two shares, so that a fact of few new pods is not crowded out.
+        // Ranks by the larger of the old and the new share, so that a fact that occurs in only a few new pods is not
+        // crowded out.
         self.columns
             .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
         let (mut counts, mut left_out) = ([0; Measure::Attribute as usize + 1], 0);

@@ -13,7 +13,7 @@ use super::Extraction;
 use crate::critical_path::{CriticalPath, Interval};
 use crate::facts::{Dictionary, Fact, Measure, TEXT_BYTES_MAX, first_text, text};
 
-/// The first of these names the target of a call.
+/// The first of these attributes that is present names the target of a call.
 const TARGET_KEYS: [&str; 6] = [
     "service.peer.name",
     "peer.service",
@@ -22,9 +22,9 @@ const TARGET_KEYS: [&str; 6] = [
     "db.system.name",
     "db.system",
 ];
-/// Attributes of spans, and of resources, that a selection reads in one chunk.
+/// The maximum number of span attributes, and of resource attributes, that a selection reads in one chunk.
 const KEYS_MAX: usize = 200;
-/// An attribute with more values in one chunk is taken for an id.
+/// An attribute with more distinct values in one chunk is treated as an id and skipped.
 const VALUES_MAX: usize = 256;
 
 const CLIENT: u64 = 3;
@@ -66,7 +66,7 @@ fn fact(measure: Measure, values: &[Static], with_service: bool, detail: String)
     }
 }
 
-/// Service, name, and these.
+/// The columns of service and span name, followed by `more`.
 fn columns(more: impl IntoIterator<Item = ColumnRef>) -> Vec<ColumnRef> {
     let service = ColumnRef::Attribute(Scope::Resource, "service.name".into());
     [service, ColumnRef::Name].into_iter().chain(more).collect()
@@ -76,7 +76,7 @@ fn of_span(key: &str) -> ColumnRef {
     ColumnRef::Attribute(Scope::Span, key.into())
 }
 
-/// Appends the values of one request after the other, each fact once.
+/// Accumulates the values of one request at a time, with one entry per fact.
 struct Sums<'a> {
     values: &'a mut Vec<(u32, f32)>,
     /// Where the current request begins.
@@ -97,7 +97,8 @@ impl Sums<'_> {
 }
 
 impl Extraction<'_> {
-    /// `is_whole_trace`: facts name their service, attributes are facts, and consumers have critical paths of their own.
+    /// With `is_whole_trace`, facts include their service, attributes become facts, and each consumer span begins its
+    /// own critical path.
     pub(super) fn measure(&mut self, is_whole_trace: bool) -> Result<()> {
         if self.spans.is_empty() {
             return Ok(());
@@ -140,7 +141,7 @@ impl Extraction<'_> {
             from: 0,
             ends: vec![0; requests.facts.entries.len()],
         };
-        // By fact of calls: the request in which the latest such call failed.
+        // For each `Calls` fact: the request in which the latest such call failed.
         let mut failed_in = vec![None; sums.ends.len()];
         let mut path = CriticalPath::default();
         for (at, (request, extent)) in requests.rows.iter_mut().zip(&self.extents).enumerate() {
@@ -166,7 +167,7 @@ impl Extraction<'_> {
                 let row = span.row as usize;
                 let facts = &by_group[groups.of_row[row] as usize];
                 let is_call = matches!(self.kinds[row], CLIENT | PRODUCER);
-                // Also when it is 0: a span that is off the critical path is not a span that is new.
+                // A time of 0 is recorded too, so that a span off the critical path is not mistaken for a new span.
                 *sums.of(if is_call { facts.call_time } else { facts.own_time }) += millis(*own);
                 if is_call {
                     *sums.of(facts.calls) += 1.0;
@@ -184,7 +185,8 @@ impl Extraction<'_> {
         Ok(())
     }
 
-    /// By request: whether it failed, and the errors where they began. Parents that pass an error on say nothing new.
+    /// By request: the `Failed` fact, and an `Error` fact for each span where an error originated. Ancestors that only
+    /// propagate an error are left out.
     fn errors(&mut self, statuses: &[u64], with_service: bool) -> Result<Vec<Vec<u32>>> {
         let facts = &mut self.found.requests.facts;
         let failed = facts.intern(&Fact::of_request(Measure::Failed));
@@ -214,7 +216,7 @@ impl Extraction<'_> {
             of_span("exception.type"),
         ];
         let mut groups = self.reader.group(&columns(described.clone()), &rows)?;
-        // Events hold stack traces, so they are read only if a span does not name its error itself.
+        // Events hold large stack traces, so they are read only if a span has no attribute for its error type.
         let is_named: Vec<bool> = groups
             .values
             .iter()
@@ -301,7 +303,7 @@ fn millis(nanos: u64) -> f32 {
 
 /// The start of a message, with `#` for every word that has a digit, so that numbers and ids do not make errors differ.
 fn without_numbers(message: &str) -> String {
-    /// Well below the length at which texts are cut, where the length of an id would shift the end.
+    /// Well below [`TEXT_BYTES_MAX`], because at that cut the length of an id would shift the end of the message.
     const CHARS_MAX: usize = 100;
     let is_separator = |c: char| !c.is_alphanumeric() && c != '-' && c != '_';
     let pieces = message.split_inclusive(is_separator).flat_map(|piece| {

@@ -1,4 +1,4 @@
-//! A row group's requests are extracted once, and again whenever the result could differ.
+//! Tests of the request cache: a row group's requests are extracted once, and again whenever the result could differ.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use search::chunk::TableChunk;
 
 use crate::fixture::{NOW, SECOND, pod, table, trace};
 
-/// A table that keeps notes as a row group does, and counts how often its columns are announced.
+/// A table that caches derived values as a row group does, and counts how often it is read.
 struct CachingChunk<'a> {
     table: TableChunk<'a>,
     notes: Mutex<BTreeMap<String, Note>>,
@@ -58,14 +58,14 @@ impl Chunk for CachingChunk<'_> {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Ask {
+struct Parameters {
     until_seconds: u64,
     namespace: &'static str,
     split_trace: u128,
     requests_max: usize,
 }
 
-const USUAL: Ask = Ask {
+const DEFAULTS: Parameters = Parameters {
     until_seconds: 500,
     namespace: "",
     split_trace: 0,
@@ -81,19 +81,19 @@ fn cached_requests_are_used_only_while_valid() {
         table(lines.iter().flat_map(|(id, line)| trace(*id, line)))
     };
     let (earlier, spans) = (requests(101..200), requests(1..100));
-    let sample = |chunk: &dyn Chunk, ask: Ask| {
+    let sample = |chunk: &dyn Chunk, parameters: Parameters| {
         let like = Pod {
-            namespace: ask.namespace.to_owned(),
+            namespace: parameters.namespace.to_owned(),
             ..pod("cart")
         };
         let window = TimeRange {
             start_unix_nanos: 0,
-            end_unix_nanos: NOW + ask.until_seconds * SECOND,
+            end_unix_nanos: NOW + parameters.until_seconds * SECOND,
         };
-        let (scan, collector) = (Scan::of_service(like, window), Collector::new(ask.requests_max));
+        let (scan, collector) = (Scan::of_service(like, window), Collector::new(parameters.requests_max));
         let budget = Budget::default();
         let add = |chunk| {
-            let is_split = |trace: &TraceId| trace.to_u128() == ask.split_trace;
+            let is_split = |trace: &TraceId| trace.to_u128() == parameters.split_trace;
             collector.add_chunk(&scan, chunk, &is_split, &budget).unwrap()
         };
         // The first chunk raises the sampling level at which the second is read.
@@ -101,22 +101,25 @@ fn cached_requests_are_used_only_while_valid() {
         add(&first);
         (add(chunk), collector.finish().requests.rows)
     };
-    let with = |change: fn(&mut Ask)| {
-        let mut ask = USUAL;
-        change(&mut ask);
-        ask
+    let with = |change: fn(&mut Parameters)| {
+        let mut parameters = DEFAULTS;
+        change(&mut parameters);
+        parameters
     };
-    let (split, sampled) = (with(|ask| ask.split_trace = 7), with(|ask| ask.requests_max = 40));
+    let (split, sampled) = (
+        with(|parameters| parameters.split_trace = 7),
+        with(|parameters| parameters.requests_max = 40),
+    );
     for (first, second, reads) in [
-        (USUAL, USUAL, 1),
-        (USUAL, with(|ask| ask.until_seconds = 900), 1),
-        (USUAL, with(|ask| ask.until_seconds = 50), 2),
-        (USUAL, with(|ask| ask.namespace = "other"), 2),
+        (DEFAULTS, DEFAULTS, 1),
+        (DEFAULTS, with(|parameters| parameters.until_seconds = 900), 1),
+        (DEFAULTS, with(|parameters| parameters.until_seconds = 50), 2),
+        (DEFAULTS, with(|parameters| parameters.namespace = "other"), 2),
         (split, split, 1),
-        (USUAL, split, 2),
-        (split, USUAL, 2),
-        (USUAL, sampled, 1),
-        (sampled, USUAL, 2),
+        (DEFAULTS, split, 2),
+        (split, DEFAULTS, 2),
+        (DEFAULTS, sampled, 1),
+        (sampled, DEFAULTS, 2),
     ] {
         let chunk = CachingChunk {
             table: TableChunk::new(&spans),

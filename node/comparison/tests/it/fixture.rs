@@ -46,7 +46,7 @@ pub(crate) fn search(text: &str) -> Arc<SearchPlan> {
     Arc::new(SearchPlan::new(&query::parse(text).unwrap(), request).unwrap())
 }
 
-/// From and to so many seconds before [`NOW`].
+/// The window from `from` to `to` seconds before [`NOW`].
 pub(crate) fn window(from: u64, to: u64) -> TimeRange {
     TimeRange {
         start_unix_nanos: NOW - from * SECOND,
@@ -61,7 +61,8 @@ pub(crate) fn pod(service: &str) -> Pod {
     }
 }
 
-/// A span in each line: id, parent, `service/version`, kind, name, start and end in milliseconds, and an error's message.
+/// Parses one span per line: id, parent, `service/version`, kind, name, start and end in milliseconds, and an optional
+/// error message.
 pub(crate) fn trace(id: u128, lines: &str) -> impl Iterator<Item = Batch> {
     lines.trim().lines().map(move |line| {
         let words: Vec<&str> = line.split_whitespace().collect();

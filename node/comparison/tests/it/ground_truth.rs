@@ -1,8 +1,9 @@
-//! Planted regressions are named, and harmless rollouts do not fail. `ROUNDS=100` and `--nocapture` give the manual's table.
+//! Accuracy of verdicts: injected regressions are identified, and harmless rollouts do not fail. `ROUNDS=100` and
+//! `--nocapture` print the table in the manual.
 //!
-//! Recording every trace of every round would take hours. So traces of each entry point and fault are recorded once, as OTLP, and
-//! reduced to facts as a node does it. A round draws the visits of `vivace load --rollout`, takes one of those traces for each at
-//! random, and scales its times by the slowness of the visit.
+//! Recording every trace of every round would take hours. So traces of each entry point and fault are recorded once, as
+//! OTLP, and reduced to facts as on a node. A round generates the visits of `vivace load --rollout`, picks one of those
+//! traces at random for each, and scales its times by the slowness of the visit.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -18,7 +19,7 @@ use traffic::scenarios::{Fault, HARMLESS, PLANTED, Scenario};
 
 use crate::fixture::{NOW, SECOND, collect, pod, table};
 
-/// For each of [`PLANTED`]: the finding that names it, by a part of its message.
+/// For each of [`PLANTED`]: the kind and a message fragment of the finding that identifies it.
 const CAUSES: [(Kind, &str); 20] = [
     (Kind::Calls, "calls of SELECT prices instead of 1"),
     (Kind::Calls, "GetProduct: 1 call of SELECT products"),
@@ -61,7 +62,7 @@ impl Pool {
             .traces
             .entry((service, visit.entry, visit.fault))
             .or_insert_with(|| {
-                // The same seeds for every fault, so that two populations differ by nothing else.
+                // Every fault uses the same seeds, so that two populations differ only in the fault.
                 let seeds = 0..(100 * rounds()).min(2_000);
                 let visits: Vec<_> = seeds
                     .map(|seed| Visit {
@@ -93,11 +94,18 @@ impl Pool {
         traces[visit.seed as usize % traces.len()].clone()
     }
 
-    /// The verdicts of one rollout up to this minute, or up to the first that `is_last`.
-    fn play(&mut self, scenario: Scenario, seed: u64, minutes_max: u64, is_last: impl Fn(&Answer) -> bool) -> Answer {
+    /// Simulates one rollout and returns its verdict at `minutes_max`, or the first verdict for which `is_last` holds.
+    fn simulate(
+        &mut self,
+        scenario: Scenario,
+        seed: u64,
+        minutes_max: u64,
+        is_last: impl Fn(&Answer) -> bool,
+    ) -> Answer {
         let mut rollout = Rollout::new(scenario, seed, None);
         let (mut round, mut answer) = (Requests::default(), Answer::default());
-        // A single round, as in every test run, has only two minutes of baseline: drawing them is most of its time.
+        // A single round, as in an ordinary test run, has only two minutes of baseline, because generating it takes
+        // most of the time.
         let mut from = if rounds() == 1 {
             BASELINE_NANOS - 120 * SECOND
         } else {
@@ -137,8 +145,8 @@ impl Pool {
     }
 }
 
-/// How many of the 20 are named by minute 3 and by `minutes_max`, in the mean of all rounds.
-fn named(pool: &mut Pool, requests_per_second: f64, minutes_max: u64) -> [f64; 2] {
+/// How many of the 20 regressions are identified by minute 3 and by `minutes_max`, averaged over all rounds.
+fn mean_identified(pool: &mut Pool, requests_per_second: f64, minutes_max: u64) -> [f64; 2] {
     let mut totals = [0.0; 2];
     for (mut scenario, (kind, words)) in PLANTED.into_iter().zip(CAUSES) {
         scenario.requests_per_second = requests_per_second;
@@ -153,7 +161,7 @@ fn named(pool: &mut Pool, requests_per_second: f64, minutes_max: u64) -> [f64; 2
                 .map(|finding| (answer.minutes, finding.message.clone()))
         };
         let answers =
-            (0..rounds()).map(|seed| pool.play(scenario, seed, minutes_max, |answer| cause(answer).is_some()));
+            (0..rounds()).map(|seed| pool.simulate(scenario, seed, minutes_max, |answer| cause(answer).is_some()));
         let causes: Vec<_> = answers.filter_map(|answer| cause(&answer)).collect();
         let counts = [causes.iter().filter(|(minutes, _)| *minutes <= 3).count(), causes.len()];
         println!(
@@ -173,7 +181,7 @@ fn named(pool: &mut Pool, requests_per_second: f64, minutes_max: u64) -> [f64; 2
 #[test]
 fn planted_regressions_are_named() {
     let pool = &mut Pool::default();
-    let ([early, late], [quiet, _]) = (named(pool, 50.0, 10), named(pool, 5.0, 3));
+    let ([early, late], [quiet, _]) = (mean_identified(pool, 50.0, 10), mean_identified(pool, 5.0, 3));
     assert!(early >= 17.5 && late >= 18.5 && quiet >= 11.0, "{early} {late} {quiet}");
 }
 
@@ -183,7 +191,7 @@ fn harmless_rollouts_do_not_fail() {
     for scenario in HARMLESS {
         let fails = |answer: &Answer| answer.result.verdict == Verdict::Fail;
         let results: Vec<_> = (0..rounds())
-            .map(|seed| pool.play(scenario, seed, 5, fails).result)
+            .map(|seed| pool.simulate(scenario, seed, 5, fails).result)
             .collect();
         let count = |verdict| results.iter().filter(|result| result.verdict == verdict).count();
         let worst = [Verdict::Fail, Verdict::Inconclusive]
@@ -202,7 +210,7 @@ fn harmless_rollouts_do_not_fail() {
             "{scenario} does not pass"
         );
     }
-    let played = rounds() * HARMLESS.len() as u64;
-    println!("{failed} of {played} harmless rollouts fail");
-    assert!(failed * 100 <= played);
+    let simulated = rounds() * HARMLESS.len() as u64;
+    println!("{failed} of {simulated} harmless rollouts fail");
+    assert!(failed * 100 <= simulated);
 }

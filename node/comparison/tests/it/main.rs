@@ -1,4 +1,4 @@
-//! Comparisons of spans in tables, without a node or a network.
+//! Integration tests of comparisons on in-memory span tables, without a node or a network.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

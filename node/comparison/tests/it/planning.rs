@@ -1,4 +1,4 @@
-//! Pods in; sides and minutes, or the reason why there are none, out.
+//! Tests of planning: the sides and the checkpoint chosen for a set of pods, or the reason why there are none.
 
 use comparison::plan::{Question, Selector};
 use comparison::pods::{Activity, Inventory, Pod};

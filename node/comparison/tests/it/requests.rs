@@ -1,11 +1,11 @@
-//! Spans in, facts out.
+//! Tests of the extraction of requests and their facts from spans.
 
 use comparison::scan::Scan;
 use query::source::TimeRange;
 
 use crate::fixture::{collect, pod, table, trace};
 
-/// The requests to `cart`, a line each.
+/// The facts of the requests to `cart`, one line per request.
 fn facts(lines: &str) -> Vec<String> {
     let all = collect(
         &Scan::of_service(pod("cart"), TimeRange::ALWAYS),
@@ -34,7 +34,7 @@ fn facts(lines: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_request_is_the_spans_of_its_pod() {
+fn a_request_consists_of_the_spans_of_its_pod() {
     let spans = "
         1 0 web    client   Get    0 100
         2 1 cart/1 server   Get    5  95 failed
@@ -49,7 +49,7 @@ fn a_request_is_the_spans_of_its_pod() {
 }
 
 #[test]
-fn three_tries_through_both_versions_are_one_request() {
+fn retries_across_both_versions_count_as_one_request() {
     let spans = "
         1 0 web    client Get  0 100
         2 1 cart/1 server Get 30  50

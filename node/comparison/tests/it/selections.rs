@@ -1,4 +1,4 @@
-//! "What is different here?" on the traffic of `vivace load`, whose causes are known.
+//! Tests of "What is different here?" on the traffic of `vivace load`, in which the causes are known.
 
 use std::sync::LazyLock;
 
@@ -35,7 +35,7 @@ fn explain(query: &str, seconds: u64) -> Answer {
 }
 
 #[test]
-fn a_peak_of_storefront_is_a_query_of_another_service() {
+fn a_latency_peak_is_attributed_to_a_query_in_another_service() {
     let query =
         r#"{ resource.service.name = "storefront" && (kind = server || kind = consumer) && duration >= 900ms }"#;
     let answer = explain(query, 400);
@@ -49,11 +49,11 @@ fn a_peak_of_storefront_is_a_query_of_another_service() {
 }
 
 #[test]
-fn errors_are_shares_of_traces_with_both_counts() {
+fn error_findings_count_the_affected_traces_of_both_sides() {
     let answer = explain("{ status = error }", 3600);
     assert_eq!(answer.findings[0].kind, Kind::Errors);
     assert!(answer.findings.iter().all(|finding| finding.requests.new[0] >= 5));
-    // The cache of carts times out in few of the failed orders.
+    // Only a few of the failed orders have a timeout of the cart cache.
     let of_cache = answer
         .findings
         .iter()
@@ -66,7 +66,7 @@ fn errors_are_shares_of_traces_with_both_counts() {
 }
 
 #[test]
-fn without_others_the_slowest_are_selected_and_their_version_is_named() {
+fn without_a_baseline_the_slowest_traces_are_selected_and_their_version_is_reported() {
     let answer = explain(r#"{ rootName = "GET /categories/{slug}" }"#, 3600);
     assert_eq!(
         (answer.selection, &*answer.findings[0].what),

@@ -1,4 +1,4 @@
-//! Rules of the verdict that the scenarios of the ground truth do not reach.
+//! Tests of the verdict rules that the ground-truth scenarios do not cover.
 
 use comparison::answer::{Answer, Verdict};
 use comparison::rollout::{Checkpoint, Thresholds, judge};
@@ -11,7 +11,8 @@ const PLAIN: &str = "1 0 cart server Get 0 10\n2 1 cart client SELECT 1 6";
 const SLOW: &str = "1 0 cart server Get 0 50\n2 1 cart client SELECT 1 46";
 const FAILING: &str = "1 0 cart server Get 0 10 broken\n2 1 cart client SELECT 1 6";
 
-/// A request a second: old ones for `old_seconds` from second 0, new ones for three minutes from second 100. `$` is the second.
+/// Judges one request per second: old ones for `old_seconds` from second 0, new ones for three minutes from second 100.
+/// `$` is replaced by the second.
 fn answer(old: &str, old_seconds: u64, new: &str, ignore: &[&str]) -> Answer {
     let seconds: Vec<_> = (0..old_seconds)
         .map(|at| (old, at))
