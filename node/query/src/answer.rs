@@ -1,10 +1,10 @@
 //! Search results as plain data: traces with their spansets, their order, and how they merge.
 //!
-//! The API (`server`) turns these into Tempo's JSON and protobuf. Everything here is whole and owned, so that it can
-//! travel between nodes.
+//! The API (`server`) turns these into Tempo's JSON and protobuf. All results are self-contained and owned, so that
+//! they can be sent between nodes.
 //!
-//! Invariants: spansets of a trace are in the order of their group values; spans of a spanset are by start, then
-//! span id, and at most as many as were asked for; `matched` counts them before that cut.
+//! Invariants: spansets of a trace are ordered by their group values; spans of a spanset are ordered by start, then
+//! span id, and truncated to the requested number; `matched` counts them before truncation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use model::{SpanId, TraceId};
 
 use crate::value::Static;
 
-/// One found trace.
+/// A trace that matches a search.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TraceMatch {
     pub trace_id: TraceId,
@@ -23,7 +23,7 @@ pub struct TraceMatch {
     pub duration_nanos: u64,
     /// The span without a parent; None while it has not arrived.
     pub root: Option<Root>,
-    /// Found spans, by group.
+    /// Matching spans, by group.
     pub spansets: Vec<SpansetMatch>,
     /// Counts over all spans of the trace, by `service.name` (empty text where there is none).
     pub services: BTreeMap<String, ServiceStats>,
@@ -45,18 +45,18 @@ pub struct ServiceStats {
     pub error_count: u32,
 }
 
-/// One spanset of a found trace.
+/// One spanset of a matching trace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpansetMatch {
-    /// Spans in it before the cut to spans-per-spanset.
+    /// The number of spans before truncation to spans-per-spanset.
     pub matched: u32,
-    /// The first of them.
+    /// The earliest of these spans.
     pub spans: Vec<SpanMatch>,
     /// Values of `by(...)` and of aggregates, labelled by their text (`by(kind)`).
     pub attributes: Vec<(String, Static)>,
 }
 
-/// One found span.
+/// One matching span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpanMatch {
     pub span_id: SpanId,
@@ -122,15 +122,15 @@ impl TraceMatch {
         Place::new(self.start_unix_nanos, self.trace_id)
     }
 
-    /// Approximate bytes it holds, for budgets.
+    /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let span_bytes = |span: &SpanMatch| 64 + span.name.len() + span.attributes.len() * 64;
         let set_bytes = |set: &SpansetMatch| 64 + set.spans.iter().map(span_bytes).sum::<usize>();
         128 + self.spansets.iter().map(set_bytes).sum::<usize>() + self.services.len() * 48
     }
 
-    /// Merges another match of the same trace, made from other spans of it: earliest start, longest duration, known root
-    /// wins, larger counts per service, and per group the spanset that matched more.
+    /// Merges another match of the same trace that was computed from other spans. Keeps the earliest start, the longest
+    /// duration, a known root, the larger counts per service, and per group the spanset with more matches.
     ///
     /// Only for sources that cannot be joined (a remote store, an unreachable shard); traces known to be split are loaded
     /// whole and evaluated once instead.
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn aggregates_of_two_tenants_stand_side_by_side() {
+    fn aggregates_of_two_tenants_stay_separate() {
         let mut one = find(100, &[(100, 1)], "count()");
         one.unite(find(100, &[(100, 2)], "count()"), 0);
         assert_eq!(one.spansets.len(), 2);

@@ -56,11 +56,11 @@ pub enum Stage {
     By(Expr),
     /// Merges the spansets of a trace into one.
     Coalesce,
-    /// Shows more fields in the answer.
+    /// Adds fields to the result.
     Select(Vec<Field>),
 }
 
-/// Chooses spans of a trace.
+/// An expression that selects spans of a trace.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SpansetExpr {
     /// `{ … }`; None for `{ }`, which keeps all.
@@ -88,15 +88,15 @@ pub enum SpansetOp {
 /// The relation of a right span to a left span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Relation {
-    /// `>`: is a child of it.
+    /// `>`: the right span is a child of the left span.
     Child,
-    /// `>>`: is below it.
+    /// `>>`: the right span is a descendant of the left span.
     Descendant,
-    /// `<`: is its parent.
+    /// `<`: the right span is the parent of the left span.
     Parent,
-    /// `<<`: is above it.
+    /// `<<`: the right span is an ancestor of the left span.
     Ancestor,
-    /// `~`: has the same parent.
+    /// `~`: both spans have the same parent.
     Sibling,
 }
 
@@ -148,7 +148,7 @@ pub enum Aggregate {
 }
 
 impl Aggregate {
-    /// As written.
+    /// The function's name in TraceQL.
     pub fn word(self) -> &'static str {
         match self {
             Aggregate::Count => "count",
@@ -244,7 +244,7 @@ pub enum MetricsExpr {
     },
     /// A number that takes part in [`MetricsExpr::Math`].
     Scalar(f64),
-    /// Second stages behind brackets.
+    /// Second stages applied to an expression in brackets.
     Staged(Box<MetricsExpr>, Vec<SecondStage>),
 }
 
@@ -270,7 +270,7 @@ pub enum Function {
     QuantileOverTime(Field, Vec<f64>),
     /// Number of spans per power-of-two bucket.
     HistogramOverTime(Field),
-    /// Attributes of the selected spans against those of the rest.
+    /// Compares the attributes of the selected spans with those of the rest.
     Compare {
         /// The expression inside the selecting `{ }`; None selects all.
         selection: Option<Expr>,
@@ -299,16 +299,16 @@ impl Function {
 /// A stage that transforms series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SecondStage {
-    /// The largest at each point in time.
+    /// The largest series at each point in time.
     TopK(u32),
-    /// The smallest at each point in time.
+    /// The smallest series at each point in time.
     BottomK(u32),
     /// Keeps samples by a comparison with a number (a duration counts as seconds).
     Filter(CompareOp, Static),
 }
 
 impl MetricsExpr {
-    /// The spans it measures, when it measures one set of spans.
+    /// The pipeline that selects the measured spans, if the expression has only one.
     pub fn single_pipeline(&self) -> Option<&Pipeline> {
         match self {
             MetricsExpr::Pipeline { spans, .. } => Some(spans),

@@ -4,10 +4,10 @@
 //! [`Budget::spend_spans`] once per batch, so that cancelling takes effect within [`BATCH`] rows. The caller enforces
 //! timeouts by cancelling. The same check lets a thread yield to other tenants ([`Budget::pausing`]).
 //!
-//! A single trace that costs too much does not end the query: it is left out, and the budget remembers which
+//! A single trace that is too expensive does not fail the query: it is left out, and the budget records its id
 //! ([`Budget::take_left_out`]).
 //!
-//! Invariants: every refusal names the limit as settings do, so that its reader knows which setting to change.
+//! Invariant: every error for an exceeded limit names the limit's setting, so that the user knows what to change.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,7 +22,7 @@ use crate::limits;
 /// Rows between two checks of the budget: about 10 µs of work.
 pub const BATCH: usize = 4096;
 
-/// Limits, spending and the cancel flag of one query. Cloning shares all three.
+/// Limits, usage counters and the cancel flag of one query. Clones share all three.
 #[derive(Clone, Debug)]
 pub struct Budget {
     limits: Limits,
@@ -37,7 +37,7 @@ struct Spent {
     held: AtomicU64,
     held_most: AtomicU64,
     cancelled: AtomicBool,
-    /// Traces left out, not yet reported, and how many there were.
+    /// Traces that were left out and not yet reported. `left_out_count` also counts the reported ones.
     left_out: Mutex<BTreeSet<TraceId>>,
     left_out_count: AtomicU64,
     /// Memory pools shared with other queries: per tenant and per node.
@@ -66,15 +66,15 @@ impl fmt::Debug for Pause {
 /// The limits of a [`Budget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Spans scanned, counted once per chunk and filter stage. Fits 32 bits, so that no sum of their weights
-    /// overflows.
+    /// Spans scanned, counted once per chunk and filter stage. Fits in 32 bits, so that sums of span weights cannot
+    /// overflow.
     pub spans_max: u64,
     /// Bytes read by storage.
     pub bytes_max: u64,
-    /// Bytes of memory held at once: columns, joined traces, answers.
+    /// Bytes of memory held at once: columns, joined traces, results.
     pub memory_max: u64,
-    /// Steps of structural operators in one trace, which is left out if it takes more. Linear in the spans of the trace for
-    /// each operator.
+    /// Steps of structural operators in one trace; a trace that takes more is left out. Each operator takes one step
+    /// per span of the trace.
     pub join_steps_max: u64,
     /// Samples of a metrics query before second stages.
     pub samples_max: u64,
@@ -99,7 +99,7 @@ impl Default for Limits {
     }
 }
 
-/// Memory that several queries hold together.
+/// A memory pool with a limit, shared by several queries.
 #[derive(Debug)]
 pub struct SharedMemory {
     held: AtomicU64,
@@ -108,7 +108,7 @@ pub struct SharedMemory {
 }
 
 impl SharedMemory {
-    /// At most `limit` bytes; `name` is the limit's setting.
+    /// A pool of `limit` bytes; `name` is the limit's setting.
     pub fn new(limit: u64, name: &'static str) -> SharedMemory {
         SharedMemory {
             held: AtomicU64::new(0),
@@ -117,7 +117,7 @@ impl SharedMemory {
         }
     }
 
-    /// Changes the limit; memory already held stays.
+    /// Changes the limit. Memory that is already held is not reclaimed.
     pub fn set_limit(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
     }
@@ -210,21 +210,21 @@ impl Budget {
         )
     }
 
-    /// Leaves a trace out of the answer, because it takes more than [`Limits::join_steps_max`].
+    /// Leaves a trace out of the result, because it takes more than [`Limits::join_steps_max`].
     ///
-    /// Errors: [`Error::Exhausted`] once there are more than [`limits::LEFT_OUT_MAX`].
+    /// Errors: [`Error::Exhausted`] once more than [`limits::LEFT_OUT_MAX`] traces are left out.
     pub(crate) fn leave_out(&self, trace: TraceId) -> Result<()> {
         let before = self.spent.left_out_count.fetch_add(1, Ordering::Relaxed);
         if before >= limits::LEFT_OUT_MAX {
             return Err(self.too_many_joins());
         }
-        // Nothing panics while it is locked.
+        // No code panics while it holds this lock.
         let mut left_out = self.spent.left_out.lock().unwrap_or_else(PoisonError::into_inner);
         left_out.insert(trace);
         Ok(())
     }
 
-    /// Traces left out of the answer since this was called last, ascending.
+    /// The traces left out of the result since the previous call, ascending.
     pub fn take_left_out(&self) -> BTreeSet<TraceId> {
         let mut left_out = self.spent.left_out.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *left_out)
@@ -238,7 +238,7 @@ impl Budget {
         }
     }
 
-    /// Counts memory that is held from now on; [`Budget::release`] gives it back. Nothing is counted if it is refused.
+    /// Charges memory to the budget until [`Budget::release`]. Nothing is charged if a limit is exceeded.
     pub fn hold(&self, bytes: usize) -> Result<()> {
         let bytes = bytes as u64;
         let held = &self.spent.held;
@@ -277,8 +277,8 @@ impl Budget {
         self.spent.spans.load(Ordering::Relaxed)
     }
 
-    /// Fails if a query that must scan all of its data would read more than twice its limit, extrapolating from the part
-    /// scanned so far. Both arguments are in the same unit.
+    /// Fails if a query that must scan all of its data would read more than twice its limit, extrapolating from the
+    /// part scanned so far. `done` and `all` measure that part and the total, in the same unit.
     pub fn foresee_bytes(&self, done: u64, all: u64) -> Result<()> {
         let expected = u128::from(self.bytes_spent()) * u128::from(all) / u128::from(done.max(1));
         let (expected, limit) = (u64::try_from(expected).unwrap_or(u64::MAX), self.limits.bytes_max);
@@ -328,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_bind_at_the_limit() {
+    fn the_span_limit_is_inclusive() {
         let budget = Budget::new(Limits {
             spans_max: 10,
             ..Limits::default()
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_read_at_the_limit_and_one_beside_it() {
+    fn the_limit_on_bytes_read_is_inclusive() {
         let spend = |count: usize| {
             let budget = Budget::new(Limits {
                 bytes_max: 10,
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_binds_at_the_limit_and_comes_back() {
+    fn the_memory_limit_is_inclusive_and_released_memory_is_reusable() {
         let budget = Budget::new(Limits {
             memory_max: 10,
             ..Limits::default()
@@ -422,7 +422,7 @@ mod tests {
         assert_eq!(
             (shared.held(), node.held()),
             (0, 0),
-            "what a stopped query held is given back"
+            "a dropped query releases its memory"
         );
     }
 

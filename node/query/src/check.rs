@@ -1,9 +1,9 @@
 //! Type checking and semantic validation of a parsed query: types, operators, arguments.
 //!
-//! Attributes have no type until the data is seen, so they are compatible with every type here; a type mismatch at run time is
-//! "no", not an error. The classes of refusal are Tempo's, with two exceptions: `parent.` and arithmetic or comparison
-//! between aggregates are answered here; spanset operators over several spansets per trace are refused here, before
-//! anything is read, rather than at run time.
+//! Attributes have no type until the data is read, so they are compatible with every type here; at run time a type
+//! mismatch does not match, and is not an error. The same queries are rejected as in Tempo, with two exceptions:
+//! `parent.` and arithmetic or comparison between aggregates are supported; spanset operators over several spansets per
+//! trace are rejected here, before anything is read, rather than at run time.
 
 use itertools::Itertools as _;
 use model::Scope;
@@ -27,7 +27,7 @@ pub(crate) fn check_query(query: &Query) -> Result<()> {
     }
 }
 
-/// Checks an expression that stands inside `{ }`.
+/// Checks the expression inside `{ }`.
 pub(crate) fn check_filter(expr: &Expr) -> Result<()> {
     match check_expr(expr)? {
         Type::Bool | Type::Unknown => Ok(()),
@@ -37,7 +37,7 @@ pub(crate) fn check_filter(expr: &Expr) -> Result<()> {
     }
 }
 
-/// Compiles a regular expression the way the language means it ([`Pattern`]): anchored at both ends, bounded in size.
+/// Compiles a regular expression with TraceQL's semantics ([`Pattern`]): anchored at both ends, bounded in size.
 pub(crate) fn compile_regex(pattern: &str) -> Result<regex::Regex> {
     let refused = |reason: String| {
         Error::invalid(format!(
@@ -46,7 +46,7 @@ pub(crate) fn compile_regex(pattern: &str) -> Result<regex::Regex> {
         ))
     };
     let translated = Pattern::new(pattern);
-    // By itself first: between the anchors `a)|(b` would be two groups.
+    // Parse the pattern without the anchors first: inside their group, the invalid `a)|(b` would parse as two groups.
     regex_syntax::Parser::new()
         .parse(translated.text())
         .map_err(|error| refused(regex_fault(&translated, &error)))?;
@@ -69,7 +69,7 @@ fn last_line(error: &impl std::fmt::Display) -> String {
     line.trim_start_matches("error: ").to_owned()
 }
 
-/// The reason, and where in the pattern; the `regex` crate's own message takes several lines.
+/// The reason and its position in the pattern, on one line; the `regex` crate's own message takes several lines.
 fn regex_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
     let (reason, span) = match error {
         regex_syntax::Error::Parse(error) => (error.kind().to_string(), error.span()),
@@ -89,14 +89,14 @@ pub(crate) fn located(text: &str, error: Error) -> Error {
     };
     let place = message.split_once(": ").and_then(|(_, quoted)| {
         let (mut tokens, mut quoted) = (lex(text).ok()?, lex(quoted).ok()?);
-        // The last one is the end.
+        // Drop the `End` token.
         quoted.pop();
-        let start = place_of(&quoted, &tokens).or_else(|| {
+        let start = offset_of(&quoted, &tokens).or_else(|| {
             // Brackets are printed where the tree needs them, not where they were written.
             let is_bracket = |token: &Token<'_>| matches!(token.tok, Tok::Sym(Sym::ParenOpen | Sym::ParenClose));
             tokens.retain(|token| !is_bracket(token));
             quoted.retain(|token| !is_bracket(token));
-            place_of(&quoted, &tokens)
+            offset_of(&quoted, &tokens)
         })?;
         Some(position(text, start))
     });
@@ -106,15 +106,15 @@ pub(crate) fn located(text: &str, error: Error) -> Error {
     }
 }
 
-/// Where `wanted` begins among `tokens`.
-fn place_of(wanted: &[Token<'_>], tokens: &[Token<'_>]) -> Option<usize> {
+/// The byte offset of the first occurrence of `wanted` in `tokens`.
+fn offset_of(wanted: &[Token<'_>], tokens: &[Token<'_>]) -> Option<usize> {
     if wanted.is_empty() || wanted.len() > QUOTED_TOKENS_MAX {
         return None;
     }
-    let stands = |tokens: &&[Token<'_>]| tokens.iter().zip(wanted).all(|(token, wanted)| token.tok == wanted.tok);
+    let is_match = |tokens: &&[Token<'_>]| tokens.iter().zip(wanted).all(|(token, wanted)| token.tok == wanted.tok);
     tokens
         .windows(wanted.len())
-        .find(stands)?
+        .find(is_match)?
         .first()
         .map(|first| first.start)
 }
@@ -123,7 +123,7 @@ fn refuse<T>(message: impl Into<String>) -> Result<T> {
     Err(Error::invalid(message))
 }
 
-/// Whether a pipeline may hand on several spansets per trace.
+/// Whether a pipeline may produce several spansets per trace.
 type MayBeSeveral = bool;
 
 fn check_pipeline(pipeline: &Pipeline) -> Result<MayBeSeveral> {
@@ -294,7 +294,7 @@ fn check_compare(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<T
     Ok(Type::Bool)
 }
 
-/// `x = nil` asks whether x is missing, so x must be optional.
+/// `x = nil` tests whether x is missing, so x must be optional.
 fn check_nil(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<Type> {
     if !matches!(op, CompareOp::Eq | CompareOp::Ne) {
         return refuse(format!("nil can only be compared with = and !=: {expr}"));
@@ -302,7 +302,7 @@ fn check_nil(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<Type>
     for side in [lhs, rhs] {
         match side {
             Expr::Static(Static::Nil) => {}
-            // Always so, which is pointless but harmless.
+            // `!= nil` on a field that is always present is pointless but harmless.
             Expr::Field(_) if op == CompareOp::Ne => {}
             Expr::Field(field) if field.of_parent => {}
             Expr::Field(Field {
@@ -419,7 +419,7 @@ fn check_first(first: &FirstStage) -> Result<()> {
                 return refuse(format!("compare() selection window must end after it starts: {first}"));
             }
             if !first.by.is_empty() {
-                return refuse(format!("compare() cannot be grouped: {}", shown_by(&first.by)));
+                return refuse(format!("compare() cannot be grouped: {}", by_clause(&first.by)));
             }
         }
         _ => {}
@@ -428,13 +428,13 @@ fn check_first(first: &FirstStage) -> Result<()> {
         return refuse(format!(
             "{} takes at most {by_max} by() attributes: {}",
             first.function.word(),
-            shown_by(&first.by)
+            by_clause(&first.by)
         ));
     }
     Ok(())
 }
 
-fn shown_by(fields: &[Field]) -> String {
+fn by_clause(fields: &[Field]) -> String {
     format!("by({})", fields.iter().format(", "))
 }
 

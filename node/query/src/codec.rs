@@ -3,7 +3,7 @@
 //! Numbers are varints, signed ones zigzag; strings and collections are length-prefixed. The encoding has no version of its
 //! own: the enclosing message carries it.
 //!
-//! Invariants: values round-trip; malformed bytes are refused, and allocation is proportional to the input's size.
+//! Invariants: values round-trip; malformed bytes are rejected, and allocation is proportional to the input's size.
 //!
 //! Out of scope: counts of `compare()`, which stay on the node that received the query ([`MetricsPlan::may_travel`]).
 
@@ -329,7 +329,7 @@ impl Codec for ExemplarTraces {
     }
 }
 
-/// As a map of buckets by interval.
+/// Encoded as a map of buckets by interval.
 impl Codec for Timeline {
     fn write(&self, out: &mut Vec<u8>) {
         self.iter().len().write(out);
@@ -505,7 +505,7 @@ mod tests {
     }
 
     prop_compose! {
-        fn finds()(
+        fn trace_matches()(
             ids in any::<([u8; 16], [u8; 8])>(),
             numbers in any::<(u64, u64, u32)>(),
             root in proptest::option::of((".{0,3}", ".{0,3}")),
@@ -564,7 +564,7 @@ mod tests {
         #[test]
         fn values_round_trip(
             numbers in any::<(u64, i64)>(),
-            found in finds(),
+            found in trace_matches(),
             partial in partials(),
             split in any::<([u8; 16], u64, u64)>(),
         ) {
@@ -599,8 +599,8 @@ mod tests {
         let plan = SearchPlan::new(&query.unwrap(), request).unwrap();
         let mut out = Vec::new();
         plan.write(&mut out);
-        let there = SearchPlan::read(&mut &out[..]).unwrap();
-        assert_eq!((there.explain(), there.request()), (plan.explain(), plan.request()));
+        let decoded = SearchPlan::read(&mut &out[..]).unwrap();
+        assert_eq!((decoded.explain(), decoded.request()), (plan.explain(), plan.request()));
 
         let slowest = SearchPlan::new(&crate::parse("{ } with(slowest=true)").unwrap(), request).unwrap();
         let mut out = Vec::new();
@@ -608,7 +608,7 @@ mod tests {
         assert_eq!(SearchPlan::read(&mut &out[..]).unwrap().order(), Order::Slowest);
         assert!(
             crate::parse(read_text(&mut &out[..]).unwrap()).is_err(),
-            "older peers refuse it"
+            "older peers reject it"
         );
 
         let text = "{ } | quantile_over_time(duration, .9) by (name) with(exemplars=true)";

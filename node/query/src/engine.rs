@@ -1,9 +1,9 @@
 //! The TraceQL evaluator: runs a plan over one chunk.
 //!
-//! [`filter`] finds the rows a predicate keeps, column by column; [`pipeline`] runs the stages over the traces that
-//! have such rows, [`whole`] the first of them over all traces at once where it can; [`search`] turns the outcome into
-//! answers. [`context`] holds their shared state for a chunk: columns read once, the rows of each trace, trees;
-//! [`prefetch`] announces the reads for prefetching.
+//! [`filter`] finds the rows that match a predicate, column by column. [`pipeline`] runs the stages over the traces
+//! that have such rows; [`vectorized`] runs the first stage over all traces at once where possible. [`search`] turns
+//! the outcome into results. [`context`] holds their shared state for a chunk: cached columns, the rows of each trace,
+//! and trees. [`prefetch`] announces reads in advance.
 
 pub(crate) mod context;
 pub(crate) mod filter;
@@ -15,4 +15,4 @@ pub(crate) mod row_expr;
 pub(crate) mod search;
 pub(crate) mod structure;
 pub(crate) mod tree;
-mod whole;
+mod vectorized;

@@ -1,6 +1,6 @@
 //! Query errors, classified by the client's next step.
 //!
-//! Texts of [`Error::Parse`] are shown to people verbatim by every client, so they name the place and the expected
+//! Every client shows the messages of [`Error::Parse`] to users verbatim, so they state the position and the expected
 //! input.
 
 use thiserror::Error as ThisError;
@@ -10,19 +10,19 @@ use crate::limits;
 /// How the caller should handle an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Fix the query: asking again the same way will fail the same way.
+    /// Fix the query: a retry will fail the same way.
     Rejected,
-    /// Ask for less: a shorter window, a narrower filter. The results so far may be used and marked partial.
+    /// Query less data: a shorter window, a narrower filter. The results so far may be used and marked partial.
     TooExpensive,
     /// The query was abandoned, or its deadline has passed. The results so far may be marked partial.
     Cancelled,
-    /// The data could not be read; retry elsewhere or mark the answer partial.
+    /// The data could not be read; retry elsewhere or mark the result partial.
     Unavailable,
-    /// The stored bytes contradict themselves; repair from another copy.
+    /// The stored data is corrupt; repair it from another copy.
     Corrupt,
 }
 
-/// A refused or failed query.
+/// A rejected or failed query.
 #[derive(Debug, ThisError)]
 #[non_exhaustive]
 pub enum Error {
@@ -42,7 +42,7 @@ pub enum Error {
         /// The problem, quoting the offending part.
         message: String,
     },
-    /// A request parameter that goes with the query is out of bounds.
+    /// A request parameter other than the query text is out of bounds.
     #[error("{parameter}: {message}")]
     Parameter {
         /// The parameter's name as the caller knows it.
@@ -67,7 +67,7 @@ pub enum Error {
     Foreseen {
         /// The resource that would run out, as a plural noun.
         what: &'static str,
-        /// How much the whole query would take.
+        /// The estimate for the whole query.
         expected: u64,
         limit: u64,
         /// The limit's name in the settings.

@@ -1,16 +1,16 @@
 //! Fields: the attributes and intrinsics that a query can name.
 //!
-//! A [`Field`] is an attribute in a [`Scope`] (or unscoped: then the first scope that has it counts) or an [`Intrinsic`],
+//! A [`Field`] is an attribute in a [`Scope`] (or unscoped: then the first scope that has it wins) or an [`Intrinsic`],
 //! read from the span itself or, with `parent.`, from its parent span. Reading fields from chunks is in `engine`.
 //!
-//! Invariants: parsing normalises an intrinsic to one spelling ([`Field::intrinsic`]), that of Tempo's answers. Series,
-//! groups and attributes are labelled with it, also by other nodes, which get the query as text.
+//! Invariant: parsing normalises an intrinsic to one spelling ([`Field::intrinsic`]), that of Tempo's responses.
+//! Series, groups and attributes are labelled with it, also by other nodes, which receive the query as text.
 
 use std::sync::Arc;
 
 use model::Scope;
 
-/// The order in which an unscoped `.x` is looked for; the first scope that has it shadows the rest.
+/// The lookup order for an unscoped `.x`; the first scope that has it shadows the rest.
 pub const PRECEDENCE: [Scope; 5] = [
     Scope::Span,
     Scope::Resource,
@@ -29,15 +29,15 @@ pub fn scope_from_word(word: &str) -> Option<Scope> {
     PRECEDENCE.into_iter().find(|scope| scope_word(*scope) == word)
 }
 
-/// Whether a span has many of these, each with its own attributes.
+/// Whether a span can have many instances of the scope, each with its own attributes.
 pub(crate) fn scope_repeats(scope: Scope) -> bool {
     matches!(scope, Scope::Event | Scope::Link)
 }
 
-/// Static type of a field or expression, as far as the text alone tells.
+/// Static type of a field or expression, as far as it follows from the query text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// Only the data tells (attributes).
+    /// Depends on the data (attributes).
     Unknown,
     Nil,
     Int,
@@ -65,7 +65,7 @@ macro_rules! intrinsics {
         pub enum Intrinsic { $($(#[$doc])* $name,)* }
 
         impl Intrinsic {
-            /// All of them, in the order they are listed to clients.
+            /// All intrinsics, in the order they are listed to clients.
             pub const ALL: &'static [Intrinsic] = &[$(Intrinsic::$name,)*];
 
             /// The spelling without a scope, where there is one.
@@ -102,9 +102,9 @@ intrinsics! {
     ParentId None, Some("span:parentID"), String;
     /// Span id of the parent if that span is in the trace, otherwise nil.
     Parent Some("parent"), None, String;
-    /// Preorder number on the way down.
+    /// The left bound in the nested set model, assigned when a depth-first traversal enters the span.
     NestedSetLeft Some("nestedSetLeft"), None, Int;
-    /// Number on the way up.
+    /// The right bound in the nested set model, assigned when the traversal leaves the span.
     NestedSetRight Some("nestedSetRight"), None, Int;
     /// `nestedSetLeft` of the parent; -1 for roots, 0 when the parent is not in the trace.
     NestedSetParent Some("nestedSetParent"), None, Int;
@@ -139,7 +139,7 @@ impl Intrinsic {
         Intrinsic::ALL.iter().copied().find(|i| i.scoped() == Some(word))
     }
 
-    /// Whether a span can be without it, so that comparing it with nil says something.
+    /// Whether the intrinsic can be absent, so that comparing it with nil is meaningful.
     pub(crate) fn may_be_nil(self) -> bool {
         use Intrinsic::*;
         matches!(
@@ -148,7 +148,7 @@ impl Intrinsic {
         )
     }
 
-    /// Whether its value depends on spans other than the one it is asked of.
+    /// Whether a span's value depends on other spans of its trace.
     pub(crate) fn needs_whole_trace(self) -> bool {
         use Intrinsic::*;
         matches!(
@@ -164,8 +164,8 @@ impl Intrinsic {
         )
     }
 
-    /// Whether search answers already carry it in a place of its own, so that it is not repeated as an attribute.
-    pub(crate) fn has_own_place_in_answer(self) -> bool {
+    /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.
+    pub(crate) fn has_own_result_field(self) -> bool {
         use Intrinsic::*;
         matches!(
             self,
@@ -179,7 +179,7 @@ impl Intrinsic {
 pub enum Name {
     /// An intrinsic, and whether its scope is printed.
     Intrinsic(Intrinsic, Spelling),
-    /// An attribute; without a scope the first of [`PRECEDENCE`] that has the key counts.
+    /// An attribute; without a scope, the first of [`PRECEDENCE`] that has the key wins.
     Attribute(Option<Scope>, Arc<str>),
 }
 
@@ -201,7 +201,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// An intrinsic of the span in the spelling of answers: without its scope where there is such a one.
+    /// An intrinsic of the span, spelled as in results: without its scope if it has an unscoped spelling.
     pub fn intrinsic(which: Intrinsic) -> Field {
         let spelling = if which.bare().is_some() {
             Spelling::Bare
@@ -230,12 +230,13 @@ impl Field {
         }
     }
 
-    /// Whether its value depends on spans other than the one it is asked of.
+    /// Whether a span's value depends on other spans of its trace.
     pub fn needs_whole_trace(&self) -> bool {
         self.of_parent || matches!(self.name, Name::Intrinsic(which, _) if which.needs_whole_trace())
     }
 
-    /// Key under which answers show it: attribute names without their scope, intrinsics in the spelling of answers.
+    /// The field's key in results: an attribute name without its scope, or an intrinsic spelled as by
+    /// [`Field::intrinsic`].
     pub fn key(&self) -> &str {
         match &self.name {
             Name::Intrinsic(which, _) => which.bare().or(which.scoped()).unwrap_or_default(),

@@ -7,7 +7,7 @@ use crate::limits;
 use crate::source::TimeRange;
 use crate::{SearchPlan, SearchRequest};
 
-/// Parses a query and a field. A parsed query must round-trip through printing, and be planned or refused.
+/// Parses a query and a field. A parsed query must round-trip through printing, and be planned or rejected.
 pub fn traceql_parse(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let _ = crate::parse_field(text);
@@ -16,7 +16,7 @@ pub fn traceql_parse(bytes: &[u8]) {
     };
     let printed = query.to_string();
     if printed.len() <= limits::QUERY_BYTES_MAX {
-        let again = crate::parse_unchecked(&printed).expect("what is printed can be read");
+        let again = crate::parse_unchecked(&printed).expect("a printed query parses");
         assert_eq!(again.to_string(), printed);
     }
     if let Ok(query) = crate::parse(text) {
@@ -30,8 +30,8 @@ pub fn traceql_parse(bytes: &[u8]) {
     }
 }
 
-/// Parses an unfinished query, whole and cut off at its middle. The resulting filter must be bounded, and parse again
-/// once printed.
+/// Parses an unfinished query, in full and truncated at its middle. The resulting filter must be bounded in size, and
+/// parse again once printed.
 pub fn traceql_lenient(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     for typed in [text, &text[..text.floor_char_boundary(text.len() / 2)]] {
@@ -41,7 +41,7 @@ pub fn traceql_lenient(bytes: &[u8]) {
         let printed = filter.to_string();
         assert!(printed.len() <= 64 * typed.len() + 1024);
         if printed.len() + 4 <= limits::QUERY_BYTES_MAX {
-            crate::parse_unchecked(&format!("{{ {printed} }}")).expect("what is kept can be read");
+            crate::parse_unchecked(&format!("{{ {printed} }}")).expect("a printed filter parses");
         }
     }
 }

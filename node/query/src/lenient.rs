@@ -1,17 +1,17 @@
 //! Lenient parsing of unfinished queries, which editors send for autocompletion.
 //!
-//! The answer is one filter that keeps a superset of the finished query's possible matches: complete comparisons are
-//! kept, the rest is ignored. It never fails; from nothing usable follows no filter.
+//! The result is one filter that matches a superset of the finished query's possible matches: complete comparisons are
+//! kept, the rest is ignored. Parsing never fails; if nothing is usable, there is no filter.
 
 use crate::ast::{Body, Expr, LogicOp, MetricsExpr, Pipeline, ScalarExpr, SpansetExpr, Stage};
 use crate::check::check_filter;
 use crate::lex::{Sym, Tok, Token, lex_unfinished};
 use crate::parse::{parse_expr_tokens, parse_query};
 
-/// Most alternatives kept; more make the filter pointless, so then there is none.
+/// The maximum number of alternatives. With more, the filter is pointless and is dropped.
 const ALTERNATIVES_MAX: usize = 100;
 
-/// The filter that a finished or unfinished query asks spans to satisfy. None keeps all spans. Never fails.
+/// The span filter implied by a finished or unfinished query. `None` matches all spans. Never fails.
 pub fn parse_lenient(text: &str) -> Option<Expr> {
     let mut spansets = Vec::new();
     match parse_query(text).map(|query| query.body) {
@@ -19,7 +19,7 @@ pub fn parse_lenient(text: &str) -> Option<Expr> {
         Ok(Body::Metrics(metrics)) => collect_metrics(&metrics, &mut spansets),
         Err(_) => collect_tokens(text, &lex_unfinished(text), &mut spansets),
     }
-    // A span is of interest if any of the spansets could hold it; one that holds all spans decides it.
+    // A span matches if any of the spansets could contain it, so one unfiltered spanset means that there is no filter.
     let mut alternatives = Vec::new();
     for spanset in spansets {
         let expr = spanset.filter(|expr| check_filter(expr).is_ok())?;
@@ -47,7 +47,7 @@ fn collect_metrics(metrics: &MetricsExpr, out: &mut Vec<Option<Expr>>) {
     }
 }
 
-/// The first stage decides which spans there are; later stages only take some away.
+/// Only the first stage matters, because later stages only remove spans.
 fn collect_pipeline(pipeline: &Pipeline, out: &mut Vec<Option<Expr>>) {
     match pipeline.stages.first() {
         Some(Stage::Spanset(expr)) => collect_spanset(expr, out),
@@ -75,7 +75,8 @@ fn collect_spanset(expr: &SpansetExpr, out: &mut Vec<Option<Expr>>) {
     }
 }
 
-/// Every `{ … }` of the tokens, the last one perhaps open. That of `compare({ … })` only marks some of the spans.
+/// Collects every `{ … }` of the tokens; the last one may be unclosed. Skips that of `compare({ … })`, which does not
+/// remove spans.
 fn collect_tokens(text: &str, tokens: &[Token<'_>], out: &mut Vec<Option<Expr>>) {
     let mut open = None;
     for (i, token) in tokens.iter().enumerate() {

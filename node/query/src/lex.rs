@@ -99,7 +99,7 @@ pub(crate) enum Tok<'a> {
     Word(&'a str),
     /// An attribute with its scope or a scoped intrinsic.
     Field(Field),
-    /// Characters that form no token; only [`lex_unfinished`] has it.
+    /// Characters that form no token; only [`lex_unfinished`] produces it.
     Unreadable,
     End,
 }
@@ -165,8 +165,8 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>> {
     }
 }
 
-/// The tokens of a text that is being typed, [`Tok::End`] last. Invalid input is [`Tok::Unreadable`] up to where a name
-/// would end, because more may follow; behind a string or a comment that does not end there is nothing more.
+/// The tokens of a query that is being typed, [`Tok::End`] last. Invalid input becomes [`Tok::Unreadable`] up to where
+/// a name would end, and lexing continues after it. An unclosed string or comment extends to the end of the text.
 pub(crate) fn lex_unfinished(text: &str) -> Vec<Token<'_>> {
     let mut lexer = Lexer { text, at: 0 };
     let mut tokens = Vec::new();

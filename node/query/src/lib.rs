@@ -1,8 +1,8 @@
-//! TraceQL: from text to answers over chunks of spans.
+//! The TraceQL query engine: parsing, planning and evaluation over chunks of spans.
 //!
-//! A query goes one way: text → [`parse()`] → [`ast::Query`] → [`SearchPlan`] → [`search_chunk`] per chunk →
-//! [`answer::TopTraces`]. Nothing here opens a file, takes a lock, reads a clock or starts a thread: the executor (the
-//! `search` crate) brings chunks ([`source::Chunk`]) and calls these functions from as many threads as it likes.
+//! Data flows one way: text → [`parse()`] → [`ast::Query`] → [`SearchPlan`] → [`search_chunk`] per chunk →
+//! [`answer::TopTraces`]. Nothing here opens a file, reads a clock or starts a thread: the executor (the `search`
+//! crate) supplies chunks ([`source::Chunk`]) and calls these functions from any number of threads.
 //!
 //! # For the executor
 //! ```text
@@ -17,24 +17,24 @@
 //!     finds.split  → joins
 //! }
 //! for trace in joins, newest first {
-//!     if Place::new(seen_start, id) > top.floor() { continue; }      // cannot be in the answer any more
+//!     if Place::new(seen_start, id) > top.floor() { continue; }      // can no longer be in the result
 //!     let whole = every span of it, from every chunk, once, as one chunk;
 //!     search_chunk(&plan, &whole, &|_| false, top.floor(), &budget)?.traces → top.push(..)
 //! }
 //! ```
-//! Metrics go the same way with [`metrics::MetricsPlan`], [`metrics::metrics_chunk`], [`metrics::MetricsPartial::merge`] and
-//! [`metrics::MetricsPartial::finish`]; only if the plan needs whole traces are split ones named, otherwise a span that
-//! stands in two chunks is counted where it is seen first. Suggestions
-//! ([`tags::collect_tag_names`], [`tags::collect_tag_values`]) look at every chunk by itself.
+//! Metrics queries work the same way with [`metrics::MetricsPlan`], [`metrics::metrics_chunk`],
+//! [`metrics::MetricsPartial::merge`] and [`metrics::MetricsPartial::finish`]. Split traces are returned only if the
+//! plan needs whole traces; otherwise a span that is stored in two chunks is counted where it is seen first. Tag
+//! suggestions ([`tags::collect_tag_names`], [`tags::collect_tag_values`]) process each chunk independently.
 //!
-//! The split set must hold every trace of which the chunk has only a part, be the rest in another block, in another row
-//! group or in a head; it may hold more. A trace qualifies for the window by any of its spans, so chunks outside the window
-//! still matter when they hold parts of traces that also stand in chunks inside it: `has_split` says that they do.
+//! The split set must hold every trace of which the chunk has only a part, whether the rest is in another block,
+//! another row group or a head; false positives are allowed. A trace is in the window if any of its spans is, so a
+//! chunk outside the window still matters if it holds parts of traces that are also in chunks inside it: `has_split`
+//! indicates this.
 //!
 //! Invariants:
-//! - the answer does not depend on how spans are cut into chunks, nor on the order in which chunks are searched;
-//! - the [`budget::Budget`] is checked once per column and trace, and every [`budget::BATCH`] rows where rows are looked
-//!   at one by one;
+//! - the result depends neither on how spans are divided into chunks nor on the order in which chunks are searched;
+//! - the [`budget::Budget`] is checked once per column and trace, and every [`budget::BATCH`] rows in row-by-row loops;
 //! - recursion is bounded by [`limits::DEPTH_MAX`].
 
 pub mod answer;

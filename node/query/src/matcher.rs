@@ -1,4 +1,4 @@
-//! One comparison with a literal, compiled: asked once per distinct value where there is a dictionary.
+//! A compiled comparison with a literal. In a dictionary column it is evaluated once per distinct value.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -16,7 +16,7 @@ use crate::value::{CompareOp, Static};
 pub(crate) enum Matcher {
     /// Compare with a literal; never nil, never a list, never a regex operator.
     Compare(CompareOp, Static),
-    /// Is one of these texts (`a = "x" || a = "y"`).
+    /// The value is one of these strings (`a = "x" || a = "y"`).
     OneOf(HashSet<String>),
     /// The whole text matches.
     Regex(regex::Regex),
@@ -39,12 +39,12 @@ impl Matcher {
         })
     }
 
-    /// Whether every element of an array must satisfy it rather than any.
+    /// Whether every element of an array must match, rather than any.
     pub(crate) fn wants_all(&self) -> bool {
         matches!(self, Matcher::Compare(CompareOp::Ne, _) | Matcher::NotRegex(_))
     }
 
-    /// Matches unvalidated text. Invalid UTF-8 was refused at ingest; here it simply does not match.
+    /// Matches unvalidated text. Ingest rejects invalid UTF-8; here it does not match.
     pub(crate) fn accepts_bytes(&self, text: &[u8]) -> bool {
         match self {
             Matcher::Compare(CompareOp::Eq, Static::Str(literal)) => is_same(text, literal.as_bytes()),
@@ -72,7 +72,7 @@ impl Matcher {
         }
     }
 
-    /// A number that is not compared with an integer.
+    /// The general case for numbers, without the integer fast path.
     fn accepts_number(&self, value: &Static) -> bool {
         match self {
             Matcher::Compare(op, Static::Str(text)) => match number(text) {
@@ -133,7 +133,7 @@ impl Matcher {
         }
     }
 
-    /// Any single value.
+    /// Matches a scalar of any type.
     pub(crate) fn accepts_static(&self, value: &Static) -> bool {
         match value {
             Static::Str(text) => self.accepts_str(text),
@@ -167,7 +167,7 @@ impl Matcher {
 
 /// Parses a string as a number.
 fn number(text: &str) -> Option<Static> {
-    // `inf` and `nan` are words here.
+    // `inf` and `nan` are not treated as numbers.
     let (first, last) = (text.as_bytes().first()?, text.as_bytes().last()?);
     if !last.is_ascii_digit() || !(first.is_ascii_digit() || matches!(first, b'-' | b'+' | b'.')) {
         return None;
@@ -182,7 +182,7 @@ fn number(text: &str) -> Option<Static> {
 mod tests {
     use super::*;
 
-    /// Operator, text, and which of these values satisfy it.
+    /// Each case: operator, literal, and the values that match.
     #[test]
     fn string_literals_also_match_numbers_and_booleans() {
         let values = [

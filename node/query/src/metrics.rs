@@ -1,13 +1,15 @@
 //! TraceQL metrics: spans measured over time, as series.
 //!
-//! A query goes: [`MetricsPlan`] → [`metrics_chunk`] per chunk → [`MetricsPartial::merge`] in any order →
-//! [`MetricsPartial::finish`]. A partial result is exact but for quantiles (relative error at most
-//! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are cut into chunks: counts are integers, sums of integers
-//! and durations are exact, exemplars are chosen by hash, and when there are too many series the smallest labels stay.
+//! Data flow: [`MetricsPlan`] → [`metrics_chunk`] per chunk → [`MetricsPartial::merge`] in any order →
+//! [`MetricsPartial::finish`]. A partial result is exact except for quantiles (relative error at most
+//! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are divided into chunks: counts are integers, sums of
+//! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
+//! smallest labels are kept.
 //!
 //! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample` and `extrapolate` ([`weight`]); others are ignored here.
 //!
-//! Spans count by their start alone. Sample `i` covers the right-closed interval that ends at its timestamp.
+//! A span is assigned to an interval by its start alone. Sample `i` covers the right-closed interval that ends at its
+//! timestamp.
 
 pub mod attributes;
 pub mod exemplars;
@@ -57,7 +59,7 @@ pub struct Intervals {
 impl Intervals {
     /// Samples every `step_nanos`, at multiples of it, from the one at or before `start` to the one at or after `end`.
     ///
-    /// Errors: [`Error::Parameter`] when `end` is not behind `start`, the step is 0, or there are more than
+    /// Errors: [`Error::Parameter`] when `end` is not after `start`, the step is 0, or there are more than
     /// [`limits::INTERVALS_MAX`] intervals.
     pub fn range(start_unix_nanos: u64, end_unix_nanos: u64, step_nanos: u64) -> Result<Intervals> {
         if end_unix_nanos <= start_unix_nanos {
@@ -73,7 +75,7 @@ impl Intervals {
             let message = format!("too small: more than {} intervals", limits::INTERVALS_MAX);
             return Err(Error::parameter("step", message));
         }
-        // The first interval reaches one step before `start` and is counted whole, so that the same sample of two
+        // The first interval reaches one step before `start` and is counted in full, so that the same sample of two
         // overlapping queries has the same value.
         let bounds = TimeRange::ALWAYS;
         Ok(Intervals {
@@ -87,7 +89,7 @@ impl Intervals {
 
     /// One sample at `end` over `[start, end]`.
     ///
-    /// Errors: [`Error::Parameter`] when `end` is not behind `start`.
+    /// Errors: [`Error::Parameter`] when `end` is not after `start`.
     pub fn instant(start_unix_nanos: u64, end_unix_nanos: u64) -> Result<Intervals> {
         if end_unix_nanos <= start_unix_nanos {
             return Err(Error::parameter("end", "must be after start"));
@@ -106,7 +108,7 @@ impl Intervals {
         })
     }
 
-    /// The step Tempo picks when none is given: a 240th of the range, rounded down to something round.
+    /// The step that Tempo picks when none is given: a 240th of the range, rounded down to a multiple of a round unit.
     pub fn auto_step_nanos(start_unix_nanos: u64, end_unix_nanos: u64) -> u64 {
         const SECOND: u64 = 1_000_000_000;
         const SHORT: u64 = 50_000_000;
@@ -136,13 +138,13 @@ impl Intervals {
             .saturating_add(u64::from(index).saturating_mul(self.step_nanos))
     }
 
-    /// The instants that count, inclusive.
+    /// The inclusive time range that the intervals cover.
     pub fn window(&self) -> TimeRange {
         if self.instant {
             return self.bounds;
         }
         TimeRange {
-            // Before the epoch's second step the first interval is cut at 0.
+            // The first interval is clamped to the epoch.
             start_unix_nanos: self
                 .first_unix_nanos
                 .checked_sub(self.step_nanos)
@@ -151,7 +153,7 @@ impl Intervals {
         }
     }
 
-    /// The instants that count for a sample, inclusive.
+    /// The inclusive time range of one sample.
     pub fn covered(&self, index: u32) -> TimeRange {
         let end_unix_nanos = self.timestamp_unix_nanos(index);
         let start_unix_nanos = match index {
@@ -170,7 +172,7 @@ impl Intervals {
         !self.instant && self.first_unix_nanos.is_multiple_of(SECOND) && self.step_nanos.is_multiple_of(SECOND)
     }
 
-    /// The sample an instant counts for.
+    /// The index of the sample whose interval contains this time.
     #[inline]
     pub fn index(&self, unix_nanos: u64) -> Option<u32> {
         if self.instant {
@@ -189,7 +191,7 @@ impl Intervals {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetricsRequest {
     pub intervals: Intervals,
-    /// Most exemplars per pipeline; 0 for none. The query's hint `exemplars` overrides it, up to
+    /// Maximum number of exemplars per pipeline; 0 for none. The query's hint `exemplars` overrides it, up to
     /// [`limits::EXEMPLARS_MAX`]; instant queries never have any.
     pub exemplars: usize,
 }
@@ -236,7 +238,7 @@ impl Leg {
 impl MetricsPlan {
     /// Plans a checked metrics query.
     ///
-    /// Errors: [`Error::Invalid`] with Tempo's text when it is a search.
+    /// Errors: [`Error::Invalid`] with Tempo's message if the query is a search.
     pub fn new(query: &Query, request: MetricsRequest) -> Result<MetricsPlan> {
         let Body::Metrics(expr) = &query.body else {
             return Err(Error::invalid("not a metrics query"));
@@ -352,8 +354,8 @@ impl MetricsPlan {
         out
     }
 
-    /// Whether traces that are in several chunks must be joined. If not, the split set may be left empty and every chunk
-    /// answers for its own spans.
+    /// Whether traces that are in several chunks must be joined. If not, the split set may be left empty and every
+    /// chunk is evaluated independently.
     pub fn needs_whole_trace(&self) -> bool {
         self.legs.iter().any(Leg::needs_whole_trace)
     }
@@ -361,8 +363,8 @@ impl MetricsPlan {
     /// False only if nothing in the chunk can contribute. Reads no columns. `has_split` as for
     /// [`crate::SearchPlan::may_match`].
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
-        // Every counted span starts inside the window, so a chunk outside has nothing to count, and a trace to be
-        // joined is named by a chunk inside.
+        // Every counted span starts inside the window, so a chunk outside has nothing to count, and a trace that has to
+        // be joined is reported by a chunk inside.
         chunk.time_range().overlaps(&self.intervals.window())
             && self.legs.iter().any(|leg| {
                 leg.spans.may_match(chunk) || (has_split && leg.needs_whole_trace() && leg.spans.part_may_match(chunk))

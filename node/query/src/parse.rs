@@ -1,12 +1,12 @@
 //! The TraceQL parser: recursive descent with precedence climbing.
 //!
-//! Ranks, loose to tight: `|` · `&& ||` (one rank, left to right) · comparisons and structural operators · `+ -` · `!`
-//! · `* / %` · `^` (right to left). Which operators an operand may take depends on its kind: `>` between spansets is
-//! structural, between aggregates a comparison, behind a metrics query a filter. Expressions inside `{ }` are in
-//! [`expr`], metrics functions in [`metrics`].
+//! Precedence ranks, loose to tight: `|` · `&& ||` (one rank, left to right) · comparisons and structural operators ·
+//! `+ -` · `!` · `* / %` · `^` (right to left). An operator's meaning depends on its operands: `>` is structural
+//! between spansets, a comparison between aggregates, and a filter after a metrics query. Expressions inside `{ }` are
+//! in [`expr`], metrics functions in [`metrics`].
 //!
-//! Invariants: no recursion deeper than [`limits::DEPTH_MAX`] and no tree higher, whatever the text; a tree handed
-//! out satisfies the invariants of [`crate::ast`].
+//! Invariants: for any input, neither the recursion depth nor the tree's height exceeds [`limits::DEPTH_MAX`]; a
+//! returned tree satisfies the invariants of [`crate::ast`].
 
 mod expr;
 mod metrics;
@@ -26,7 +26,7 @@ use crate::limits;
 use crate::print::rank;
 use crate::value::{CompareOp, SpanKind, Static, Status};
 
-/// Parses a query. The tree is not checked for meaning; see [`crate::check`].
+/// Parses a query without semantic checks, which are in [`crate::check`].
 pub(crate) fn parse_query(text: &str) -> Result<Query> {
     let tokens = lex(text)?;
     let mut parser = Parser::new(text, &tokens);
@@ -111,7 +111,7 @@ impl<'t, 'a> Parser<'t, 'a> {
     }
 
     fn token(&self) -> &'t Token<'a> {
-        // The end token is never stepped over.
+        // The parser never advances past the end token.
         &self.tokens[self.at.min(self.tokens.len() - 1)]
     }
 
@@ -147,7 +147,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         Err(error_at(self.text, offset, message))
     }
 
-    /// The error for a token that does not fit here.
+    /// The error for an unexpected token.
     fn unexpected<T>(&self, expected: &str) -> Result<T> {
         if let Tok::Word(word) = self.tok()
             && !is_known_word(word)
@@ -173,7 +173,7 @@ impl<'t, 'a> Parser<'t, 'a> {
     }
 
     /// Runs `parse` one bracket deeper.
-    fn deeper<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.depth += 1;
         if self.depth > limits::DEPTH_MAX {
             return self.fail(format!("query nests deeper than {} levels", limits::DEPTH_MAX));
@@ -183,8 +183,8 @@ impl<'t, 'a> Parser<'t, 'a> {
         result
     }
 
-    /// The height of a node above children of these heights.
-    fn above(&self, a: u32, b: u32) -> Result<u32> {
+    /// The height of a node whose children have these heights; an error if it exceeds the limit.
+    fn parent_height(&self, a: u32, b: u32) -> Result<u32> {
         let height = 1 + a.max(b);
         if height > limits::DEPTH_MAX {
             return self.fail(format!("expression nests deeper than {} levels", limits::DEPTH_MAX));
@@ -398,7 +398,7 @@ impl<'t, 'a> Parser<'t, 'a> {
             let at = self.token().start;
             self.advance();
             let rhs = self.operators(if sym == Sym::Caret { rank } else { rank + 1 })?;
-            let height = self.above(lhs.height, rhs.height)?;
+            let height = self.parent_height(lhs.height, rhs.height)?;
             lhs = WithHeight {
                 node: self.combine(at, sym, lhs.node, rhs.node)?,
                 height,
@@ -498,7 +498,7 @@ impl<'t, 'a> Parser<'t, 'a> {
         let node = match self.tok() {
             Tok::Sym(Sym::BraceOpen) => Node::Spanset(SpansetExpr::Filter(self.filter()?)),
             Tok::Sym(Sym::ParenOpen) => {
-                return self.deeper(|p| {
+                return self.nested(|p| {
                     p.advance();
                     let node = p.bracketed()?;
                     p.expect(Sym::ParenClose)?;

@@ -11,7 +11,7 @@ use regex_syntax::escape;
 /// Longer than any repetition or class name; a bracket that is not closed within it is a literal character.
 const BRACKETED_MAX: usize = 16;
 
-/// A pattern, and where its parts come from.
+/// A translated pattern, with a map back to positions in the original.
 #[derive(Debug, Default)]
 pub(crate) struct Pattern {
     text: String,
@@ -102,7 +102,7 @@ fn escaped(chars: &[char], in_class: bool) -> (usize, String) {
     (2, text.to_owned())
 }
 
-/// The beginning of a class; a closing bracket right behind it is a member.
+/// Translates the start of a character class; a closing bracket directly after it is a member.
 fn class_start(chars: &[char]) -> (usize, String) {
     let len = 1 + usize::from(chars.get(1) == Some(&'^'));
     let (_, mut text) = as_written(chars, len);
@@ -121,8 +121,8 @@ fn repetition(chars: &[char]) -> Option<usize> {
     let mut bounds = chars[1..end].split(|c| *c == ',');
     let is_number = |bound: &[char]| bound.iter().all(char::is_ascii_digit);
     let (least, most) = (bounds.next()?, bounds.next().unwrap_or_default());
-    let is_one = !least.is_empty() && is_number(least) && is_number(most) && bounds.next().is_none();
-    is_one.then_some(end + 1)
+    let is_repetition = !least.is_empty() && is_number(least) && is_number(most) && bounds.next().is_none();
+    is_repetition.then_some(end + 1)
 }
 
 /// The length of `[:alpha:]`.
@@ -142,7 +142,7 @@ mod tests {
 
     /// Each row: pattern, matching text, non-matching text.
     #[test]
-    fn patterns_mean_what_they_mean_in_tempo() {
+    fn patterns_match_as_in_tempo() {
         for (pattern, matched, others) in [
             (
                 ".*NullPointer.*",

@@ -19,7 +19,7 @@ pub enum Levels {
     All,
 }
 
-/// The distance of a span that has no match above, or none below.
+/// The distance of a span without a matching ancestor, or without a matching descendant.
 const FAR: u32 = u32::MAX;
 
 impl Levels {
@@ -70,7 +70,7 @@ fn not_a_filter() -> Error {
     Error::invalid("spans of a trace are picked by a single filter such as { status = error }")
 }
 
-/// The rows of a chunk that a pick keeps, ascending. The chunk must hold its traces whole.
+/// The rows of a chunk that a pick keeps, ascending. The chunk's traces must be complete.
 ///
 /// Errors: as [`crate::search_chunk`].
 pub fn pick_spans(pick: &SpanPick, chunk: &dyn Chunk, budget: &Budget) -> Result<Vec<u32>> {
@@ -95,7 +95,8 @@ pub fn pick_spans(pick: &SpanPick, chunk: &dyn Chunk, budget: &Budget) -> Result
     Ok(kept.iter().collect())
 }
 
-/// Parents come before children in the tree's order, so one pass carries down how far the nearest match is.
+/// Keeps descendants of matches. Parents precede children in the tree's order, so one pass propagates the distance to
+/// the nearest match.
 fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) {
     let mut distance = vec![FAR; matched.len()];
     for at in &tree.order {
@@ -109,7 +110,8 @@ fn keep_below(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool]) 
     }
 }
 
-/// Visits children before parents, so one pass carries up how far the nearest match is.
+/// Keeps ancestors of matches. Visits children before parents, so one pass propagates the distance to the nearest
+/// match.
 fn keep_above(tree: &Tree, matched: &[bool], levels: Levels, keep: &mut [bool], budget: &Budget) -> Result<()> {
     let mut distance: Vec<u32> = matched.iter().map(|matched| if *matched { 0 } else { FAR }).collect();
     for (i, at) in tree.order.iter().rev().enumerate() {

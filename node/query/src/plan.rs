@@ -1,8 +1,8 @@
 //! The query planner: compiles a checked query for the engine.
 //!
 //! A plan numbers the span filters of a query ([`Plan::leaves`], evaluated column by column) and the expressions that
-//! need a look at each span ([`Plan::programs`]), and keeps the stages as a tree over those numbers. It is made once and
-//! shared by all threads; a peer makes the same plan from the query's text and the request.
+//! are evaluated span by span ([`Plan::programs`]), and keeps the stages as a tree over those numbers. It is built once
+//! and shared by all threads; a peer builds the same plan from the query's text and the request.
 
 pub(crate) mod explain;
 
@@ -23,13 +23,13 @@ use crate::value::{CompareOp, Static};
 /// The parameters of a search besides its query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchRequest {
-    /// Only traces with a span that overlaps it. Such a trace is then looked at whole.
+    /// Only traces with a span that overlaps this window match. All spans of such a trace are evaluated.
     pub window: TimeRange,
-    /// Most traces answered, in the plan's [`Order`]. At least 1.
+    /// Maximum number of traces returned, in the plan's [`Order`]. At least 1.
     pub limit: usize,
-    /// Most spans answered per spanset; 0 for all.
+    /// Maximum number of spans returned per spanset; 0 for all.
     pub spans_per_spanset: usize,
-    /// Only traces behind this place, the last of an answer that was given before. None for the first page.
+    /// The pagination cursor: the place of the previous page's last trace. `None` for the first page.
     pub after: Option<Place>,
 }
 
@@ -39,7 +39,7 @@ pub struct SearchPlan {
     pub(crate) request: SearchRequest,
     pub(crate) order: Order,
     pub(crate) plan: Plan,
-    /// Fields shown with each span, in order of mention.
+    /// Fields returned with each span, in order of mention.
     pub(crate) shown: Vec<Field>,
     text: String,
 }
@@ -176,7 +176,7 @@ impl Plan {
         })
     }
 
-    /// The filter when the pipeline is nothing else, so that no trace has to be put together.
+    /// The filter, if the pipeline consists of a single filter, so that no trace has to be assembled.
     pub(crate) fn only_filter(&self) -> Option<&Predicate> {
         match self.steps.as_slice() {
             [Step::Spanset(SpansetStep::Leaf(leaf))] => self.leaves.get(*leaf),
@@ -185,7 +185,7 @@ impl Plan {
     }
 
     /// Whether the first step has a structural operator.
-    pub(crate) fn asks_for_relations(&self) -> bool {
+    pub(crate) fn needs_relations(&self) -> bool {
         fn of(step: &SpansetStep) -> bool {
             match step {
                 SpansetStep::Op(SpansetOp::Structural(..), ..) => true,
@@ -200,7 +200,7 @@ impl Plan {
         self.only_filter().is_none_or(Predicate::needs_whole_trace)
     }
 
-    /// False only if no whole trace of the chunk can be in the answer.
+    /// False only if no complete trace of the chunk can match.
     pub(crate) fn may_match(&self, chunk: &dyn Chunk) -> bool {
         may_pass_first(&self.steps, &|leaf| self.leaves[leaf].may_match(chunk))
     }
@@ -215,7 +215,7 @@ impl Plan {
         self.first_filters().iter().any(|leaf| leaf.relaxed().may_match(chunk))
     }
 
-    /// Every field the plan reads to decide, in order of mention.
+    /// Every field that the plan evaluates, in order of mention.
     pub(crate) fn fields(&self) -> Vec<Field> {
         let mut fields = Vec::new();
         self.leaves.iter().for_each(|leaf| leaf.fields(&mut fields));
@@ -245,7 +245,7 @@ fn may_pass(step: &SpansetStep, may_keep: &impl Fn(usize) -> bool) -> bool {
 }
 
 impl SearchPlan {
-    /// Plans a checked query. Of a metrics query the spans it would measure are searched, as Tempo does.
+    /// Plans a checked query. For a metrics query, searches the spans that it would measure, as Tempo does.
     ///
     /// Errors: [`Error::Parameter`] for a limit of 0 or a window that ends before it starts; [`Error::Invalid`] for maths
     /// between metrics queries, which has no single set of spans.
@@ -265,7 +265,7 @@ impl SearchPlan {
         let plan = Plan::new(pipeline)?;
         let mut shown = Vec::new();
         mentioned(pipeline, &mut shown);
-        shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_place_in_answer()));
+        shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_result_field()));
         let is_slowest = query.is_hinted(Order::SLOWEST_HINT);
         Ok(SearchPlan {
             request,
@@ -276,7 +276,7 @@ impl SearchPlan {
         })
     }
 
-    /// Whether a trace that lies in several chunks may be in the answer, by the marks of all its parts.
+    /// Whether a split trace may match, given the combined marks of all its parts.
     pub fn may_join(&self, marks: Marks) -> bool {
         may_pass_first(&self.plan.steps, &|leaf| marks.has(leaf))
     }
@@ -286,7 +286,7 @@ impl SearchPlan {
         self.order
     }
 
-    /// The same search from its first page on.
+    /// The same search without its pagination cursor.
     pub fn without_cursor(&self) -> SearchPlan {
         let mut plan = self.clone();
         plan.request.after = None;
@@ -303,24 +303,27 @@ impl SearchPlan {
         &self.request
     }
 
-    /// Whether a trace's answer can change when more spans of it are known. If not, a trace in several chunks could be
-    /// answered from each; [`crate::search_chunk`] still joins it, because its start, root and counts do change.
+    /// Whether a trace's match can change when more of its spans are known. If not, a split trace could be evaluated
+    /// chunk by chunk; [`crate::search_chunk`] still has it joined, because its start, root and counts do change.
     pub fn needs_whole_trace(&self) -> bool {
         self.plan.needs_whole_trace()
     }
 
-    /// False only if nothing in the chunk can contribute to the answer. Reads no columns, so it is worth asking before a
-    /// row group is fetched. `has_split`: whether the chunk holds parts of traces that are also elsewhere.
+    /// False only if nothing in the chunk can contribute to the result. Reads no columns, so it can prune a row group
+    /// before it is fetched. `has_split`: whether the chunk holds parts of split traces.
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
         let range = chunk.time_range();
         // A trace that is complete in the chunk starts no earlier than its first span.
-        let is_behind =
+        let may_sort_after =
             |after: Place| self.order == Order::Slowest || range.start_unix_nanos <= after.start_unix_nanos();
-        (range.overlaps(&self.request.window) && self.request.after.is_none_or(is_behind) && self.plan.may_match(chunk))
+        (range.overlaps(&self.request.window)
+            && self.request.after.is_none_or(may_sort_after)
+            && self.plan.may_match(chunk))
             || (has_split && self.plan.part_may_match(chunk))
     }
 
-    /// The only trace the query can find, if it says so (`trace:id = "…"`): then a lookup by id is cheaper than a scan.
+    /// The only trace that can match, if the query filters on `trace:id = "…"`: then a lookup by id is cheaper than a
+    /// scan.
     pub fn only_trace(&self) -> Option<TraceId> {
         let [leaf] = self.plan.first_filters() else {
             return None;

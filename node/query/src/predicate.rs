@@ -29,9 +29,10 @@ pub(crate) enum Predicate {
     Match(Field, Matcher),
     /// The field has a value.
     Exists(Field),
-    NamesNoParent,
-    /// The span names no parent and has none in the tree. Decided without the rest of the trace, which is wrong only for a
-    /// server span without a parent id whose client span, with the same id, is in another chunk: see [`model::tree`].
+    HasNoParentId,
+    /// The span has neither a parent id nor a parent in the tree. Decided without the rest of the trace, which is wrong
+    /// only for a server span without a parent id whose client span, with the same id, is in another chunk: see
+    /// [`model::tree`].
     IsRoot,
     /// Anything else, span by span.
     PerSpan(Program),
@@ -43,10 +44,10 @@ impl Predicate {
         expr.map_or(Ok(Predicate::All), compile)
     }
 
-    /// Whether a span's answer can change when more spans of its trace are known.
+    /// Whether the result for a span can change when more spans of its trace are known.
     pub(crate) fn needs_whole_trace(&self) -> bool {
         match self {
-            Predicate::All | Predicate::Nothing | Predicate::NamesNoParent | Predicate::IsRoot => false,
+            Predicate::All | Predicate::Nothing | Predicate::HasNoParentId | Predicate::IsRoot => false,
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::needs_whole_trace),
             Predicate::Not(inner) => inner.needs_whole_trace(),
             Predicate::Match(field, _) | Predicate::Exists(field) => field.needs_whole_trace(),
@@ -54,21 +55,21 @@ impl Predicate {
         }
     }
 
-    /// Whether it tells roots from other spans.
-    pub(crate) fn asks_for_roots(&self) -> bool {
+    /// Whether the predicate tests for root spans.
+    pub(crate) fn needs_roots(&self) -> bool {
         match self {
-            Predicate::NamesNoParent | Predicate::IsRoot => true,
-            Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::asks_for_roots),
-            Predicate::Not(inner) => inner.asks_for_roots(),
+            Predicate::HasNoParentId | Predicate::IsRoot => true,
+            Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::needs_roots),
+            Predicate::Not(inner) => inner.needs_roots(),
             _ => false,
         }
     }
 
-    /// Whether it may be true of a span once the rest of the trace is known although it is not before.
+    /// Whether the predicate can change from false to true for a span once the rest of the trace is known.
     pub(crate) fn may_become_true(&self) -> bool {
         match self {
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::may_become_true),
-            Predicate::Not(inner) => inner.needs_whole_trace() || inner.asks_for_roots(),
+            Predicate::Not(inner) => inner.needs_whole_trace() || inner.needs_roots(),
             _ => self.needs_whole_trace(),
         }
     }
@@ -103,10 +104,10 @@ impl Predicate {
         }
     }
 
-    /// Fields it reads, in order of mention, each once.
+    /// Appends the fields that the predicate reads, in order of mention, each once.
     pub(crate) fn fields(&self, out: &mut Vec<Field>) {
         match self {
-            Predicate::All | Predicate::Nothing | Predicate::NamesNoParent | Predicate::IsRoot => {}
+            Predicate::All | Predicate::Nothing | Predicate::HasNoParentId | Predicate::IsRoot => {}
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.fields(out)),
             Predicate::Not(inner) => inner.fields(out),
             Predicate::Match(field, _) | Predicate::Exists(field) => add_field(field, out),
@@ -115,7 +116,7 @@ impl Predicate {
     }
 }
 
-/// Appends the field unless it is there.
+/// Appends the field unless it is already listed.
 pub(crate) fn add_field(field: &Field, out: &mut Vec<Field>) {
     if !out.contains(field) {
         out.push(field.clone());
@@ -136,7 +137,7 @@ pub(crate) fn expr_fields(expr: &Expr, out: &mut Vec<Field>) {
     }
 }
 
-/// The columns that would have to hold a value for the field to have it. None where blooms cannot know.
+/// The columns to probe for a value of the field. `None` if chunk metadata (Bloom filters) cannot rule the field out.
 fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
     if field.of_parent {
         return None;
@@ -278,10 +279,10 @@ fn compile_match(field: &Field, op: CompareOp, value: &Static) -> Result<Predica
     };
     if *value == Static::Nil {
         return Ok(match (op, which) {
-            (CompareOp::Eq, Some(Intrinsic::ParentId)) => Predicate::NamesNoParent,
+            (CompareOp::Eq, Some(Intrinsic::ParentId)) => Predicate::HasNoParentId,
             (CompareOp::Eq, _) => Predicate::Not(Predicate::Exists(field.clone()).into()),
             (CompareOp::Ne, _) => Predicate::Exists(field.clone()),
-            // The result of a division by zero compares with nothing.
+            // A division by zero gives nil, and an ordered comparison with nil is false.
             _ => Predicate::Nothing,
         });
     }
@@ -322,7 +323,7 @@ impl fmt::Display for Predicate {
         match self {
             Predicate::All => f.write_str("all"),
             Predicate::Nothing => f.write_str("nothing"),
-            Predicate::NamesNoParent => f.write_str("names no parent"),
+            Predicate::HasNoParentId => f.write_str("names no parent"),
             Predicate::IsRoot => f.write_str("is root"),
             Predicate::Not(inner) => write!(f, "not ({inner})"),
             Predicate::And(parts) => write_parts(f, parts, " and "),
@@ -359,7 +360,7 @@ pub(crate) fn attribute_columns(scope: Option<Scope>, key: &std::sync::Arc<str>)
     }
 }
 
-/// The trace id a span must have to satisfy the predicate, if it says so.
+/// The trace id that a span must have to satisfy the predicate, if it requires one.
 pub(crate) fn only_trace(predicate: &Predicate) -> Option<TraceId> {
     match predicate {
         Predicate::And(parts) => parts.iter().find_map(only_trace),

@@ -1,7 +1,8 @@
-//! Prints an AST as TraceQL. Parsing the text gives the same tree, so plans, labels and caches can use it as the tree's name.
+//! Prints an AST as TraceQL. Parsing the text gives the same tree, so plans, labels and caches can use it to identify
+//! the tree.
 //!
-//! Brackets are printed only where the tree needs them, with one exception: an `||` directly below an `&&` (or the reverse)
-//! gets them although the language gives both the same rank, because people read them otherwise.
+//! Brackets are printed only where the tree needs them, with one exception: an `||` directly below an `&&` (or the
+//! reverse) is bracketed although both have the same precedence, because most readers expect `&&` to bind tighter.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
@@ -16,7 +17,7 @@ use crate::lex::ends_name;
 use crate::limits;
 use crate::value::Static;
 
-/// How tightly things bind, from loose to tight; shared with the parser.
+/// Operator precedence, from loose to tight; shared with the parser.
 pub(crate) mod rank {
     pub(crate) const LOGIC: u8 = 1;
     pub(crate) const COMPARE: u8 = 2;
@@ -29,7 +30,7 @@ pub(crate) mod rank {
 }
 
 impl ArithOp {
-    /// As written.
+    /// The operator in TraceQL syntax.
     pub fn symbol(self) -> &'static str {
         match self {
             ArithOp::Add => "+",
@@ -59,7 +60,7 @@ impl ArithOp {
 }
 
 impl LogicOp {
-    /// As written.
+    /// The operator in TraceQL syntax.
     pub fn symbol(self) -> &'static str {
         match self {
             LogicOp::And => "&&",
@@ -69,7 +70,7 @@ impl LogicOp {
 }
 
 impl SpansetOp {
-    /// As written.
+    /// The operator in TraceQL syntax.
     pub fn symbol(self) -> &'static str {
         use Flavour::*;
         use Relation::*;
@@ -128,7 +129,7 @@ impl Display for Field {
                     f.write_str("parent.")?;
                 }
                 let (first, second) = match spelling {
-                    // Behind `parent.` only the scoped spelling is an intrinsic.
+                    // After `parent.`, only the scoped spelling is an intrinsic.
                     Spelling::Bare if !self.of_parent => (which.bare(), which.scoped()),
                     _ => (which.scoped(), which.bare()),
                 };
@@ -176,7 +177,7 @@ impl Expr {
     }
 }
 
-/// A negative number is a minus and a number to the parser.
+/// The parser reads a negative number as a unary minus, so it has that precedence.
 fn static_rank(value: &Static) -> u8 {
     let negative = match value {
         Static::Int(v) => *v < 0 && *v != i64::MIN,
@@ -410,7 +411,8 @@ impl Display for MetricsExpr {
     }
 }
 
-/// Brackets around everything that is not a plain number: maths nests rarely, and reads better so.
+/// Brackets every operand that is not a plain number: arithmetic on series rarely nests, and is easier to read this
+/// way.
 fn write_math_operand(f: &mut Formatter<'_>, operand: &MetricsExpr) -> fmt::Result {
     match operand {
         MetricsExpr::Scalar(value) if !value.is_sign_negative() => write!(f, "{operand}"),

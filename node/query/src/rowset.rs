@@ -1,6 +1,6 @@
 //! A bitmap (selection vector) over the rows of one chunk.
 //!
-//! Invariants: bits at or above `rows` are zero; sets that meet have the same number of rows.
+//! Invariants: bits at or above `rows` are zero; sets that are combined have the same number of rows.
 
 use std::ops::Range;
 
@@ -29,7 +29,8 @@ impl RowSet {
         set
     }
 
-    /// Bit `r % 64` of word `r / 64` says whether row `r` is in the set. None if there are too few or too many.
+    /// Row `r` is in the set if bit `r % 64` of word `r / 64` is set. `None` if the number of words does not match
+    /// `rows`.
     pub(crate) fn from_words(rows: usize, words: Vec<u64>) -> Option<RowSet> {
         let mut set = RowSet { words, rows };
         let fits = set.words.len() == rows.div_ceil(64);
@@ -77,7 +78,7 @@ impl RowSet {
         set
     }
 
-    /// Rows of `within` whose value is accepted; one value per row. Where `within` has no rows none is looked at.
+    /// Rows of `within` whose value is accepted; one value per row. Skips every 64-row word that is empty in `within`.
     pub(crate) fn from_values_within<T: Copy>(values: &[T], within: &RowSet, keep: impl Fn(T) -> bool) -> RowSet {
         let mut set = RowSet::empty(values.len());
         let words = set.words.iter_mut().zip(&within.words);
@@ -131,7 +132,7 @@ impl RowSet {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    pub(crate) fn keep_common(&mut self, other: &RowSet) {
+    pub(crate) fn intersect_with(&mut self, other: &RowSet) {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a &= b);
     }
 
@@ -167,14 +168,14 @@ impl RowSet {
     }
 }
 
-/// Some of the rows of a set.
+/// Up to [`BATCH`] rows of a set.
 pub(crate) struct RowBatch<'s> {
     first: u32,
     words: &'s [u64],
 }
 
 impl RowBatch<'_> {
-    /// The rows, ascending, in runs without a gap; mostly one run, because mostly all rows are in the set.
+    /// The rows as ascending contiguous ranges; usually one range, because usually all rows are in the set.
     pub(crate) fn runs(&self) -> impl Iterator<Item = Range<u32>> {
         let (mut words, mut bits, mut base) = (self.words.iter(), 0, self.first.wrapping_sub(64));
         std::iter::from_fn(move || {
@@ -183,7 +184,7 @@ impl RowBatch<'_> {
                 base = base.wrapping_add(64);
             }
             let start = base + bits.trailing_zeros();
-            // To the next zero, in this word or in one behind it.
+            // Find the next zero bit, in this word or a later one.
             loop {
                 let from = bits.trailing_zeros();
                 let ones = (bits >> from).trailing_ones();
@@ -207,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sets_stay_inside_their_rows() {
+    fn operations_are_correct_at_word_and_batch_boundaries() {
         for rows in [0, 1, 63, 64, 65, 130, BATCH + 1, 2 * BATCH + 70] {
             let full = RowSet::full(rows);
             assert_eq!(full.len(), rows);
@@ -227,7 +228,7 @@ mod tests {
                 let values: Vec<usize> = (0..rows).map(|row| row * 7 % 5).collect();
                 let within = RowSet::from_fn(rows, |row| row % every == 0);
                 let mut expected = RowSet::from_values(&values, |v| v < 2);
-                expected.keep_common(&within);
+                expected.intersect_with(&within);
                 assert_eq!(RowSet::from_values_within(&values, &within, |v| v < 2), expected);
             }
             let mut odd = RowSet::from_values(&(0..rows).collect::<Vec<_>>(), |v| v % 2 == 1);

@@ -30,7 +30,7 @@ impl TraceSelector {
         SearchPlan::new(&query, request).map(TraceSelector)
     }
 
-    /// False if a trace matches exactly when one of its spans does, each judged alone.
+    /// False if a trace matches exactly when one of its spans does, each evaluated on its own.
     pub fn needs_whole_trace(&self) -> bool {
         self.0.plan.needs_whole_trace()
     }

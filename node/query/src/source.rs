@@ -1,12 +1,12 @@
 //! The interface that storage implements for queries: spans in chunks of rows, seen as columns.
 //!
-//! A [`Chunk`] is one head table or one row group of a block. The search crate implements it; neither
-//! this crate nor the block crate knows the other. A chunk borrows or decodes columns on demand, so the engine asks for as
-//! few as it can, those of predicates first, those of answers last and only for the rows that are answered.
+//! A [`Chunk`] is one head table or one row group of a block. The search crate implements it, so this crate and the
+//! block crate do not depend on each other. A chunk borrows or decodes columns on demand, so the engine reads as few as
+//! it can: predicate columns first, and result columns last and only for the returned rows.
 //!
 //! Invariants:
-//! - a chunk does not change while it is borrowed, and asking twice gives the same;
-//! - one tenant, no span twice (the same span id and kind in the same trace);
+//! - a chunk does not change while it is borrowed, and repeated reads return the same data;
+//! - a chunk holds one tenant and no duplicate spans (the same span id and kind in the same trace);
 //! - every view has [`Chunk::row_count`] values, or ascending rows below it.
 
 use std::borrow::Cow;
@@ -19,7 +19,7 @@ use model::{Scope, TraceId};
 use crate::error::Result;
 use crate::value::Static;
 
-/// An inclusive span of time in nanoseconds since the epoch.
+/// An inclusive time range in nanoseconds since the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
     pub start_unix_nanos: u64,
@@ -72,14 +72,14 @@ pub struct Preorder<'a> {
 #[derive(Clone, Copy, Debug)]
 pub enum Distinct<'a> {
     Values(DictView<'a>),
-    /// Ranges that hold them, with first and last.
+    /// Inclusive ranges that contain the values.
     Ranges(&'a [(i64, i64)]),
 }
 
 /// The parts of a chunk that a query is about to read.
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
-    /// Columns, perhaps some twice.
+    /// The columns to be read; may contain duplicates.
     pub columns: Vec<ColumnRef>,
     /// Whether [`Chunk::traces`] or [`Chunk::trace_starts`] will be read.
     pub traces: bool,
@@ -92,7 +92,7 @@ pub struct Expected {
 /// Some attributes of a chunk's resources.
 #[derive(Clone, Debug)]
 pub struct Resources {
-    /// Per row: the number of its resource, which indexes each dictionary.
+    /// Per row: the id of its resource, which indexes each dictionary.
     pub ids: Vec<u32>,
     /// Per key: the value of each resource; `None` if no resource has the key.
     pub values: Vec<Option<Arc<Dict>>>,
@@ -113,7 +113,8 @@ pub trait Chunk: Send + Sync {
         self.time_range()
     }
 
-    /// Whether its dictionaries and lists of keys may hold entries of rows that it leaves out.
+    /// Whether the chunk hides some rows, so that its dictionaries and key lists may hold entries that no visible row
+    /// has.
     fn is_subset(&self) -> bool {
         false
     }
@@ -134,21 +135,22 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
-    /// By trace ordinal the earliest start of the trace's spans here, or an even earlier one elsewhere if the trace has
-    /// spans elsewhere. None where storage does not know; then it is computed from the starts.
+    /// By trace ordinal: the earliest start of the trace's spans in this chunk or, for a split trace, possibly an
+    /// earlier one from another chunk. `None` if storage does not know; the engine then computes it from the starts.
     fn trace_starts(&self) -> Result<Option<Cow<'_, [u64]>>> {
         Ok(None)
     }
 
-    /// When spans start, to the second, where that is cheaper to have than [`ColumnRef::Start`].
+    /// The spans' starts at a resolution of one second, if that is cheaper to read than [`ColumnRef::Start`].
     fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
         Ok(None)
     }
 
-    /// Classifies all rows by the verdicts of `judge` on their values, one verdict for each. Rows without a value are
-    /// not kept, nor are they unsure. Only rows of `wanted` matter, a bit each as in the answer.
+    /// Predicate pushdown: classifies all rows by the verdicts that `judge` returns for the column's distinct values,
+    /// one per value. Rows without a value are neither kept nor unsure. Only the rows in `wanted` matter; it is a
+    /// bitmap like those of the result.
     ///
-    /// None where storage has the column in memory or has to decode it anyway, and where a row may have several values.
+    /// `None` if storage has the column in memory or has to decode it anyway, or if a row may have several values.
     fn sort_rows(
         &self,
         column: &ColumnRef,
@@ -168,7 +170,8 @@ pub trait Chunk: Send + Sync {
         self.columns(column)
     }
 
-    /// The same for a caller that leaves a note ([`Chunk::remember`]) in their place: storage does not cache the columns too.
+    /// Reads a column for a caller that caches a derived result instead ([`Chunk::remember`]): storage does not cache
+    /// the column.
     fn columns_uncached(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         self.columns(column)
     }
@@ -180,43 +183,44 @@ pub trait Chunk: Send + Sync {
         self.columns(column)
     }
 
-    /// False only if no row has this value in this column (blooms, dictionaries, min and max). Must be cheap: it is asked
-    /// before anything is read. Values are text, integers, trace ids and span ids as hex text.
+    /// False only if no row has this value in this column (Bloom filters, dictionaries, min and max). Must be cheap: it
+    /// is called before anything is read. Values are text, integers, trace ids and span ids as hex text.
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         let _ = (column, value);
         true
     }
 
-    /// All values some row has in this column, where they are known without reading it; may name a few more. None where
-    /// the column has to be read.
+    /// The column's distinct values, possibly with a few extra, if they are known without reading it. `None` if the
+    /// column has to be read.
     fn listed_values(&self, column: &ColumnRef) -> Option<Vec<Static>> {
         let _ = column;
         None
     }
 
-    /// Reads many attributes of resources for the price of one column. `None`: the caller reads them as columns.
+    /// Reads many resource attributes at the cost of one column. If it returns `None`, the caller reads them as
+    /// columns.
     fn resources(&self, keys: &[Arc<str>]) -> Result<Option<Resources>> {
         let _ = keys;
         Ok(None)
     }
 
-    /// The note cached under this name, if any.
+    /// The derived result that is cached under this name, if any.
     fn recall(&self, name: &str) -> Result<Option<Note>> {
         let _ = name;
         Ok(None)
     }
 
-    /// Caches a result derived from this whole chunk and nothing else; [`Chunk::recall`] may or may not find it later.
-    /// `bytes`: its memory. Storage whose spans never change overrides both.
+    /// Caches a result derived from this whole chunk and nothing else; it may be evicted before [`Chunk::recall`] is
+    /// called. `bytes` is its memory use. Storage whose spans never change overrides both methods.
     fn remember(&self, name: &str, note: Note, bytes: usize) {
         let _ = (name, note, bytes);
     }
 
-    /// Keys of the attributes some row has in this scope. Each key once, in any order, and all of
-    /// them. Must not read the columns of single attributes.
+    /// All attribute keys that occur in this scope, each once, in any order. Must not read the columns of single
+    /// attributes.
     fn attribute_keys(&self, scope: Scope) -> Result<Vec<Arc<str>>>;
 
-    /// The same keys, ascending. Storage that remembers them gives the same list again, for all chunks that have the same ones.
+    /// The same keys, ascending. Storage that caches the list returns the same `Arc` for all chunks with the same keys.
     fn attribute_key_list(&self, scope: Scope) -> Result<Arc<[Arc<str>]>> {
         let mut keys = self.attribute_keys(scope)?;
         keys.sort_unstable();

@@ -1,7 +1,8 @@
 //! Tag names and tag values for autocompletion.
 //!
-//! Suggestions, so a superset is fine: conditions that need whole traces are taken as fulfilled. Collections keep the
-//! smallest entries when they are full, so that they do not depend on the order of chunks, and say that they were cut.
+//! These are only suggestions, so a superset is fine: conditions that need whole traces are treated as true. A full
+//! collection keeps its smallest entries, so that it does not depend on the order of chunks, and reports that it was
+//! truncated.
 
 mod entry;
 mod list;
@@ -20,7 +21,7 @@ use crate::ast::Expr;
 use crate::budget::{BATCH, Budget};
 use crate::engine::context::{Context, service_column};
 use crate::engine::filter::{filter, present_rows};
-use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
+use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::read::{Group, intrinsic_column};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
@@ -30,7 +31,7 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::{SpanKind, Static, Status};
 
-/// Intrinsics that are offered by name, in the order clients list them.
+/// Intrinsics that are suggested as tag names, in the order clients list them.
 pub const INTRINSIC_TAGS: [&str; 25] = [
     "duration",
     "event:name",
@@ -77,12 +78,12 @@ impl TagFilter {
         })
     }
 
-    /// False only if no span of the chunk is wanted. Reads no columns.
+    /// False only if no span of the chunk matches. Reads no columns.
     pub fn may_match(&self, chunk: &dyn Chunk) -> bool {
         self.window.overlaps(&chunk.time_range()) && self.predicate.may_match(chunk)
     }
 
-    /// The wanted rows; None for all.
+    /// The matching rows; `None` for all.
     fn rows(&self, ctx: &Context<'_>) -> Result<Option<RowSet>> {
         let covered = self.window.covers(&ctx.chunk.time_range());
         if covered && matches!(self.predicate, Predicate::All) && !ctx.chunk.is_subset() {
@@ -99,15 +100,15 @@ impl TagFilter {
 
 /// Attribute names by scope.
 ///
-/// Thousands of chunks mostly have the same names: a list that was added just before costs nothing, and one that brings nothing
-/// new costs one walk along it.
+/// Thousands of chunks usually have the same names: adding the same list as last time costs nothing, and a list without
+/// new names costs one linear pass.
 #[derive(Clone, Debug, Default)]
 pub struct TagNames {
-    /// Ascending, each once.
+    /// Ascending, without duplicates.
     scopes: BTreeMap<Scope, Vec<Arc<str>>>,
     /// The list that was added last.
     last: BTreeMap<Scope, Arc<[Arc<str>]>>,
-    /// Most names per scope; 0: only bounded by [`limits::TAG_NAMES_MAX`].
+    /// Maximum number of names per scope; 0: only bounded by [`limits::TAG_NAMES_MAX`].
     limit: usize,
     is_cut: bool,
 }
@@ -134,7 +135,7 @@ impl TagNames {
         self.scopes.get(&scope).into_iter().flatten().map(|name| &**name)
     }
 
-    /// Whether the limit left some out.
+    /// Whether the limit truncated the names.
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }
@@ -148,7 +149,7 @@ impl TagNames {
     }
 
     /// Whether adding this name would change nothing: it is present, or it does not fit and the list is already marked as cut.
-    fn is_settled(&self, scope: Scope, name: &str) -> bool {
+    fn is_redundant(&self, scope: Scope, name: &str) -> bool {
         self.scopes.get(&scope).is_some_and(|names| {
             let place = names.binary_search_by(|known| (**known).cmp(name));
             place.map_or_else(|place| self.is_cut && place >= self.limit(), |_| true)
@@ -159,7 +160,7 @@ impl TagNames {
         self.add_ascending(scope, std::slice::from_ref(name));
     }
 
-    /// Adds names that ascend.
+    /// Adds names that are sorted ascending.
     fn add_ascending(&mut self, scope: Scope, new: &[Arc<str>]) {
         let limit = self.limit();
         let names = self.scopes.entry(scope).or_default();
@@ -170,7 +171,7 @@ impl TagNames {
             if missing.is_empty() {
                 return;
             }
-            // Two runs that ascend: sorting them is one merge.
+            // The vector now holds two sorted runs, so sorting it is a single merge.
             names.extend(missing);
             names.sort();
         }
@@ -198,7 +199,7 @@ impl TagNames {
     }
 }
 
-/// Which of `new` are not among `known`; both ascend.
+/// The names of `new` that are not in `known`; both are sorted ascending.
 fn missing(known: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
     let mut rest = known;
     let is_missing = |name: &&Arc<str>| loop {
@@ -216,9 +217,9 @@ fn missing(known: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
     new.iter().filter(is_missing).map(Arc::clone).collect()
 }
 
-/// Collects the attribute names of the wanted spans of one chunk.
+/// Collects the attribute names of the matching spans of one chunk.
 ///
-/// `scopes` says which scopes are asked. With a filter every column of these scopes may be read.
+/// Only `scopes` are collected. With a filter, every column of these scopes may be read.
 pub fn collect_tag_names(
     wanted: &TagFilter,
     scopes: &[Scope],
@@ -243,18 +244,18 @@ pub fn collect_tag_names(
         };
         for key in keys.iter() {
             budget.check()?;
-            if into.is_settled(*scope, key) {
+            if into.is_redundant(*scope, key) {
                 continue;
             }
-            // Not through the context: it would keep every column of the chunk at once.
+            // Bypasses the context, which would keep every column of the chunk in memory at once.
             let columns = chunk.columns(&ColumnRef::Attribute(*scope, key.clone()))?;
             let group = Group {
                 columns: columns.into(),
-                meaning: Meaning::Plain,
+                logical_type: LogicalType::Plain,
                 each: false,
             };
             let mut present = present_rows(ctx.rows, &group);
-            present.keep_common(rows);
+            present.intersect_with(rows);
             if !present.is_empty() {
                 into.add(*scope, key);
             }
@@ -275,22 +276,23 @@ pub struct TagValue {
 ///
 /// Added values are buffered until they are about as many as the sorted ones, or until they are read; then all are
 /// merged, smallest first, up to the limit. Values from one column are sorted in place before they are copied. Once the
-/// collection is full, the first value that found no room is a ceiling: a value that is not below it is dropped after
-/// one comparison. Texts lie end to end in one buffer: there may be tens of thousands, which come and go. A text that
-/// would have no room even alone is left out, and is no ceiling: one such value must not hide all others.
+/// collection is full, the first value that did not fit is a ceiling: a value that is not below it is dropped after one
+/// comparison. Texts are concatenated in one buffer, because there may be tens of thousands, which are added and
+/// dropped all the time. A text that exceeds the byte limit by itself is left out and does not become the ceiling, so
+/// that it cannot hide all other values.
 #[derive(Clone, Debug, Default)]
 pub struct TagValues {
     texts: Vec<u8>,
-    /// Ascending, each once.
+    /// Ascending, without duplicates.
     sorted: Vec<Entry>,
     pending: Vec<Entry>,
-    /// Other collections, none of which has pending values.
+    /// Collections that wait to be merged, none of which has pending values.
     others: Vec<Arc<TagValues>>,
     /// The memory held by `others`.
     others_bytes: usize,
     limit: usize,
     is_cut: bool,
-    /// The smallest value that found no room.
+    /// The smallest value that did not fit.
     ceiling: Option<(u8, Box<[u8]>)>,
 }
 
@@ -321,7 +323,7 @@ fn kind_of(value: &Static) -> Option<&'static str> {
 }
 
 /// Pending values are sorted in batches of at least this size, or when they are read.
-const SORTED_AT_ONCE: usize = 4096;
+const SORT_BATCH_MIN: usize = 4096;
 /// Memory limit of the collections that wait to be merged; this one may hold their last reference.
 const OTHERS_BYTES_MAX: usize = 32 << 20;
 
@@ -343,13 +345,13 @@ impl TagValues {
         })
     }
 
-    /// The same, without a copy of any.
+    /// The values, by type and text, without copying them.
     pub fn into_list(mut self) -> ValueList {
         self.sort();
         ValueList::new(self.texts, self.sorted)
     }
 
-    /// Whether the limit left some out.
+    /// Whether the limit truncated the values.
     pub fn is_cut(&mut self) -> bool {
         self.sort();
         self.is_cut
@@ -370,7 +372,7 @@ impl TagValues {
         self.texts.extend_from_slice(text);
         self.pending.push(entry);
         // Truncated and duplicate values occupy the buffer until the next sort.
-        if self.pending.len() > self.sorted.len().max(SORTED_AT_ONCE)
+        if self.pending.len() > self.sorted.len().max(SORT_BATCH_MIN)
             || self.texts.len() > 4 * limits::TAG_VALUES_BYTES_MAX
         {
             self.sort();
@@ -383,7 +385,7 @@ impl TagValues {
         ceiling.is_some_and(|(known, highest)| (kind, text) >= (*known, highest))
     }
 
-    /// Adds texts as a column has them, end to end: those at `places`.
+    /// Adds the texts at the indices `places` of a column's concatenated values.
     fn add_column(&mut self, places: impl Iterator<Item = usize>, offsets: &[u32], bytes: &[u8]) {
         let mut entries = Vec::with_capacity(places.size_hint().1.unwrap_or_default());
         for place in places {
@@ -429,7 +431,7 @@ impl TagValues {
     }
 
     /// Sorts the pending values and frees spare capacity.
-    fn settle(&mut self) {
+    fn sort_and_shrink(&mut self) {
         self.sort();
         self.texts.shrink_to_fit();
         self.pending = Vec::new();
@@ -469,7 +471,7 @@ impl TagValues {
             .iter()
             .map(|other| (other.sorted.as_slice(), other.texts.as_slice()));
         let merge = Merge::new(own.into_iter().chain(theirs));
-        let (count, bytes) = merge.most();
+        let (count, bytes) = merge.size_bounds();
         self.take_smallest(merge, count, bytes);
     }
 
@@ -498,7 +500,7 @@ impl TagValues {
                 self.is_cut = true;
                 break;
             }
-            // Fits: there is less of it than the limit.
+            // The cast is safe: `texts` is within the byte limit.
             kept.push(entry.moved(texts.len() as u32));
             texts.extend_from_slice(text);
         }
@@ -517,10 +519,10 @@ impl TagValues {
     }
 }
 
-/// Collects the values a field has in the wanted spans of one chunk.
+/// Collects a field's values in the matching spans of one chunk.
 ///
-/// Status and kind have the same few values everywhere; durations and ids are not worth listing and give nothing.
-/// An unscoped attribute gives the values of all scopes.
+/// Status and kind have the same few values everywhere; durations and ids are not worth listing and yield no values. An
+/// unscoped attribute yields the values of all scopes.
 pub fn collect_tag_values(
     wanted: &TagFilter,
     field: &Field,
@@ -567,13 +569,14 @@ pub fn collect_tag_values(
             Some(values) => values.iter().for_each(|value| own.add_static(value)),
             None => {
                 budget.check()?;
-                // Cached columns would push the notes of other chunks out, which then need their columns again.
+                // Caching the columns would evict the cached values of other chunks, which would then have to read
+                // their columns again.
                 let columns = ctx.checked(chunk.columns_uncached(column)?)?;
                 collect_columns(&ctx, &columns, None, &mut own)?;
             }
         }
     }
-    own.settle();
+    own.sort_and_shrink();
     let bytes = own.heap_bytes();
     let own = Arc::new(own);
     chunk.remember(&name, Arc::clone(&own) as _, bytes);
@@ -581,7 +584,7 @@ pub fn collect_tag_values(
     Ok(())
 }
 
-/// Keywords of an enumeration, which need no data.
+/// Adds the keywords of status or kind, which do not depend on the data.
 pub fn add_keywords(which: Intrinsic, into: &mut TagValues) {
     let words: Vec<&str> = match which {
         Intrinsic::Status => [Status::Error, Status::Ok, Status::Unset].map(Status::word).to_vec(),
@@ -593,17 +596,17 @@ pub fn add_keywords(which: Intrinsic, into: &mut TagValues) {
     }
 }
 
-/// Values at the roots of traces that have a wanted span.
+/// Collects the values at the roots of traces that have a matching span.
 fn collect_roots(wanted: &TagFilter, ctx: &Context<'_>, column: &ColumnRef, into: &mut TagValues) -> Result<()> {
     let mut roots = ctx.roots()?.clone();
     if let Some(rows) = wanted.rows(ctx)? {
-        roots.keep_common(&ctx.rows_of_traces(&ctx.traces_of_rows(&rows)?)?);
+        roots.intersect_with(&ctx.rows_of_traces(&ctx.traces_of_rows(&rows)?)?);
     }
     let columns = ctx.columns(column)?;
     collect_columns(ctx, &columns, Some(&roots), into)
 }
 
-/// Distinct values at the rows; of a dictionary each used entry is looked at once.
+/// Collects the distinct values at the rows. Each used dictionary entry is decoded once.
 fn collect_columns(
     ctx: &Context<'_>,
     columns: &Physical<'_>,
@@ -643,14 +646,14 @@ fn collect_columns(
                     }
                 }
                 Values::Int(values) if !seen_ints.insert(values[at]) => {}
-                values => into.add_static(&value_at(&values, at, Meaning::Plain)),
+                values => into.add_static(&value_at(&values, at, LogicalType::Plain)),
             }
         }
         if let Values::Dict { dict, .. } = view.values {
             let used = (0..used_ids.len()).filter(|id| used_ids[*id]);
             match &dict {
                 DictView::Bytes { offsets, bytes } => into.add_column(used, offsets, bytes),
-                _ => used.for_each(|id| into.add_static(&dict_value(&dict, id, Meaning::Plain))),
+                _ => used.for_each(|id| into.add_static(&dict_value(&dict, id, LogicalType::Plain))),
             }
         }
     }

@@ -12,13 +12,13 @@ use model::column::{ColumnCow, Dict, Rows, Values};
 use crate::SearchPlan;
 use crate::budget::Budget;
 use crate::engine::context::{Context, TraceRun};
-use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
+use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
 use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
 use crate::value::Static;
 
-/// No group, and no parent.
+/// The sentinel for "no group" and "no parent".
 pub const NONE: u32 = model::tree::NONE;
 
 /// Slots of the direct-mapped cache in front of the hash table of groups.
@@ -39,7 +39,7 @@ impl std::fmt::Debug for TraceReader<'_> {
 /// Rows grouped by their values in some columns.
 #[derive(Debug, Default)]
 pub struct Groups {
-    /// By row: an index into `values`; [`NONE`] for rows that were not asked for.
+    /// By row: an index into `values`; [`NONE`] for rows that were not requested.
     pub of_row: Vec<u32>,
     /// By group: a value for each column. Two groups may have equal values, and a group may have no rows.
     pub values: Vec<Vec<Static>>,
@@ -55,7 +55,7 @@ pub struct TreeNode {
 }
 
 impl<'c> TraceReader<'c> {
-    /// Reads nothing yet.
+    /// Creates a reader; columns are read on demand.
     pub fn new(chunk: &'c dyn Chunk, budget: &'c Budget) -> Self {
         let ctx = Context::new(chunk, budget);
         Self { ctx, is_cached: true }
@@ -83,7 +83,7 @@ impl<'c> TraceReader<'c> {
         self.ctx.traces()
     }
 
-    /// Whether a span names no parent, unlike an orphan.
+    /// Whether a span is a root. An orphan, whose parent id is set, is not.
     pub fn is_root(&self, row: u32) -> Result<bool> {
         Ok(self.ctx.roots()?.contains(row))
     }
@@ -116,7 +116,8 @@ impl<'c> TraceReader<'c> {
         Ok(())
     }
 
-    /// By row: whether the search returns this span. Every trace is taken as whole; the plan's window and limit do not apply.
+    /// By row: whether the search returns this span. Every trace is treated as complete; the plan's window and limit do
+    /// not apply.
     pub fn matches(&self, search: &SearchPlan) -> Result<Vec<bool>> {
         let mut matches = vec![false; self.ctx.rows];
         if !search.plan.may_match(self.ctx.chunk) {
@@ -146,7 +147,7 @@ impl<'c> TraceReader<'c> {
             match view.values {
                 Values::Int(values) => scatter(view.rows, values.iter().copied(), &mut numbers),
                 Values::Dict { ids, dict } => {
-                    let entry = |id| match dict_value(&dict, id, Meaning::Plain) {
+                    let entry = |id| match dict_value(&dict, id, LogicalType::Plain) {
                         Static::Int(number) => number,
                         _ => 0,
                     };
@@ -160,13 +161,13 @@ impl<'c> TraceReader<'c> {
         Ok(numbers)
     }
 
-    /// Calls `each` with the row and the number of every value at `rows` (ascending), and returns the distinct values by these
-    /// numbers. The column is not kept in memory.
+    /// Dictionary-encodes the values at `rows` (ascending): calls `each` with the row and the code of every value, and
+    /// returns the distinct values by code. The column is not kept in memory.
     pub fn values(&self, column: &ColumnRef, rows: &[u32], each: &mut dyn FnMut(u32, u32)) -> Result<Vec<Static>> {
         Ok(encode(&self.read(column)?, rows, each))
     }
 
-    /// Groups `rows` (ascending). Of several values of one row, as events have, the last one counts.
+    /// Groups `rows` (ascending). If a row has several values, as with events, the last one wins.
     pub fn group(&self, columns: &[ColumnRef], rows: &[u32]) -> Result<Groups> {
         let mut groups = Groups {
             of_row: vec![NONE; self.ctx.rows],
@@ -235,7 +236,7 @@ impl<'c> TraceReader<'c> {
             if *group == NONE {
                 *group = groups.len() as u32;
                 let value = |dict: &Option<Arc<Dict>>| match dict {
-                    Some(dict) => dict_value(&dict.view(), *id as usize, Meaning::Plain),
+                    Some(dict) => dict_value(&dict.view(), *id as usize, LogicalType::Plain),
                     None => Static::Nil,
                 };
                 groups.push(values.iter().map(value).collect());
@@ -271,7 +272,7 @@ fn encode(columns: &[ColumnCow<'_>], rows: &[u32], mut each: impl FnMut(u32, u32
     let (mut distinct, mut codes) = (Vec::new(), HashMap::new());
     for column in columns {
         let view = column.view();
-        let mut code_at = |at: usize| match value_at(&view.values, at, Meaning::Plain) {
+        let mut code_at = |at: usize| match value_at(&view.values, at, LogicalType::Plain) {
             Static::Nil => NONE,
             value => *codes.entry(value.to_string()).or_insert_with(|| {
                 distinct.push(value);

@@ -1,7 +1,7 @@
 //! Literal values of the language, their text, and how they compare.
 //!
-//! Numbers of all three kinds (int, float, duration in nanoseconds) compare with each other; nothing else compares across
-//! types. Comparison of unlike things is not an error at run time, it is "no": see [`Static::order`].
+//! Numbers of all three kinds (int, float, duration in nanoseconds) compare with each other, and status and kind with
+//! integers. At run time, any other comparison across types is false, not an error: see [`Static::order`].
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -33,7 +33,7 @@ impl Status {
         }
     }
 
-    /// As written in queries and answers.
+    /// The keyword in queries and results.
     pub fn word(self) -> &'static str {
         match self {
             Status::Unset => "unset",
@@ -57,7 +57,7 @@ pub enum SpanKind {
     Unspecified = 0,
     /// Inside one process.
     Internal = 1,
-    /// Answers a call.
+    /// Serves a call.
     Server = 2,
     /// Makes a call.
     Client = 3,
@@ -68,7 +68,7 @@ pub enum SpanKind {
 }
 
 impl SpanKind {
-    /// All of them, by number.
+    /// All kinds, indexed by their OTLP number.
     pub const ALL: [SpanKind; 6] = [
         SpanKind::Unspecified,
         SpanKind::Internal,
@@ -86,7 +86,7 @@ impl SpanKind {
             .unwrap_or(SpanKind::Unspecified)
     }
 
-    /// As written in queries and answers.
+    /// The keyword in queries and results.
     pub fn word(self) -> &'static str {
         match self {
             SpanKind::Unspecified => "unspecified",
@@ -104,7 +104,7 @@ impl SpanKind {
     }
 }
 
-/// One value, owned: a literal of a query or a cell of an answer.
+/// One value, owned: a literal of a query or a value in a result.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Static {
     /// Absent.
@@ -143,7 +143,7 @@ pub enum CompareOp {
 }
 
 impl CompareOp {
-    /// As written.
+    /// The operator in TraceQL syntax.
     pub fn symbol(self) -> &'static str {
         match self {
             CompareOp::Eq => "=",
@@ -157,7 +157,7 @@ impl CompareOp {
         }
     }
 
-    /// The operator that says the same with its operands swapped. None for the regex operators, whose sides differ in kind.
+    /// The equivalent operator for swapped operands. `None` for the regex operators, which are not symmetric.
     pub fn flipped(self) -> Option<CompareOp> {
         Some(match self {
             CompareOp::Eq => CompareOp::Eq,
@@ -170,12 +170,12 @@ impl CompareOp {
         })
     }
 
-    /// Whether a list must satisfy it with all its elements rather than with any.
+    /// Whether all elements of a list must satisfy the operator, rather than any.
     pub fn wants_all(self) -> bool {
         matches!(self, CompareOp::Ne | CompareOp::NotMatch)
     }
 
-    /// Whether `ordering` of the left against the right side satisfies it. Regex operators never do.
+    /// Whether `ordering` of the left against the right side satisfies the operator. Always false for regex operators.
     pub fn accepts(self, ordering: Ordering) -> bool {
         match self {
             CompareOp::Eq => ordering == Ordering::Equal,
@@ -194,7 +194,8 @@ impl Static {
         Static::Str(text.into())
     }
 
-    /// The value as answers have it: a text beyond [`limits::SHOWN_BYTES_MAX`] is cut there and says how long it is.
+    /// The value as results show it: a text longer than [`limits::SHOWN_BYTES_MAX`] is truncated, with a note of its
+    /// length.
     #[inline]
     pub(crate) fn shown(self) -> Static {
         match self {
@@ -235,7 +236,7 @@ impl Static {
         }
     }
 
-    /// Order of two single values that can be compared at all; None for unlike types, nil, lists and NaN.
+    /// The order of two scalar values; `None` for incomparable types, nil, lists and NaN.
     ///
     /// Status and kind compare with integers by their OTLP number.
     pub fn order(&self, other: &Static) -> Option<Ordering> {
@@ -257,7 +258,7 @@ impl Static {
         }
     }
 
-    /// A total order over all values, for sorting answers: by type first, then by value, NaN last.
+    /// A total order over all values, for sorting results: by type first, then by value, NaN last.
     pub fn total_order(&self, other: &Static) -> Ordering {
         fn rank(v: &Static) -> u8 {
             match v {
@@ -287,7 +288,7 @@ impl Static {
         }
     }
 
-    /// As answers show it: text bare, durations in Go's form, words for status and kind.
+    /// The value as text in results: strings unquoted, durations in Go's form, keywords for status and kind.
     pub fn display(&self) -> String {
         match self {
             Static::Str(text) => text.to_string(),
@@ -316,7 +317,7 @@ fn compare_int_float(int: i64, float: f64) -> Option<Ordering> {
     )
 }
 
-/// The value as the language writes it; parsing the text gives the value back (lists excepted, which have no literal form).
+/// The value in TraceQL syntax; parsing the text gives the value back (except for lists, which have no literal form).
 impl fmt::Display for Static {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -393,7 +394,7 @@ fn with_fraction(whole: u64, rest: u64, unit: u64) -> String {
     format!("{whole}.{}", fraction.trim_end_matches('0'))
 }
 
-/// The text, truncated as in search and metrics answers.
+/// The text, truncated as in search and metrics results.
 pub fn shown_text(text: &str) -> Cow<'_, str> {
     if text.len() <= limits::SHOWN_BYTES_MAX {
         return Cow::Borrowed(text);
@@ -450,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_texts_are_shown_in_part() {
+    fn long_texts_are_truncated() {
         let max = limits::SHOWN_BYTES_MAX;
         for length in [0, max - 1, max] {
             let text = Static::str(&"x".repeat(length));
@@ -458,12 +459,12 @@ mod tests {
         }
         for text in ["x".repeat(max + 1), "ö".repeat(30_000)] {
             let Static::Str(shown) = Static::str(&text).shown() else {
-                panic!("it is a text")
+                panic!("a string stays a string")
             };
             let note = format!("… [{} bytes; whole in its trace]", Grouped(text.len() as u64));
-            let begun = shown.strip_suffix(&note).unwrap();
+            let prefix = shown.strip_suffix(&note).unwrap();
             assert!(
-                text.starts_with(begun) && (max - 1..=max).contains(&shown.len()),
+                text.starts_with(prefix) && (max - 1..=max).contains(&shown.len()),
                 "{shown}"
             );
             let list = Static::List([Static::Int(1), Static::str(&text)].into());

@@ -1,7 +1,7 @@
 //! State shared by all evaluation steps on one chunk.
 //!
-//! Columns are asked for once and kept; the rows of each trace, its tree and its summary are computed when first
-//! needed. One context lives on one thread for one query over one chunk.
+//! Columns are read once and cached; the rows of each trace, its tree and its summary are computed when first needed. A
+//! context belongs to one thread, one query and one chunk.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -13,7 +13,7 @@ use model::column::{Rows, Seconds, Values};
 use model::tree::{NONE, Node};
 use model::{Scope, SpanTimes, TraceId};
 
-use super::physical::{Meaning, Physical, row_values};
+use super::physical::{LogicalType, Physical, row_values};
 use super::tree::Tree;
 use crate::budget::{BATCH, Budget};
 use crate::error::{Error, Result};
@@ -21,7 +21,8 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Preorder, TimeRange, TraceRows};
 use crate::value::Static;
 
-/// Selectivity below which traces are looked up one by one: a lookup takes a microsecond, as long as scanning a thousand rows.
+/// If fewer than one trace in this many is selected, traces are looked up one by one: a lookup takes a microsecond, as
+/// long as scanning a thousand rows.
 const FEW_TRACES: usize = 256;
 
 pub(crate) struct Context<'c> {
@@ -248,7 +249,7 @@ impl<'c> Context<'c> {
         Ok(TraceRun::List(&groups.rows[bounds.0..bounds.1]))
     }
 
-    /// The rows of some traces, a set of ordinals.
+    /// The rows of the traces whose ordinals are in `wanted`.
     pub(crate) fn rows_of_traces(&self, wanted: &RowSet) -> Result<RowSet> {
         let traces = self.traces()?;
         // A few traces with contiguous rows are looked up; for many, scanning all rows is cheaper.
@@ -281,7 +282,7 @@ impl<'c> Context<'c> {
         let mut roots = self.without_parent_ids()?;
         match self.preorder()? {
             Some(preorder) => {
-                roots.keep_common(&RowSet::from_values(preorder.parent_distance, |distance| distance == 0))
+                roots.intersect_with(&RowSet::from_values(preorder.parent_distance, |distance| distance == 0))
             }
             None => self.remove_shared_id_servers(&mut roots)?,
         }
@@ -300,7 +301,7 @@ impl<'c> Context<'c> {
                 return Err(Error::inconsistent("parent span ids are not ids"));
             };
             match view.rows {
-                Rows::All => without.keep_common(&RowSet::from_values(ids, |id| id == [0; 8])),
+                Rows::All => without.intersect_with(&RowSet::from_values(ids, |id| id == [0; 8])),
                 Rows::Sparse(rows) => {
                     let mut with_parent = RowSet::empty(self.rows);
                     for (row, id) in rows.iter().zip(ids) {
@@ -327,24 +328,24 @@ impl<'c> Context<'c> {
             Some(_) => return Err(Error::inconsistent("a span without an id")),
         };
         let mut root_of = vec![NONE; traces.ids.len()];
-        let mut doubtful = RowSet::empty(traces.ids.len());
+        let mut ambiguous = RowSet::empty(traces.ids.len());
         for root in roots.iter() {
             let ordinal = traces.ordinals[root as usize];
             if root_of[ordinal as usize] == NONE {
                 root_of[ordinal as usize] = root;
             } else {
-                doubtful.insert(ordinal);
+                ambiguous.insert(ordinal);
             }
         }
         self.budget.check()?;
         for (row, (ordinal, id)) in (0u32..).zip(traces.ordinals.iter().zip(ids)) {
             let root = root_of[*ordinal as usize];
             if root != NONE && ids[root as usize] == *id && root != row {
-                doubtful.insert(*ordinal);
+                ambiguous.insert(*ordinal);
             }
         }
-        let mut called = RowSet::empty(self.rows);
-        for ordinal in doubtful.iter() {
+        let mut shared_id_servers = RowSet::empty(self.rows);
+        for ordinal in ambiguous.iter() {
             self.budget.check()?;
             let run = self.run(ordinal)?;
             let mut own: Vec<[u8; 8]> = run.iter().map(|row| ids[row as usize]).collect();
@@ -354,20 +355,20 @@ impl<'c> Context<'c> {
             }
             let tree = self.tree(ordinal)?;
             let others = run.iter().zip(&tree.is_root).filter(|(_, is_root)| !**is_root);
-            others.for_each(|(row, _)| called.insert(row));
+            others.for_each(|(row, _)| shared_id_servers.insert(row));
         }
-        roots.remove_all(&called);
+        roots.remove_all(&shared_id_servers);
         Ok(())
     }
 
     /// See [`Chunk::start_seconds`].
     pub(crate) fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
         let seconds = self.chunk.start_seconds()?;
-        let is_sane = |seconds: &Seconds| {
+        let is_valid = |seconds: &Seconds| {
             let count = seconds.bounds.len() as u32;
             seconds.rows.len() == self.rows && !seconds.rows.iter().fold(false, |bad, at| bad | (*at >= count))
         };
-        if seconds.as_deref().is_some_and(|seconds| !is_sane(seconds)) {
+        if seconds.as_deref().is_some_and(|seconds| !is_valid(seconds)) {
             return Err(Error::inconsistent("seconds differ in number from the rows"));
         }
         Ok(seconds)
@@ -421,7 +422,7 @@ impl<'c> Context<'c> {
         id_in(&self.columns(column)?, row)
     }
 
-    /// The parent id a span names; None if it names none.
+    /// The span's parent id; `None` if it has none.
     pub(crate) fn parent_id(&self, row: u32) -> Result<Option<[u8; 8]>> {
         let preorder = self.preorder()?;
         if let Some(named) = self.id_at(&ColumnRef::ParentSpanId, row)? {
@@ -480,7 +481,7 @@ impl<'c> Context<'c> {
     }
 }
 
-/// The id of a row in columns of ids.
+/// A row's value in columns of span ids.
 fn id_in(columns: &Physical<'_>, row: u32) -> Result<Option<[u8; 8]>> {
     for column in columns.iter() {
         let view = column.view();
@@ -494,9 +495,9 @@ fn id_in(columns: &Physical<'_>, row: u32) -> Result<Option<[u8; 8]>> {
     Ok(None)
 }
 
-/// The kind of a row's span, as OTLP numbers them.
+/// The kind of a row's span, as an OTLP number.
 pub(crate) fn kind_in(columns: &Physical<'_>, row: u32) -> u8 {
-    match row_values(columns, row, Meaning::Plain) {
+    match row_values(columns, row, LogicalType::Plain) {
         Static::Int(kind) => u8::try_from(kind).unwrap_or_default(),
         _ => 0,
     }
@@ -532,7 +533,7 @@ impl<'c> Ints<'c> {
     }
 
     /// Reads integers from columns that may cover only some rows.
-    pub(crate) fn of_some(columns: Physical<'c>) -> Result<Ints<'c>> {
+    pub(crate) fn sparse(columns: Physical<'c>) -> Result<Ints<'c>> {
         let is_int = |column: &model::column::ColumnCow<'_>| matches!(column.view().values, Values::Int(_));
         if columns.iter().all(is_int) && columns.len() <= 1 {
             return Ok(Ints { columns });
@@ -547,8 +548,8 @@ impl<'c> Ints<'c> {
         }
     }
 
-    /// The value of a row that was asked for.
-    pub(crate) fn get_some(&self, row: u32) -> i64 {
+    /// The value of a row that was requested from [`Context::columns_at`].
+    pub(crate) fn get_sparse(&self, row: u32) -> i64 {
         let at = match self.columns.first().map(|column| column.view().rows) {
             Some(Rows::Sparse(rows)) => rows.binary_search(&row).unwrap_or(usize::MAX),
             _ => row as usize,

@@ -1,7 +1,7 @@
 //! Vectorized filtering: selects the rows of a chunk that match a predicate.
 //!
-//! A matcher looks at each dictionary value once and then at ids; values without a dictionary are looked at in place;
-//! only the rest is evaluated row by row, and only for rows that are still candidates.
+//! A matcher tests each dictionary value once and then only compares ids; values without a dictionary are tested in
+//! place. All other predicates are evaluated row by row, and only for rows that are still candidates.
 
 use std::cell::RefCell;
 use std::collections::hash_map::{Entry, HashMap};
@@ -11,7 +11,7 @@ use model::column::{self, ColumnView, DictView, Rows, Values, slice_at};
 use model::{SpanId, Value};
 
 use super::context::Context;
-use super::physical::{Meaning, plain_value, raw_value};
+use super::physical::{LogicalType, plain_value, raw_value};
 use super::read::{Group, Reader, Runner, intrinsic_column, intrinsic_repeats};
 use crate::budget::BATCH;
 use crate::error::{Error, Result};
@@ -32,7 +32,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
         Predicate::Nothing => return Ok(RowSet::empty(ctx.rows)),
         Predicate::And(parts) => {
             let mut left = within.clone();
-            // Parts answered by columns first: they are cheap and leave few rows for the rest.
+            // Evaluate the columnar predicates first: they are cheap and leave few rows for the rest.
             let mut ordered: Vec<&Predicate> = parts.iter().collect();
             ordered.sort_by_key(|part| cost(part));
             for part in ordered {
@@ -58,7 +58,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             rest.remove_all(&filter(ctx, inner, within)?);
             return Ok(rest);
         }
-        Predicate::NamesNoParent => ctx.without_parent_ids()?,
+        Predicate::HasNoParentId => ctx.without_parent_ids()?,
         Predicate::IsRoot => ctx.roots()?.clone(),
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
         Predicate::Exists(field) => match Reader::new(ctx, field, None)? {
@@ -80,7 +80,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
         }
     };
     ctx.budget.spend_spans(ctx.rows)?;
-    found.keep_common(within);
+    found.intersect_with(within);
     Ok(found)
 }
 
@@ -94,7 +94,7 @@ fn cost(predicate: &Predicate) -> u8 {
             (Name::Attribute(Some(_), _), _) => 1,
             _ => 2,
         },
-        Predicate::NamesNoParent | Predicate::IsRoot | Predicate::Exists(_) => 2,
+        Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) => 2,
         Predicate::Not(inner) => cost(inner),
         Predicate::And(parts) | Predicate::Or(parts) => parts.iter().map(cost).max().unwrap_or(0),
         Predicate::PerSpan(_) => 6,
@@ -115,23 +115,28 @@ fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Resu
 }
 
 fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
-    if let Some(found) = match_sorted(ctx, field, matcher, within)? {
+    if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }
     if within.len() * FEW_ROWS > ctx.rows {
-        return match_read(ctx, field, matcher, within, None);
+        return match_stored_values(ctx, field, matcher, within, None);
     }
     let rows: Vec<u32> = within.iter().collect();
-    match_read(ctx, field, matcher, within, Some(&rows))
+    match_stored_values(ctx, field, matcher, within, Some(&rows))
 }
 
 /// Evaluates the matcher on the distinct values, if storage can classify its rows by them.
-fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<Option<RowSet>> {
-    let (column, meaning, missing) = match &field.name {
+fn match_distinct_values(
+    ctx: &Context<'_>,
+    field: &Field,
+    matcher: &Matcher,
+    within: &RowSet,
+) -> Result<Option<RowSet>> {
+    let (column, logical_type, missing) = match &field.name {
         _ if field.of_parent => return Ok(None),
         Name::Attribute(Some(scope), key) if !scope_repeats(*scope) => {
             let column = ColumnRef::Attribute(*scope, Arc::clone(key));
-            (column, Meaning::Plain, Static::Nil)
+            (column, LogicalType::Plain, Static::Nil)
         }
         Name::Intrinsic(which, _) if !intrinsic_repeats(*which) => match intrinsic_column(*which) {
             Some(found) => found,
@@ -145,7 +150,7 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
     }
     let judge = |distinct: Distinct<'_>| match distinct {
         Distinct::Values(dict) => {
-            let verdicts = dict_verdicts(&dict, matcher, meaning, false).into_iter();
+            let verdicts = dict_verdicts(&dict, matcher, logical_type, false).into_iter();
             let is_kept = |verdict| match verdict {
                 Verdict::Yes => column::Verdict::Yes,
                 Verdict::Absent | Verdict::No | Verdict::Some => column::Verdict::No,
@@ -153,13 +158,13 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
             verdicts.map(is_kept).collect()
         }
         // Numbers that encode another type must be checked one by one.
-        Distinct::Ranges(ranges) if matches!(meaning, Meaning::Status | Meaning::Kind) => {
+        Distinct::Ranges(ranges) if matches!(logical_type, LogicalType::Status | LogicalType::Kind) => {
             vec![column::Verdict::Unsure; ranges.len()]
         }
         Distinct::Ranges(ranges) => ranges
             .iter()
-            .map(|(first, last)| match meaning {
-                Meaning::Duration => matcher.accepts_range((*first).max(0), (*last).max(0)),
+            .map(|(first, last)| match logical_type {
+                LogicalType::Duration => matcher.accepts_range((*first).max(0), (*last).max(0)),
                 _ => matcher.accepts_range(*first, *last),
             })
             .collect(),
@@ -170,14 +175,14 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
     };
     let set = |words| RowSet::from_words(ctx.rows, words).ok_or(WRONG_LENGTH);
     let mut kept = set(sorted.kept)?;
-    kept.keep_common(within);
+    kept.intersect_with(within);
     if !sorted.unsure.is_empty() {
         let mut unsure = set(sorted.unsure)?;
-        unsure.keep_common(within);
+        unsure.intersect_with(within);
         if !unsure.is_empty() {
             let rows: Vec<u32> = unsure.iter().collect();
-            let mut found = match_read(ctx, field, matcher, &unsure, Some(&rows))?;
-            found.keep_common(&unsure);
+            let mut found = match_stored_values(ctx, field, matcher, &unsure, Some(&rows))?;
+            found.intersect_with(&unsure);
             kept.add_all(&found);
         }
     }
@@ -185,7 +190,7 @@ fn match_sorted(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Ro
 }
 
 /// Matches the stored column values. If `rows` is given, it lists the rows of `within`, and only those are read.
-fn match_read(
+fn match_stored_values(
     ctx: &Context<'_>,
     field: &Field,
     matcher: &Matcher,
@@ -200,7 +205,7 @@ fn match_read(
             for (i, group) in groups.iter().enumerate() {
                 let need_present = i < last || missing != Static::Nil;
                 let (present, mut matched) = match_group(within, group, matcher, need_present)?;
-                matched.keep_common(&unseen);
+                matched.intersect_with(&unseen);
                 found.add_all(&matched);
                 unseen.remove_all(&present);
             }
@@ -216,12 +221,12 @@ fn match_read(
     }
 }
 
-/// Selectivity below which only the pages of the selected rows are read.
+/// If at most one row in this many is selected, only the pages of the selected rows are read.
 const FEW_ROWS: usize = 64;
 
 const WRONG_LENGTH: Error = Error::inconsistent("sorted rows differ in number from the rows");
 
-/// For fields that are the same in all spans of a trace: asked once per trace.
+/// Evaluates the matcher once per trace, for fields that are the same in all spans of a trace.
 fn per_trace(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
     let reader = Reader::new(ctx, field, None)?;
     let ordinals = ctx.traces()?.ordinals;
@@ -264,8 +269,8 @@ fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
     }
 }
 
-/// Among the rows `within`, those with a value, and those whose value satisfies the matcher; perhaps others too. The
-/// first is only filled if `need_present`.
+/// Returns the rows that have a value (only if `need_present`), and the rows whose value satisfies the matcher. Both
+/// sets are exact for the rows of `within`, and may contain others.
 fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_present: bool) -> Result<(RowSet, RowSet)> {
     let rows = within.rows();
     let mut present = RowSet::empty(rows);
@@ -305,31 +310,32 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
     Ok((present, matched))
 }
 
-/// Most distinct integers per column whose pattern verdict is memoized: codes are few, and ids never repeat.
+/// The maximum number of distinct integers per column whose verdict is memoized: status codes are few, and ids never
+/// repeat.
 const MEMOIZED_MAX: usize = 4096;
 
-/// A matcher bound to a view: answers by position.
+/// A matcher bound to a column view, which gives the verdict for each position.
 struct BoundMatcher<'v> {
     values: Values<'v>,
     matcher: &'v Matcher,
-    meaning: Meaning,
+    logical_type: LogicalType,
     each: bool,
     /// By dictionary id, for dictionary columns.
     by_id: Vec<Verdict>,
-    /// The literal as a span id, where that is enough.
+    /// The literal parsed as a span id, if the comparison can be made on the raw bytes.
     id: Option<(CompareOp, [u8; 8])>,
 }
 
 impl<'v> BoundMatcher<'v> {
     fn new(view: &ColumnView<'v>, matcher: &'v Matcher, group: &Group<'_>) -> BoundMatcher<'v> {
-        let (meaning, each) = (group.meaning, group.each);
+        let (logical_type, each) = (group.logical_type, group.each);
         let by_id = match view.values {
-            Values::Dict { dict, .. } => dict_verdicts(&dict, matcher, meaning, each),
+            Values::Dict { dict, .. } => dict_verdicts(&dict, matcher, logical_type, each),
             _ => Vec::new(),
         };
         let id = match (view.values, matcher) {
             (Values::Fixed8(_), Matcher::Compare(op @ (CompareOp::Eq | CompareOp::Ne), Static::Str(text))) => {
-                // Only text of full length and lower case is an id's own text; anything else equals none.
+                // Ids print as 16 lower-case digits, so any other text equals no id.
                 SpanId::parse_hex(text)
                     .filter(|id| id.to_string() == **text)
                     .map(|id| (*op, id.0))
@@ -339,7 +345,7 @@ impl<'v> BoundMatcher<'v> {
         BoundMatcher {
             values: view.values,
             matcher,
-            meaning,
+            logical_type,
             each,
             by_id,
             id,
@@ -362,7 +368,7 @@ impl<'v> BoundMatcher<'v> {
         }
     }
 
-    /// Rows whose verdict is wanted, for a view with a value per row. Only those of `within` matter.
+    /// The rows whose verdict satisfies `wanted`, for a view with a value per row. Exact only for the rows of `within`.
     fn dense(&self, within: &RowSet, wanted: impl Fn(Verdict) -> bool) -> RowSet {
         match &self.values {
             Values::Dict { ids, .. } => {
@@ -414,15 +420,15 @@ impl<'v> BoundMatcher<'v> {
 
     #[inline]
     fn accepts_int(&self, value: i64) -> bool {
-        match self.meaning {
-            Meaning::Plain | Meaning::SignedDuration => self.matcher.accepts_int(value),
-            Meaning::Duration => self.matcher.accepts_int(value.max(0)),
-            Meaning::Status | Meaning::Kind => self.matcher.accepts_static(&self.meaning.of_int(value)),
+        match self.logical_type {
+            LogicalType::Plain | LogicalType::SignedDuration => self.matcher.accepts_int(value),
+            LogicalType::Duration => self.matcher.accepts_int(value.max(0)),
+            LogicalType::Status | LogicalType::Kind => self.matcher.accepts_static(&self.logical_type.of_int(value)),
         }
     }
 }
 
-fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, meaning: Meaning, each: bool) -> Vec<Verdict> {
+fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, logical_type: LogicalType, each: bool) -> Vec<Verdict> {
     match dict {
         DictView::Bytes { offsets, bytes } => (0..dict.len())
             .map(|id| Verdict::of(matcher.accepts_bytes(slice_at(offsets, bytes, id))))
@@ -431,7 +437,7 @@ fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, meaning: Meaning, each:
             .iter()
             .map(|value| match value {
                 None => Verdict::Absent,
-                Some(Value::Int(v)) => verdict(matcher, &meaning.of_int(*v), each),
+                Some(Value::Int(v)) => verdict(matcher, &logical_type.of_int(*v), each),
                 Some(value) => verdict(matcher, &plain_value(value), each),
             })
             .collect(),
@@ -458,12 +464,12 @@ pub(crate) fn present_rows(rows: usize, group: &Group<'_>) -> RowSet {
             }
             (Rows::All, _) => {
                 present.add_all(&RowSet::from_fn(rows, |at| {
-                    super::physical::value_at(&view.values, at, group.meaning) != Static::Nil
+                    super::physical::value_at(&view.values, at, group.logical_type) != Static::Nil
                 }));
             }
             (Rows::Sparse(at_rows), Values::Raw { .. } | Values::Dict { .. } | Values::Fixed8(_)) => {
                 for (at, row) in at_rows.iter().enumerate() {
-                    if super::physical::value_at(&view.values, at, group.meaning) != Static::Nil {
+                    if super::physical::value_at(&view.values, at, group.logical_type) != Static::Nil {
                         present.insert(*row);
                     }
                 }

@@ -13,7 +13,7 @@ pub(crate) type Physical<'c> = Rc<Vec<ColumnCow<'c>>>;
 
 /// How to interpret a column's numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum LogicalType {
     /// Plain integers.
     #[default]
     Plain,
@@ -27,14 +27,14 @@ pub(crate) enum Meaning {
     Kind,
 }
 
-impl Meaning {
+impl LogicalType {
     pub(crate) fn of_int(self, value: i64) -> Static {
         match self {
-            Meaning::Plain => Static::Int(value),
-            Meaning::Duration => Static::Duration(value.max(0)),
-            Meaning::SignedDuration => Static::Duration(value),
-            Meaning::Status => Static::Status(Status::from_code(value)),
-            Meaning::Kind => Static::Kind(SpanKind::from_code(value)),
+            LogicalType::Plain => Static::Int(value),
+            LogicalType::Duration => Static::Duration(value.max(0)),
+            LogicalType::SignedDuration => Static::Duration(value),
+            LogicalType::Status => Static::Status(Status::from_code(value)),
+            LogicalType::Kind => Static::Kind(SpanKind::from_code(value)),
         }
     }
 }
@@ -55,14 +55,14 @@ pub(crate) fn positions(view: &ColumnView<'_>, row: u32) -> std::ops::Range<usiz
 }
 
 /// The value at a position; nil for a null.
-pub(crate) fn value_at(values: &Values<'_>, at: usize, meaning: Meaning) -> Static {
+pub(crate) fn value_at(values: &Values<'_>, at: usize, logical_type: LogicalType) -> Static {
     match values {
         Values::Dict { ids, dict } => match ids.get(at) {
             Some(&NULL_ID) | None => Static::Nil,
-            Some(id) => dict_value(dict, *id as usize, meaning),
+            Some(id) => dict_value(dict, *id as usize, logical_type),
         },
         Values::Bytes { offsets, bytes } => text(slice_at(offsets, bytes, at)),
-        Values::Int(values) => values.get(at).map_or(Static::Nil, |v| meaning.of_int(*v)),
+        Values::Int(values) => values.get(at).map_or(Static::Nil, |v| logical_type.of_int(*v)),
         Values::Double(values) => values.get(at).map_or(Static::Nil, |v| Static::Float(*v)),
         Values::Bool(values) => values.get(at).map_or(Static::Nil, |v| Static::Bool(*v)),
         Values::Fixed8(values) => values.get(at).map_or(Static::Nil, |id| span_id_value(*id)),
@@ -73,7 +73,7 @@ pub(crate) fn value_at(values: &Values<'_>, at: usize, meaning: Meaning) -> Stat
     }
 }
 
-/// Hex of a span id; the zero id is no id.
+/// A span id in hex; nil for the all-zero id.
 pub(crate) fn span_id_value(id: [u8; 8]) -> Static {
     if id == [0; 8] {
         Static::Nil
@@ -82,11 +82,11 @@ pub(crate) fn span_id_value(id: [u8; 8]) -> Static {
     }
 }
 
-pub(crate) fn dict_value(dict: &DictView<'_>, id: usize, meaning: Meaning) -> Static {
+pub(crate) fn dict_value(dict: &DictView<'_>, id: usize, logical_type: LogicalType) -> Static {
     match dict {
         DictView::Bytes { offsets, bytes } => text(slice_at(offsets, bytes, id)),
         DictView::Values(values) => match values.get(id) {
-            Some(Some(Value::Int(v))) => meaning.of_int(*v),
+            Some(Some(Value::Int(v))) => logical_type.of_int(*v),
             Some(Some(value)) => plain_value(value),
             _ => Static::Nil,
         },
@@ -97,13 +97,13 @@ fn text(bytes: &[u8]) -> Static {
     Static::Str(String::from_utf8_lossy(bytes).into())
 }
 
-/// An `AnyValue` message.
+/// Decodes an `AnyValue` message; nil if it is malformed.
 pub(crate) fn raw_value(message: &[u8]) -> Static {
     Value::from_any_value(message).map_or(Static::Nil, |value| plain_value(&value))
 }
 
-/// A value as the language sees it: lists of one scalar type are lists, other nested values are their JSON text, bytes
-/// are hex text.
+/// Converts an attribute value to TraceQL: lists of one scalar type stay lists, other nested values become JSON text,
+/// and bytes become hex text.
 pub(crate) fn plain_value(value: &Value) -> Static {
     match value {
         Value::Empty => Static::Nil,
@@ -149,14 +149,14 @@ fn json(value: &Value) -> String {
 
 /// All stored values of `row` in the columns of one field; sorted if they come from several columns, whose relative order is
 /// arbitrary.
-pub(crate) fn row_values(columns: &[ColumnCow<'_>], row: u32, meaning: Meaning) -> Static {
+pub(crate) fn row_values(columns: &[ColumnCow<'_>], row: u32, logical_type: LogicalType) -> Static {
     let mut found: Vec<Static> = Vec::new();
     let mut sources = 0;
     for column in columns {
         let view = column.view();
         let before = found.len();
         for at in positions(&view, row) {
-            match value_at(&view.values, at, meaning) {
+            match value_at(&view.values, at, logical_type) {
                 Static::Nil => {}
                 Static::List(items) => found.extend(items.iter().cloned()),
                 value => found.push(value),

@@ -1,7 +1,7 @@
 //! Runs the stages of a plan over one trace at a time.
 //!
-//! Spans are positions in the trace's run of rows ([`super::context::TraceRun`]); a spanset is a list of them, ascending.
-//! The filters were evaluated for the whole chunk before; here they are one bit each.
+//! Spans are positions in the trace's run of rows ([`super::context::TraceRun`]); a spanset is an ascending list of
+//! positions. Filters are evaluated for the whole chunk, so here each is a lookup of one bit per span.
 
 use std::cell::{Cell as StdCell, OnceCell};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::value::Static;
 /// Some spans of one trace, with attributes of the set as a whole.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Spanset {
-    /// Ascending, never empty once it left a stage.
+    /// Ascending. Never empty in the output of a stage.
     pub(crate) positions: Vec<u32>,
     /// Group values and aggregates, labelled by their text (`by(kind)`).
     pub(crate) attributes: Vec<(String, Static)>,
@@ -34,22 +34,23 @@ pub(crate) struct Run<'p, 'c> {
     pub(crate) ctx: &'p Context<'c>,
     pub(super) plan: &'p Plan,
     leaves: Vec<OnceCell<RowSet>>,
-    /// Rows any of the first step's filters keep: all that later stages can see.
-    seen: OnceCell<RowSet>,
+    /// Rows that match any filter of the first step. Later stages see only these.
+    first_matches: OnceCell<RowSet>,
     /// See [`Run::first_rows`].
     pub(super) first_rows: OnceCell<Option<RowSet>>,
     runners: Vec<OnceCell<Runner<'p, 'c>>>,
     join_steps: StdCell<u64>,
 }
 
-/// Which of the first step's filters keep, or may keep once the trace is joined, a span of a trace: a bit each.
+/// A bit for each filter of the first step that matches a span of a trace, or may match one once the trace is joined.
 ///
-/// The marks of a trace's parts are combined; [`crate::SearchPlan::may_join`] says whether the whole may be in the answer.
+/// The marks of a split trace's parts are combined; [`crate::SearchPlan::may_join`] tells whether the joined trace may
+/// match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks(pub(crate) u64);
 
 impl Marks {
-    /// Filters with a bit of their own; the rest share the last one.
+    /// The number of filters with a bit of their own; the rest share the last bit.
     const BITS: usize = 64;
 
     fn of(leaf: usize) -> Marks {
@@ -60,7 +61,7 @@ impl Marks {
         self.0 & Marks::of(leaf).0 != 0
     }
 
-    /// Adds those of another part.
+    /// Adds the marks of another part of the trace.
     pub fn add(&mut self, other: Marks) {
         self.0 |= other.0;
     }
@@ -72,17 +73,18 @@ impl<'p, 'c> Run<'p, 'c> {
             ctx,
             plan,
             leaves: plan.leaves.iter().map(|_| OnceCell::new()).collect(),
-            seen: OnceCell::new(),
+            first_matches: OnceCell::new(),
             first_rows: OnceCell::new(),
             runners: plan.programs.iter().map(|_| OnceCell::new()).collect(),
             join_steps: StdCell::new(0),
         }
     }
 
-    /// Evaluates the first step's filters. Must come before all else. Gives the traces that are also elsewhere and may
-    /// be in the answer once joined, by ordinal, with the marks of their local parts.
+    /// Evaluates the first step's filters; must be called before any other method. Returns, by ordinal, the split
+    /// traces that may match once joined, with the marks of their local parts.
     ///
-    /// Only traces of `wanted`, a set of ordinals, are looked at; None: all. None of `is_split`: no trace is elsewhere.
+    /// Only the traces whose ordinals are in `wanted` are evaluated; `None` means all. If `is_split` is `None`, no
+    /// trace is split.
     pub(crate) fn evaluate_filters(
         &self,
         is_split: Option<&dyn Fn(&TraceId) -> bool>,
@@ -110,12 +112,12 @@ impl<'p, 'c> Run<'p, 'c> {
             Some(is_split) if !any.is_empty() => self.split_rows(&any, is_split)?,
             _ => None,
         };
-        let mut seen = RowSet::empty(ctx.rows);
+        let mut first_matches = RowSet::empty(ctx.rows);
         let mut parts: BTreeMap<u32, Marks> = BTreeMap::new();
         for (i, (leaf, mut found)) in leaves.iter().zip(kept).enumerate() {
             if let Some(split_rows) = &split_rows {
                 let mut of_parts = found.clone();
-                of_parts.keep_common(split_rows);
+                of_parts.intersect_with(split_rows);
                 for ordinal in self.ctx.traces_of_rows(&of_parts)?.iter() {
                     parts.entry(ordinal).or_default().add(Marks::of(i));
                 }
@@ -124,10 +126,10 @@ impl<'p, 'c> Run<'p, 'c> {
             if is_relaxed(leaf) {
                 found = filter(ctx, leaf, &found)?;
             }
-            seen.add_all(&found);
+            first_matches.add_all(&found);
             let _ = self.leaves[i].set(found);
         }
-        let _ = self.seen.set(seen);
+        let _ = self.first_matches.set(first_matches);
         Ok(parts)
     }
 
@@ -135,32 +137,32 @@ impl<'p, 'c> Run<'p, 'c> {
     /// is split costs more than most filters cost for its rows.
     fn split_rows(&self, rows: &RowSet, is_split: &dyn Fn(&TraceId) -> bool) -> Result<Option<RowSet>> {
         let ids = self.ctx.traces()?.ids;
-        let asked = match rows.len() < ids.len() {
+        let candidates = match rows.len() < ids.len() {
             true => self.ctx.traces_of_rows(rows)?,
-            // Nearly all of them.
+            // With this many rows, nearly all traces have one.
             false => RowSet::full(ids.len()),
         };
-        let split = RowSet::from_fn_within(&asked, |ordinal| is_split(&ids[ordinal]));
+        let split = RowSet::from_fn_within(&candidates, |ordinal| is_split(&ids[ordinal]));
         match split.is_empty() {
             true => Ok(None),
             false => self.ctx.rows_of_traces(&split).map(Some),
         }
     }
 
-    /// Ordinals of traces that are complete in the chunk and may be in the answer, ascending.
+    /// Ordinals of traces that are complete in the chunk and may match, ascending.
     pub(crate) fn candidates(&self) -> Result<Vec<u32>> {
         let whole = match (self.first_rows()?, self.plan.steps.first()) {
             (Some(rows), _) => self.ctx.traces_of_rows(rows)?,
             (None, Some(Step::Spanset(first))) => self.first_ordinals(first)?,
-            (None, _) => match self.seen.get() {
-                Some(seen) => self.ctx.traces_of_rows(seen)?,
+            (None, _) => match self.first_matches.get() {
+                Some(first_matches) => self.ctx.traces_of_rows(first_matches)?,
                 None => RowSet::full(self.ctx.traces()?.ids.len()),
             },
         };
         Ok(whole.iter().collect())
     }
 
-    /// Traces, as a set of ordinals, for which the step may give something.
+    /// The ordinals of the traces for which the step may return spans.
     fn first_ordinals(&self, step: &SpansetStep) -> Result<RowSet> {
         Ok(match step {
             SpansetStep::Leaf(leaf) => self.ctx.traces_of_rows(self.leaf(*leaf)?)?,
@@ -172,12 +174,12 @@ impl<'p, 'c> Run<'p, 'c> {
             SpansetStep::Op(SpansetOp::Structural(_, Flavour::Negated), _, rhs) => self.first_ordinals(rhs)?,
             SpansetStep::Op(_, lhs, rhs) => {
                 let mut both = self.first_ordinals(lhs)?;
-                both.keep_common(&self.first_ordinals(rhs)?);
+                both.intersect_with(&self.first_ordinals(rhs)?);
                 both
             }
             SpansetStep::Pipeline(steps) => match steps.first() {
                 Some(Step::Spanset(first)) => self.first_ordinals(first)?,
-                // Sees all spans of the stage's input.
+                // A pipeline that does not start with a filter receives all spans of the stage's input.
                 _ => self.ctx.traces_of_rows(&RowSet::full(self.ctx.rows))?,
             },
         })
@@ -191,7 +193,7 @@ impl<'p, 'c> Run<'p, 'c> {
         let within = if leaf < self.plan.first_leaves {
             &all
         } else {
-            self.seen.get().unwrap_or(&all)
+            self.first_matches.get().unwrap_or(&all)
         };
         let found = filter(self.ctx, &self.plan.leaves[leaf], within)?;
         Ok(self.leaves[leaf].get_or_init(|| found))
@@ -205,7 +207,7 @@ impl<'p, 'c> Run<'p, 'c> {
         Ok(self.runners[program].get_or_init(|| runner))
     }
 
-    /// The rows of the answer, in traces that are complete in the chunk; None if they must be computed trace by trace.
+    /// The matching rows of traces that are complete in the chunk; `None` if they must be computed trace by trace.
     pub(crate) fn only_rows(&self) -> Result<Option<&RowSet>> {
         match self.plan.steps.len() {
             1 => self.first_rows(),
@@ -213,8 +215,8 @@ impl<'p, 'c> Run<'p, 'c> {
         }
     }
 
-    /// The spansets of one whole trace. Empty when it is not in the answer, or when it takes too many join steps to know:
-    /// then the budget remembers it.
+    /// The spansets of one complete trace. Empty if the trace does not match, or if it exceeds the limit on join steps,
+    /// in which case the budget records it as left out.
     pub(crate) fn trace(&self, ordinal: u32) -> Result<Vec<Spanset>> {
         self.join_steps.set(0);
         let found = self.whole_trace(ordinal);
@@ -288,7 +290,7 @@ impl<'p, 'c> Run<'p, 'c> {
             SpansetStep::Pipeline(steps) => self.steps(steps, ordinal, run, vec![input.clone()]),
             SpansetStep::Op(op, lhs, rhs) => {
                 let lhs = coalesce(self.spanset(lhs, ordinal, run, input)?);
-                // An empty side decides most operators; the other one need not be evaluated then.
+                // For most operators an empty left side gives an empty result, so the right side is not evaluated.
                 if lhs.is_none() && !matches!(op, SpansetOp::Or | SpansetOp::Structural(_, Flavour::Negated)) {
                     return Ok(Vec::new());
                 }
@@ -310,7 +312,7 @@ impl<'p, 'c> Run<'p, 'c> {
         }
     }
 
-    /// Counts steps in the current trace. An error ends that trace, see [`Run::trace`].
+    /// Counts join steps in the current trace. An error skips that trace, see [`Run::trace`].
     fn spend_join(&self, steps: usize) -> Result<()> {
         let budget = self.ctx.budget;
         budget.check()?;
@@ -347,20 +349,20 @@ impl<'p, 'c> Run<'p, 'c> {
         run: TraceRun<'_>,
         set: Spanset,
     ) -> Result<Option<Spanset>> {
-        let mut noted = ScalarValues::default();
-        let lhs = self.scalar(&step.lhs, ordinal, run, &set, &mut noted)?;
-        let rhs = self.scalar(&step.rhs, ordinal, run, &set, &mut noted)?;
+        let mut collected = ScalarValues::default();
+        let lhs = self.scalar(&step.lhs, ordinal, run, &set, &mut collected)?;
+        let rhs = self.scalar(&step.rhs, ordinal, run, &set, &mut collected)?;
         if !lhs.order(&rhs).is_some_and(|ordering| step.op.accepts(ordering)) {
             return Ok(None);
         }
         let mut kept = set;
-        if noted.has_pipelines {
-            // The query was about the spans of the pipelines in brackets, so those are shown.
-            kept.positions = noted.positions;
+        if collected.has_pipelines {
+            // The result consists of the spans that the pipelines in brackets selected.
+            kept.positions = collected.positions;
             kept.positions.sort_unstable();
             kept.positions.dedup();
         }
-        kept.attributes = merge_attributes([kept.attributes, noted.attributes]);
+        kept.attributes = merge_attributes([kept.attributes, collected.attributes]);
         Ok((!kept.positions.is_empty()).then_some(kept))
     }
 
@@ -370,7 +372,7 @@ impl<'p, 'c> Run<'p, 'c> {
         ordinal: u32,
         run: TraceRun<'_>,
         set: &Spanset,
-        noted: &mut ScalarValues,
+        collected: &mut ScalarValues,
     ) -> Result<Static> {
         match scalar {
             Scalar::Static(value) => Ok(value.clone()),
@@ -388,29 +390,29 @@ impl<'p, 'c> Run<'p, 'c> {
                     }
                 };
                 if value != Static::Nil {
-                    noted.attributes.push((label.clone(), value.clone()));
+                    collected.attributes.push((label.clone(), value.clone()));
                 }
                 Ok(value)
             }
             Scalar::Arith(op, lhs, rhs) => {
-                let lhs = self.scalar(lhs, ordinal, run, set, noted)?;
-                let rhs = self.scalar(rhs, ordinal, run, set, noted)?;
+                let lhs = self.scalar(lhs, ordinal, run, set, collected)?;
+                let rhs = self.scalar(rhs, ordinal, run, set, collected)?;
                 Ok(arith(*op, &lhs, &rhs))
             }
             Scalar::Pipeline(steps, value, label) => {
-                noted.has_pipelines = true;
+                collected.has_pipelines = true;
                 // A pipeline that finds nothing is an empty spanset, which can still be counted.
                 let input = Spanset {
                     positions: set.positions.clone(),
                     attributes: Vec::new(),
                 };
                 let found = coalesce(self.steps(steps, ordinal, run, vec![input])?).unwrap_or_default();
-                noted.positions.extend_from_slice(&found.positions);
+                collected.positions.extend_from_slice(&found.positions);
                 let mut inner = ScalarValues::default();
                 let value = self.scalar(value, ordinal, run, &found, &mut inner)?;
-                noted.positions.append(&mut inner.positions);
+                collected.positions.append(&mut inner.positions);
                 if value != Static::Nil {
-                    noted.attributes.push((label.clone(), value.clone()));
+                    collected.attributes.push((label.clone(), value.clone()));
                 }
                 Ok(value)
             }
@@ -434,7 +436,7 @@ fn non_empty(positions: Vec<u32>, attributes: Vec<(String, Static)>) -> Vec<Span
     }
 }
 
-/// All spans in one; labels that differ between the sets are dropped, they say nothing about the whole.
+/// Merges the spansets into one. Labels whose values differ between the sets are dropped.
 pub(crate) fn coalesce(sets: Vec<Spanset>) -> Option<Spanset> {
     if sets.len() < 2 {
         return sets.into_iter().next();
@@ -460,7 +462,7 @@ pub(crate) fn coalesce(sets: Vec<Spanset>) -> Option<Spanset> {
     Some(one)
 }
 
-/// The labels of both, each once, the later value counting.
+/// The union of both label lists; for a label in both, the second value wins.
 fn merge_attributes(lists: [Vec<(String, Static)>; 2]) -> Vec<(String, Static)> {
     let [mut merged, more] = lists;
     for (label, value) in more {
@@ -472,7 +474,8 @@ fn merge_attributes(lists: [Vec<(String, Static)>; 2]) -> Vec<(String, Static)> 
     merged
 }
 
-/// Folds numbers; nil when there are none. Any float makes the result a float, else any duration makes it a duration.
+/// Aggregates numbers; nil when there are none. Any float makes the result a float, else any duration makes it a
+/// duration.
 pub(crate) fn fold(aggregate: Aggregate, values: &[Static]) -> Static {
     if values.is_empty() {
         return Static::Nil;

@@ -10,7 +10,7 @@ use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, Expected};
 
 impl Expected {
-    /// The columns behind these fields.
+    /// Adds the columns that these fields read.
     pub(crate) fn fields<'f>(&mut self, fields: impl IntoIterator<Item = &'f Field>) {
         for field in fields {
             self.structure |= field.of_parent;
@@ -23,12 +23,12 @@ impl Expected {
         }
     }
 
-    /// The columns a filter looks at.
+    /// Adds the columns that a filter reads.
     pub(crate) fn filter(&mut self, predicate: &Predicate) {
         let mut fields = Vec::new();
         predicate.fields(&mut fields);
         self.fields(&fields);
-        self.structure |= predicate.asks_for_roots();
+        self.structure |= predicate.needs_roots();
     }
 
     pub(crate) fn add(&mut self, other: Expected) {

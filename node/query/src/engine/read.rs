@@ -1,10 +1,9 @@
-//! Reads fields row by row: for expressions that cannot be evaluated column by column, and for showing values in
-//! answers.
+//! Reads fields row by row: for expressions that cannot be evaluated column by column, and for the values in results.
 
 use std::rc::Rc;
 
 use super::context::{Context, TraceRun, service_column, text_or_empty};
-use super::physical::{Meaning, Physical, row_values, span_id_value};
+use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
 use super::tree::{NONE, Tree};
 use crate::error::Result;
@@ -15,7 +14,7 @@ use crate::value::Static;
 
 /// Where the values of one field come from.
 pub(crate) enum Reader<'c> {
-    /// The first group with a value counts.
+    /// The value comes from the first group that has one, else it is `missing`.
     Columns { groups: Vec<Group<'c>>, missing: Static },
     /// Computed from other columns.
     Computed(Intrinsic),
@@ -26,29 +25,29 @@ pub(crate) enum Reader<'c> {
 /// The physical columns of one attribute scope or intrinsic.
 pub(crate) struct Group<'c> {
     pub(crate) columns: Physical<'c>,
-    pub(crate) meaning: Meaning,
-    /// One value per event or link rather than elements of one array.
+    pub(crate) logical_type: LogicalType,
+    /// Whether a row's values are one per event or link, rather than the elements of one array.
     pub(crate) each: bool,
 }
 
 /// An intrinsic's column, the meaning of its numbers, and the default for a row without a value. `None` if it is
 /// computed.
-pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, Meaning, Static)> {
+pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, LogicalType, Static)> {
     let empty = Static::str("");
     Some(match which {
-        Intrinsic::Duration => (ColumnRef::Duration, Meaning::Duration, Static::Nil),
-        Intrinsic::Name => (ColumnRef::Name, Meaning::Plain, empty),
-        Intrinsic::Status => (ColumnRef::Status, Meaning::Status, Meaning::Status.of_int(0)),
-        Intrinsic::StatusMessage => (ColumnRef::StatusMessage, Meaning::Plain, empty),
-        Intrinsic::Kind => (ColumnRef::Kind, Meaning::Kind, Meaning::Kind.of_int(0)),
-        Intrinsic::SpanId => (ColumnRef::SpanId, Meaning::Plain, Static::Nil),
-        Intrinsic::EventName => (ColumnRef::EventName, Meaning::Plain, Static::Nil),
+        Intrinsic::Duration => (ColumnRef::Duration, LogicalType::Duration, Static::Nil),
+        Intrinsic::Name => (ColumnRef::Name, LogicalType::Plain, empty),
+        Intrinsic::Status => (ColumnRef::Status, LogicalType::Status, LogicalType::Status.of_int(0)),
+        Intrinsic::StatusMessage => (ColumnRef::StatusMessage, LogicalType::Plain, empty),
+        Intrinsic::Kind => (ColumnRef::Kind, LogicalType::Kind, LogicalType::Kind.of_int(0)),
+        Intrinsic::SpanId => (ColumnRef::SpanId, LogicalType::Plain, Static::Nil),
+        Intrinsic::EventName => (ColumnRef::EventName, LogicalType::Plain, Static::Nil),
         // An event may be recorded before its span's start.
-        Intrinsic::EventTimeSinceStart => (ColumnRef::EventTimeSinceStart, Meaning::SignedDuration, Static::Nil),
-        Intrinsic::LinkTraceId => (ColumnRef::LinkTraceId, Meaning::Plain, Static::Nil),
-        Intrinsic::LinkSpanId => (ColumnRef::LinkSpanId, Meaning::Plain, Static::Nil),
-        Intrinsic::InstrumentationName => (ColumnRef::InstrumentationName, Meaning::Plain, empty),
-        Intrinsic::InstrumentationVersion => (ColumnRef::InstrumentationVersion, Meaning::Plain, empty),
+        Intrinsic::EventTimeSinceStart => (ColumnRef::EventTimeSinceStart, LogicalType::SignedDuration, Static::Nil),
+        Intrinsic::LinkTraceId => (ColumnRef::LinkTraceId, LogicalType::Plain, Static::Nil),
+        Intrinsic::LinkSpanId => (ColumnRef::LinkSpanId, LogicalType::Plain, Static::Nil),
+        Intrinsic::InstrumentationName => (ColumnRef::InstrumentationName, LogicalType::Plain, empty),
+        Intrinsic::InstrumentationVersion => (ColumnRef::InstrumentationVersion, LogicalType::Plain, empty),
         _ => return None,
     })
 }
@@ -59,7 +58,7 @@ pub(crate) fn intrinsic_repeats(which: Intrinsic) -> bool {
 }
 
 impl<'c> Reader<'c> {
-    /// A reader good for all rows or, if given, for `rows` only.
+    /// A reader of all rows, or only of `rows` if given.
     pub(crate) fn new(ctx: &Context<'c>, field: &Field, rows: Option<&[u32]>) -> Result<Reader<'c>> {
         if field.of_parent {
             let own = Field {
@@ -80,7 +79,7 @@ impl<'c> Reader<'c> {
                     if !columns.is_empty() {
                         groups.push(Group {
                             columns,
-                            meaning: Meaning::Plain,
+                            logical_type: LogicalType::Plain,
                             each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(scope)),
                         });
                     }
@@ -91,10 +90,10 @@ impl<'c> Reader<'c> {
                 }
             }
             Name::Intrinsic(which, _) => match intrinsic_column(*which) {
-                Some((column, meaning, missing)) => {
+                Some((column, logical_type, missing)) => {
                     let group = Group {
                         columns: load(&column)?,
-                        meaning,
+                        logical_type,
                         each: intrinsic_repeats(*which),
                     };
                     Reader::Columns {
@@ -111,7 +110,7 @@ impl<'c> Reader<'c> {
         match self {
             Reader::Columns { groups, missing } => {
                 for group in groups {
-                    let value = row_values(&group.columns, row, group.meaning);
+                    let value = row_values(&group.columns, row, group.logical_type);
                     if value != Static::Nil {
                         return Ok(Cell {
                             value,
@@ -123,7 +122,7 @@ impl<'c> Reader<'c> {
             }
             Reader::Computed(which) => computed(ctx, *which, row).map(Cell::new),
             Reader::OfParent(own) => {
-                let (tree, run, position) = place(ctx, row)?;
+                let (tree, run, position) = locate(ctx, row)?;
                 match tree.parent[position as usize] {
                     NONE => Ok(Cell::new(Static::Nil)),
                     parent => own.read(ctx, run.row(parent)),
@@ -134,7 +133,7 @@ impl<'c> Reader<'c> {
 }
 
 /// The tree that contains a row, the rows of its trace, and its position among them.
-fn place<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, TraceRun<'x>, u32)> {
+fn locate<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, TraceRun<'x>, u32)> {
     let ordinal = ctx.traces()?.ordinals[row as usize];
     let run = ctx.run(ordinal)?;
     let position = run.position(row).unwrap_or_default();
@@ -152,7 +151,7 @@ fn computed(ctx: &Context<'_>, which: Intrinsic, row: u32) -> Result<Static> {
         Intrinsic::RootName => root_text(ctx, ordinal, &ColumnRef::Name)?,
         Intrinsic::RootService => root_text(ctx, ordinal, &service_column())?,
         _ => {
-            let (tree, run, position) = place(ctx, row)?;
+            let (tree, run, position) = locate(ctx, row)?;
             let at = position as usize;
             let parent = tree.parent[at];
             match which {
@@ -177,7 +176,7 @@ fn root_text(ctx: &Context<'_>, ordinal: u32, column: &ColumnRef) -> Result<Stat
     let Some(root) = ctx.summary(ordinal)?.root else {
         return Ok(Static::str(""));
     };
-    let value = row_values(&ctx.columns(column)?, root, Meaning::Plain);
+    let value = row_values(&ctx.columns(column)?, root, LogicalType::Plain);
     Ok(Static::str(&text_or_empty(value)))
 }
 

@@ -1,7 +1,7 @@
 //! Expressions evaluated span by span: arithmetic, fields against fields, group keys.
 //!
 //! A [`Program`] is an expression with its fields numbered and its patterns compiled, so that nothing is looked up or
-//! compiled per row. Missing values give nil, and nil compares with nothing; so do overflow and division by zero.
+//! compiled per row. Missing values, overflow and division by zero give nil, and every comparison with nil is false.
 
 use crate::ast::{ArithOp, Expr, LogicOp};
 use crate::error::Result;
@@ -32,7 +32,7 @@ impl Cell {
         }
     }
 
-    /// Whether the matcher accepts any element, or all of them where [`Cell::each`] asks for that.
+    /// Whether the matcher accepts any element or, for `!=` and `!~` on an array, all of them; see [`Cell::each`].
     pub(crate) fn satisfies(&self, matcher: &Matcher) -> bool {
         let items = self.items();
         match matcher.wants_all() && !self.each {
@@ -42,7 +42,7 @@ impl Cell {
     }
 }
 
-/// An expression ready to run.
+/// A compiled expression.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     pub(crate) expr: Expr,
@@ -74,13 +74,14 @@ impl Program {
         })
     }
 
-    /// Runs it; `read` gives the value of a field by its index in [`Program::fields`].
+    /// Evaluates the expression; `read` returns the value of a field by its index in [`Program::fields`].
     pub(crate) fn run(&self, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell> {
         run(&self.root, read)
     }
 }
 
-/// The value of an expression without fields. Patterns that do not compile match nothing; the check refused them before.
+/// The value of an expression without fields. Nil if a pattern does not compile, which the type check has already
+/// rejected.
 pub(crate) fn constant(expr: &Expr) -> Static {
     let program = Program::new(expr);
     let value = program.and_then(|program| program.run(&mut |_| Ok(Cell::new(Static::Nil))));

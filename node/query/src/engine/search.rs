@@ -1,11 +1,12 @@
-//! One chunk's part of a search: candidates, stages, and the answer's rows, read last.
+//! Searches one chunk: finds candidate traces, runs the stages, and reads the result columns last (late
+//! materialization).
 
 use std::collections::BTreeMap;
 
 use model::{SpanId, TraceId};
 
 use super::context::{Context, Ints, Summary, TraceRun, service_column, text_or_empty};
-use super::physical::{Meaning, Physical, row_values};
+use super::physical::{LogicalType, Physical, row_values};
 use super::pipeline::{Marks, Run, Spanset};
 use super::read::Reader;
 use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
@@ -20,23 +21,24 @@ use crate::value::{Static, Status};
 /// The search results of one chunk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChunkFinds {
-    /// Found traces that are complete in the chunk, in the plan's order, at most as many as the search wants.
+    /// Matching traces that are complete in the chunk, in the plan's order, up to the search's limit.
     pub traces: Vec<TraceMatch>,
-    /// Traces that are also elsewhere and may be in the answer: to be loaded whole and searched again.
+    /// Split traces that may match. The caller has to join them and search them again.
     pub split: Vec<SplitCandidate>,
     pub inspected: Inspected,
     /// Memory of the results, charged to the budget until the caller releases it.
     pub held_bytes: usize,
 }
 
-/// A trace to be joined before it can be judged.
+/// A split trace that has to be joined before it can be evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SplitCandidate {
     pub trace_id: TraceId,
-    /// Earliest start seen of it in this chunk; the whole trace starts no later. A candidate whose place by this start is
-    /// already behind the floor of the answer need not be loaded.
+    /// The trace's earliest start in this chunk; the joined trace starts no later. A candidate that already sorts after
+    /// the result's floor by this start need not be loaded.
     pub start_unix_nanos: u64,
-    /// The filters that its spans in this chunk match. Chunks add up; see [`SearchPlan::may_join`].
+    /// The filters that its spans in this chunk match. The marks from all chunks are combined; see
+    /// [`SearchPlan::may_join`].
     pub marks: Marks,
 }
 
@@ -55,7 +57,7 @@ impl Inspected {
 }
 
 /// Columns of every result, read only for traces that match.
-const SHOWN: [ColumnRef; 6] = [
+const RESULT_COLUMNS: [ColumnRef; 6] = [
     ColumnRef::SpanId,
     ColumnRef::Start,
     ColumnRef::Duration,
@@ -64,7 +66,7 @@ const SHOWN: [ColumnRef; 6] = [
     ColumnRef::Status,
 ];
 
-/// A trace that is complete in a chunk and is in its answer. Its result columns are not read yet.
+/// A matching trace that is complete in a chunk. Its result columns are not read yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Find {
     place: Place,
@@ -86,7 +88,7 @@ impl Find {
         self.place
     }
 
-    /// Approximate bytes it holds, for budgets.
+    /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let listed = match &self.rows {
             TraceRows::Range(..) => 0,
@@ -107,7 +109,7 @@ impl Find {
 /// The matches of one chunk before their result columns are read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Finds {
-    /// In the plan's order, at most as many as the search wants.
+    /// Complete traces in the plan's order, up to the search's limit.
     pub whole: Vec<Find>,
     /// See [`ChunkFinds::split`].
     pub split: Vec<SplitCandidate>,
@@ -116,11 +118,11 @@ pub struct Finds {
 
 /// Searches one chunk. See the crate's documentation for how the executor uses it.
 ///
-/// `is_split` says which traces are also elsewhere: they are not judged but named in [`ChunkFinds::split`]. Traces whose
-/// place is behind `floor` are left out.
+/// `is_split` identifies the traces that have parts in other chunks: they are not evaluated but listed in
+/// [`ChunkFinds::split`]. Traces that sort after `floor` are left out.
 ///
-/// Errors: [`crate::Kind::TooExpensive`] and [`crate::Kind::Cancelled`] from the budget, [`crate::Kind::Unavailable`] and
-/// [`crate::Kind::Corrupt`] from the chunk. Nothing of the chunk is in the answer then.
+/// Errors: [`crate::Kind::TooExpensive`] and [`crate::Kind::Cancelled`] from the budget, [`crate::Kind::Unavailable`]
+/// and [`crate::Kind::Corrupt`] from the chunk. After an error the chunk contributes nothing to the result.
 pub fn search_chunk(
     search: &SearchPlan,
     chunk: &dyn Chunk,
@@ -172,8 +174,9 @@ pub(crate) fn find(
         traces: traces.ids.len() as u64,
     };
     let place_of = |ordinal: u32| Place::new(trace_starts[ordinal as usize], traces.ids[ordinal as usize]);
-    // Traces behind the floor are not filtered at all. That needs a bound from one part of a split trace: the whole starts no
-    // later than the part, but it may last any time longer.
+    // Traces that sort after the floor are not filtered at all. This needs a bound from one part of a split trace,
+    // which exists only for the start: the joined trace starts no later than the part, but it may be arbitrarily
+    // longer.
     let wanted = floor
         .filter(|_| search.order == Order::Newest)
         .map(|floor| RowSet::from_fn(traces.ids.len(), |ordinal| place_of(ordinal as u32) <= floor));
@@ -206,8 +209,11 @@ pub(crate) fn find(
             Order::Newest => place_of(*ordinal),
             Order::Slowest => Place::new(trace_duration(ctx, *ordinal)?, traces.ids[*ordinal as usize]),
         };
-        let is_answered = search.request.after.is_some_and(|after| place <= after);
-        if !is_answered && floor.is_none_or(|floor| place <= floor) && (covered || touches(ctx, *ordinal, window)?) {
+        let is_on_earlier_page = search.request.after.is_some_and(|after| place <= after);
+        if !is_on_earlier_page
+            && floor.is_none_or(|floor| place <= floor)
+            && (covered || overlaps_window(ctx, *ordinal, window)?)
+        {
             places.push((place, *ordinal));
         }
     }
@@ -240,7 +246,7 @@ fn trace_duration(ctx: &Context<'_>, ordinal: u32) -> Result<u64> {
 }
 
 /// Whether any span of the trace overlaps the window.
-fn touches(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
+fn overlaps_window(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
     let overlaps = ctx.overlap_test(window)?;
     Ok(ctx.run(ordinal)?.iter().any(overlaps))
 }
@@ -248,7 +254,7 @@ fn touches(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
 /// The columns that [`show_finds`] reads besides those that the query mentions.
 pub(crate) fn expected_of_finds(in_preorder: bool) -> Expected {
     let mut expected = Expected {
-        columns: SHOWN.to_vec(),
+        columns: RESULT_COLUMNS.to_vec(),
         ..Expected::default()
     };
     expected.column(service_column());
@@ -272,14 +278,14 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     }
     sort_unique(&mut all);
     let ids = ctx.columns_at(&ColumnRef::SpanId, &all)?;
-    let starts = Ints::of_some(ctx.columns_at(&ColumnRef::Start, &all)?)?;
-    let durations = Ints::of_some(ctx.columns_at(&ColumnRef::Duration, &all)?)?;
+    let starts = Ints::sparse(ctx.columns_at(&ColumnRef::Start, &all)?)?;
+    let durations = Ints::sparse(ctx.columns_at(&ColumnRef::Duration, &all)?)?;
     let parents = ctx.columns_at(&ColumnRef::ParentSpanId, &all)?;
     let distances = match is_in_preorder {
         true => ctx.columns_at(&ColumnRef::ParentDistance, &all)?,
         false => Physical::default(),
     };
-    let is_top = |row: u32| !is_in_preorder || row_values(&distances, row, Meaning::Plain) == Static::Int(0);
+    let is_top = |row: u32| !is_in_preorder || row_values(&distances, row, LogicalType::Plain) == Static::Int(0);
     let is_root = |row: u32| is_top(row) && span_id(&parents, row) == SpanId::default();
     let summaries = finds
         .iter()
@@ -297,7 +303,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
         let mut sets = Vec::with_capacity(find.sets.len());
         for set in &find.sets {
             let mut rows: Vec<u32> = set.positions.iter().map(|at| run.row(*at)).collect();
-            rows.sort_by_cached_key(|row| (starts.get_some(*row), span_id(&ids, *row)));
+            rows.sort_by_cached_key(|row| (starts.get_sparse(*row), span_id(&ids, *row)));
             if search.request.spans_per_spanset > 0 {
                 rows.truncate(search.request.spans_per_spanset);
             }
@@ -319,9 +325,9 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     let names = ctx.columns_at(&ColumnRef::Name, &named_rows)?;
     let services = ctx.columns_at(&service_column(), &all)?;
     let statuses = ctx.columns_at(&ColumnRef::Status, &all)?;
-    let name = |row: u32| text_or_empty(row_values(&names, row, Meaning::Plain));
-    let service = |row: u32| text_or_empty(row_values(&services, row, Meaning::Plain));
-    let is_error = |row: u32| row_values(&statuses, row, Meaning::Status) == Static::Status(Status::Error);
+    let name = |row: u32| text_or_empty(row_values(&names, row, LogicalType::Plain));
+    let service = |row: u32| text_or_empty(row_values(&services, row, LogicalType::Plain));
+    let is_error = |row: u32| row_values(&statuses, row, LogicalType::Status) == Static::Status(Status::Error);
 
     let mut traces = Vec::with_capacity(finds.len());
     for ((find, summary), sets) in finds.into_iter().zip(summaries).zip(cut) {
@@ -334,8 +340,8 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
                 spans.push(SpanMatch {
                     span_id: span_id(&ids, row),
                     name: name(row),
-                    start_unix_nanos: starts.get_some(row).cast_unsigned(),
-                    duration_nanos: durations.get_some(row).max(0).cast_unsigned(),
+                    start_unix_nanos: starts.get_sparse(row).cast_unsigned(),
+                    duration_nanos: durations.get_sparse(row).max(0).cast_unsigned(),
                     attributes: show(ctx, &shown, row)?,
                 });
             }
@@ -367,7 +373,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     Ok(traces)
 }
 
-/// Start, end and root of a trace; the root is the earliest span without a parent, of several the smallest id.
+/// Start, end and root of a trace. The root is the earliest span without a parent; ties go to the smallest id.
 fn summary(
     ctx: &Context<'_>,
     run: TraceRun<'_>,
@@ -379,8 +385,8 @@ fn summary(
     let mut summary = Summary::EMPTY;
     let mut roots: Vec<(u64, u32)> = Vec::new();
     for row in run.iter() {
-        let start = starts.get_some(row);
-        summary.add(start, durations.get_some(row));
+        let start = starts.get_sparse(row);
+        summary.add(start, durations.get_sparse(row));
         if is_root(row) {
             roots.push((start.cast_unsigned(), row));
         }
@@ -407,7 +413,7 @@ fn remove_shared_id_servers(
     roots: &mut Vec<(u64, u32)>,
 ) -> Result<()> {
     let id = |row: u32| span_id(ids, row);
-    let is_doubtful = match roots.as_slice() {
+    let is_ambiguous = match roots.as_slice() {
         [] => false,
         [(_, root)] => run.iter().any(|row| row != *root && id(row) == id(*root)),
         _ => {
@@ -416,7 +422,7 @@ fn remove_shared_id_servers(
             own.windows(2).any(|pair| pair[0] == pair[1])
         }
     };
-    if is_doubtful {
+    if is_ambiguous {
         let ordinal = ctx.traces()?.ordinals[run.row(0) as usize];
         let tree = ctx.tree(ordinal)?;
         roots.retain(|(_, row)| run.position(*row).is_none_or(|at| tree.is_root[at as usize]));
@@ -438,7 +444,7 @@ fn count_services(
     services
 }
 
-/// The key of a shown field: attributes without their scope, except that a parent's field says so.
+/// The key of a field in results: an attribute without its scope, but a parent's field with its full name.
 fn shown_key(field: &Field) -> String {
     if field.of_parent {
         field.to_string()
@@ -451,7 +457,7 @@ fn show<'c>(ctx: &Context<'c>, shown: &[(String, Reader<'c>)], row: u32) -> Resu
     let mut attributes: Vec<(String, Static)> = Vec::new();
     for (key, reader) in shown {
         let value = reader.read(ctx, row)?.value.shown();
-        // `.x` and `span.x` may both be mentioned and mean the same.
+        // A query may mention both `.x` and `span.x`, which then have the same key and value.
         if value != Static::Nil && !attributes.iter().any(|(k, v)| k == key && *v == value) {
             attributes.push((key.clone(), value));
         }

@@ -1,4 +1,4 @@
-//! Structural operators (child, descendant, sibling) inside one trace: linear in its spans, whatever the sets are.
+//! Structural operators (child, descendant, sibling) inside one trace, in time linear in its spans for any operands.
 //!
 //! Relations follow the tree of [`super::tree`]. Roots count as siblings of each other; spans whose parent is not in
 //! the trace have no siblings, but their descendants are related as usual.
@@ -6,7 +6,7 @@
 use super::tree::{NONE, Tree};
 use crate::ast::{Flavour, Relation};
 
-/// Positions that `lhs <op> rhs` gives, ascending. Both sides ascend.
+/// The positions that `lhs <op> rhs` returns, ascending. Both inputs are ascending.
 pub(crate) fn relate(tree: &Tree, relation: Relation, flavour: Flavour, lhs: &[u32], rhs: &[u32]) -> Vec<u32> {
     let (in_lhs, in_rhs) = (marks(tree, lhs), marks(tree, rhs));
     let hit = related(tree, relation, &in_lhs);
@@ -44,7 +44,7 @@ fn marks(tree: &Tree, positions: &[u32]) -> Vec<bool> {
     marks
 }
 
-/// By position: whether the span stands in `relation` to some span of `from`.
+/// By position: whether the span is in `relation` to some span of `from`.
 fn related(tree: &Tree, relation: Relation, from: &[bool]) -> Vec<bool> {
     let mut hit = vec![false; tree.len()];
     match relation {

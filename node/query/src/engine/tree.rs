@@ -8,7 +8,7 @@
 
 use model::tree::{Linker, Node};
 
-/// Stands for "no position".
+/// The sentinel for "no position".
 pub(crate) const NONE: u32 = model::tree::NONE;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,11 +17,12 @@ pub(crate) struct Tree {
     pub(crate) parent: Vec<u32>,
     /// Positions in depth-first order.
     pub(crate) order: Vec<u32>,
-    /// By place in `order`: how many follow that are below.
+    /// By index into `order`: the number of descendants.
     pub(crate) below: Vec<u32>,
-    /// By position: whether the span names no parent and has none in the tree.
+    /// By position: whether the span has neither a parent id nor a parent in the tree.
     pub(crate) is_root: Vec<bool>,
-    /// `(left, right)` by position: one count through the whole trace, up on the way in and on the way out.
+    /// `(left, right)` by position, in the nested set model: a depth-first traversal counts up on entering and on
+    /// leaving each span.
     pub(crate) nested_set: Vec<(i64, i64)>,
     /// Number of direct children by position.
     pub(crate) child_counts: Vec<u32>,
@@ -47,7 +48,8 @@ impl Tree {
         Tree::numbered(parent, (0..n as u32).collect(), below, is_root)
     }
 
-    /// The tree of spans in any order, whose [`Node::row`] is their position. `kind` is only asked where an id occurs twice.
+    /// The tree of spans in any order, whose [`Node::row`] is their position. `kind` is only called where an id occurs
+    /// twice.
     pub(crate) fn build(mut nodes: Vec<Node>, kind: impl Fn(&Node) -> u8) -> Tree {
         let n = nodes.len();
         nodes.sort_unstable_by_key(Node::order);
@@ -63,7 +65,7 @@ impl Tree {
         for node in &nodes {
             is_root[node.row as usize] = node.parent == 0 && parent[node.row as usize] == NONE;
         }
-        // Children of each parent, in order: threaded lists, filled from the back.
+        // The children of each parent as a linked list, in order. Filled from the back.
         let mut first_child = vec![NONE; n];
         let mut next_sibling = vec![NONE; n];
         for at in sorted.iter().rev() {
@@ -111,7 +113,7 @@ impl Tree {
                 depth[at] = depth[up as usize] + 1;
                 child_counts[up as usize] += 1;
             }
-            // Before it, i spans were entered and all but its ancestors left again.
+            // Before this span, the traversal has entered `i` spans and left all of them but its ancestors.
             let left = 2 * i as i64 - depth[at] + 1;
             nested_set[at] = (left, left + 2 * i64::from(below[i]) + 1);
         }
@@ -131,8 +133,8 @@ impl Tree {
     }
 }
 
-/// Cuts the parent link of the earliest span of every cycle, as the block writer does: it then is an orphan like any
-/// other, and the cycle's descendants keep their parents.
+/// Cuts the parent link of the earliest span of every cycle, as the block writer does. That span becomes an orphan, and
+/// the cycle's descendants keep their parents.
 fn break_cycles(sorted: &[u32], parent: &mut [u32]) {
     let mut rank = vec![0; sorted.len()];
     for (place, at) in (0u32..).zip(sorted) {
@@ -191,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_cycle_is_broken_at_its_earliest_span() {
-        // 1 and 2 name each other; 3, older than both, hangs from 2.
+        // 1 and 2 are each other's parent; 3, which starts before both, is a child of 2.
         let tree = build(&[(20, 1, 2), (30, 2, 1), (5, 3, 2)]);
         assert_eq!(tree.parent, [NONE, 0, 1]);
         assert_eq!((tree.order, tree.below), (vec![0, 1, 2], vec![2, 1, 0]));
@@ -201,8 +203,9 @@ mod tests {
     }
 
     #[test]
-    fn orphans_cycles_and_double_ids_are_safe() {
-        // 1 hangs on an absent 9; 2 and 3 name each other; 4 names itself; 5 occurs twice and 6 hangs on the earlier one.
+    fn orphans_cycles_and_duplicate_ids_are_handled() {
+        // The parent of 1 is absent; 2 and 3 are each other's parent; 4 is its own; 5 occurs twice, and 6 is a child of
+        // the earlier one.
         let spans = [
             (1, 1, 9),
             (2, 2, 3),

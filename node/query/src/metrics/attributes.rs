@@ -10,7 +10,7 @@ use super::partial::GroupKey;
 use super::weight::Weights;
 use crate::budget::BATCH;
 use crate::engine::context::{Context, Ints};
-use crate::engine::physical::{Meaning, Physical, dict_value, value_at};
+use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::read::{Reader, intrinsic_column};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
@@ -26,17 +26,17 @@ pub enum Side {
     Selection = 1,
 }
 
-/// Counts by interval, in parts of [`model::weight::ONE`].
+/// Counts by interval, in fixed point (see [`model::weight::ONE`]).
 pub type Counts = BTreeMap<u32, u64>;
 
 /// Counts of one attribute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AttributeCounts {
-    /// By value (a key of one), then by [`Side`]. Empty once there were too many.
+    /// By value (a key with one element), then by [`Side`]. Empty once `too_many` is set.
     pub values: BTreeMap<GroupKey, [Counts; 2]>,
     /// Over all values, by [`Side`].
     pub totals: [Counts; 2],
-    /// Whether it has more than [`limits::COMPARE_VALUES_MAX`] values.
+    /// Whether the attribute has more than [`limits::COMPARE_VALUES_MAX`] values.
     pub too_many: bool,
 }
 
@@ -111,7 +111,7 @@ const COMPARED: [Intrinsic; 6] = [
     Intrinsic::RootService,
 ];
 
-/// Counts the attributes of `rows`, of which `selected` are selected.
+/// Counts the attribute values of `rows`; the rows in `selected` are the selection, and the rest the baseline.
 pub(crate) fn compare_rows(
     ctx: &Context<'_>,
     rows: &RowSet,
@@ -205,14 +205,14 @@ fn count_columns(
             match view.values {
                 Values::Dict { ids, .. } => *by_id.entry((ids[at], side, index)).or_default() += weights.of(row),
                 values => {
-                    let value = value_at(&values, at, Meaning::Plain);
+                    let value = value_at(&values, at, LogicalType::Plain);
                     add_value(&mut counts, value, side, index, weights.of(row));
                 }
             }
         }
         if let Values::Dict { dict, .. } = view.values {
             for ((id, side, index), count) in by_id {
-                let value = dict_value(&dict, id as usize, Meaning::Plain);
+                let value = dict_value(&dict, id as usize, LogicalType::Plain);
                 add_value(&mut counts, value, side, index, count);
             }
         }

@@ -1,10 +1,10 @@
 //! Exemplars: sample spans that link a series to traces.
 //!
-//! Among the traces with a counted span, those with the smallest hashes are chosen, some more than are shown. At each
-//! interval of a group the best of them is shown: that of the trace with the smallest hash, and of its spans the one
-//! with the smallest id; of two that share an id, the one that starts first, then the shorter one. So the choice does
-//! not depend on how spans are cut into chunks, and a chunk reads the same rows for every query about the same spans,
-//! however they are grouped.
+//! Among the traces with a counted span, those with the smallest hashes are candidates; there are a few more candidates
+//! than are returned. For each interval of a group, the exemplar is a span of the candidate with the smallest hash: the
+//! span with the smallest id, then the earliest start, then the shortest duration. So the choice does not depend on how
+//! spans are divided into chunks, and a chunk reads the same rows for every query over the same spans, however they are
+//! grouped.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
@@ -51,23 +51,24 @@ impl ExemplarTraces {
 #[derive(Default)]
 pub(super) struct ExemplarCandidates {
     pub(super) chosen: ExemplarTraces,
-    by_spot: BySpot<Exemplar>,
+    by_cell: ByCell<Exemplar>,
 }
 
 impl ExemplarCandidates {
     /// The exemplar of a group and interval.
-    pub(super) fn take(&mut self, spot: (u32, u32)) -> Option<Exemplar> {
-        match self.by_spot.is_empty() {
+    pub(super) fn take(&mut self, cell: (u32, u32)) -> Option<Exemplar> {
+        match self.by_cell.is_empty() {
             true => None,
-            false => self.by_spot.remove(&packed(spot)),
+            false => self.by_cell.remove(&packed(cell)),
         }
     }
 }
 
-/// By group and interval, [`packed`].
-type BySpot<T> = HashMap<u64, T, BuildHasherDefault<IntHasher>>;
+/// A map keyed by group and interval, [`packed`].
+type ByCell<T> = HashMap<u64, T, BuildHasherDefault<IntHasher>>;
 
-/// The smaller the better: hash and id of the trace, id and start of the span. Both sides of a call may share an id.
+/// The sort key of exemplars, smallest first: hash and id of the trace, id and start of the span. The start breaks
+/// ties, because both sides of a call may share an id.
 pub(super) type Rank = (u64, TraceId, SpanId, u64);
 
 fn packed((group, index): (u32, u32)) -> u64 {
@@ -80,12 +81,12 @@ fn hash(id: &TraceId) -> u64 {
     mix(id as u64 ^ mix((id >> 64) as u64))
 }
 
-/// Chooses among the rows that were counted. `spot` gives a row's group and interval, `value` its exemplar value.
-pub(super) fn offer(
+/// Chooses exemplars among the counted rows. `cell_of` gives a row's group and interval, `value` its exemplar value.
+pub(super) fn choose_candidates(
     ctx: &Context<'_>,
     shown_max: usize,
     counted: &RowSet,
-    spot: &dyn Fn(u32) -> Option<(u32, u32)>,
+    cell_of: &dyn Fn(u32) -> Option<(u32, u32)>,
     value: &dyn Fn(u32) -> Result<Option<f64>>,
 ) -> Result<ExemplarCandidates> {
     let traces = ctx.traces()?;
@@ -107,7 +108,7 @@ pub(super) fn offer(
         by_ordinal[*ordinal as usize] = *hash;
     }
     let mut rows = ctx.rows_of_traces(&chosen)?;
-    rows.keep_common(counted);
+    rows.intersect_with(counted);
     let rows: Vec<u32> = rows.iter().collect();
     let span_ids = ctx.columns_at(&ColumnRef::SpanId, &rows)?;
     let span_ids = dense(&span_ids, &rows, |values| match values {
@@ -119,16 +120,16 @@ pub(super) fn offer(
         Values::Int(starts) => Some(starts),
         _ => None,
     })?;
-    let mut best: BySpot<(Rank, usize)> = HashMap::default();
+    let mut best: ByCell<(Rank, usize)> = HashMap::default();
     for (at, row) in rows.iter().enumerate() {
         if at % BATCH == 0 {
             ctx.budget.check()?;
         }
-        let Some(spot) = spot(*row) else { continue };
+        let Some(cell) = cell_of(*row) else { continue };
         let ordinal = traces.ordinals[*row as usize] as usize;
         let start = starts[at].cast_unsigned();
         let rank = (by_ordinal[ordinal], traces.ids[ordinal], SpanId(span_ids[at]), start);
-        let known = best.entry(packed(spot)).or_insert((rank, at));
+        let known = best.entry(packed(cell)).or_insert((rank, at));
         if rank < known.0 || rank == known.0 && at != known.1 && value(*row)? < value(rows[known.1])? {
             *known = (rank, at);
         }
@@ -136,7 +137,7 @@ pub(super) fn offer(
     let mut candidates = ExemplarCandidates::default();
     candidates.chosen.most = most;
     candidates.chosen.hashes = hashes.into_iter().map(|(hash, _)| hash).collect();
-    for (spot, ((hash, trace_id, span_id, unix_nanos), at)) in best {
+    for (cell, ((hash, trace_id, span_id, unix_nanos), at)) in best {
         let exemplar = Exemplar {
             hash,
             trace_id,
@@ -144,12 +145,12 @@ pub(super) fn offer(
             unix_nanos,
             value: value(rows[at])?,
         };
-        candidates.by_spot.insert(spot, exemplar);
+        candidates.by_cell.insert(cell, exemplar);
     }
     Ok(candidates)
 }
 
-/// The values of `rows`, which were asked for, in their order.
+/// The values of `rows`, in their order, from columns that were read for these rows.
 fn dense<'v, T: Copy + 'v>(
     columns: &'v Physical<'_>,
     rows: &[u32],

@@ -13,12 +13,12 @@ use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::value::{CompareOp, Static};
 
-/// A metrics answer.
+/// The result of a metrics query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesSet {
     /// Sorted by labels.
     pub series: Vec<Series>,
-    /// Whether there were more than the budget's number of series; those with the smallest labels are answered.
+    /// Whether the series limit was exceeded; the series with the smallest labels are returned.
     pub is_cut: bool,
 }
 
@@ -39,7 +39,7 @@ impl Series {
     }
 }
 
-/// A span behind a series.
+/// An example span of a series.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SeriesExemplar {
     pub trace_id: TraceId,
@@ -51,7 +51,7 @@ pub struct SeriesExemplar {
 
 /// A series under construction: NaN where there is no sample.
 #[derive(Clone, Debug)]
-struct Line {
+struct DenseSeries {
     labels: Vec<(String, Static)>,
     values: Vec<f64>,
     exemplars: Vec<Exemplar>,
@@ -71,12 +71,12 @@ impl SeriesSet {
 }
 
 impl MetricsPartial {
-    /// The answer, once everything is merged.
+    /// Computes the result, once all partial results are merged.
     ///
-    /// The memory of the series is held in `budget` from then on.
+    /// The memory of the series stays charged to `budget`.
     ///
-    /// Errors: [`Error::Exhausted`] when series times intervals exceed the budget, and when series were left out although
-    /// the query chooses among all of them ([`MetricsPlan::kept_series_max`]).
+    /// Errors: [`Error::Exhausted`] when series times intervals exceed the budget, and when series were dropped
+    /// although the query selects among all of them ([`MetricsPlan::kept_series_max`]).
     pub fn finish(&self, plan: &MetricsPlan, budget: &Budget) -> Result<SeriesSet> {
         if self.is_cut() && plan.chooses_series() {
             return Err(Error::Exhausted {
@@ -111,7 +111,7 @@ fn compare_labels(a: &[(String, Static)], b: &[(String, Static)]) -> std::cmp::O
 }
 
 /// Hashes of the exemplars that are shown: the smallest, over all series.
-fn choose_exemplars(lines: &[Line], limit: usize) -> BTreeSet<u64> {
+fn choose_exemplars(lines: &[DenseSeries], limit: usize) -> BTreeSet<u64> {
     let mut hashes: BTreeSet<u64> = lines.iter().flat_map(|line| &line.exemplars).map(|e| e.hash).collect();
     while hashes.len() > limit {
         hashes.pop_last();
@@ -119,7 +119,7 @@ fn choose_exemplars(lines: &[Line], limit: usize) -> BTreeSet<u64> {
     hashes
 }
 
-impl Line {
+impl DenseSeries {
     fn finish(self, intervals: &Intervals, shown: &BTreeSet<u64>) -> Series {
         let mut exemplars: Vec<SeriesExemplar> = self
             .exemplars
@@ -149,7 +149,12 @@ impl Line {
 
 type Legs<'a> = dyn Iterator<Item = (&'a Leg, &'a LegPartial)> + 'a;
 
-fn evaluate<'a>(plan: &MetricsPlan, expr: &MetricsExpr, legs: &mut Legs<'a>, budget: &Budget) -> Result<Vec<Line>> {
+fn evaluate<'a>(
+    plan: &MetricsPlan,
+    expr: &MetricsExpr,
+    legs: &mut Legs<'a>,
+    budget: &Budget,
+) -> Result<Vec<DenseSeries>> {
     match expr {
         MetricsExpr::Scalar(_) => Ok(Vec::new()),
         MetricsExpr::Pipeline { second, .. } => {
@@ -182,7 +187,7 @@ fn math_name(expr: &MetricsExpr) -> String {
 }
 
 /// Gives series without labels `name` as their name label.
-fn named(mut lines: Vec<Line>, name: &str) -> Vec<Line> {
+fn named(mut lines: Vec<DenseSeries>, name: &str) -> Vec<DenseSeries> {
     for line in &mut lines {
         line.labels.retain(|(label, _)| label != NAME);
         if line.labels.is_empty() {
@@ -192,7 +197,7 @@ fn named(mut lines: Vec<Line>, name: &str) -> Vec<Line> {
     lines
 }
 
-fn map_values(mut lines: Vec<Line>, f: impl Fn(f64) -> f64) -> Vec<Line> {
+fn map_values(mut lines: Vec<DenseSeries>, f: impl Fn(f64) -> f64) -> Vec<DenseSeries> {
     lines
         .iter_mut()
         .flat_map(|line| &mut line.values)
@@ -211,10 +216,11 @@ fn apply(op: ArithOp, a: f64, b: f64) -> f64 {
     }
 }
 
-/// Joins on the exact set of labels; a side that is one series without labels goes with every series of the other.
-fn join(op: ArithOp, left: Vec<Line>, right: Vec<Line>) -> Vec<Line> {
-    let bare = |lines: &[Line]| matches!(lines, [one] if one.labels.iter().all(|(label, _)| label == NAME));
-    let zip = |labels: &Line, a: &Line, b: &Line| Line {
+/// Joins on the exact set of labels. A side that is a single series without labels is matched with every series of the
+/// other.
+fn join(op: ArithOp, left: Vec<DenseSeries>, right: Vec<DenseSeries>) -> Vec<DenseSeries> {
+    let bare = |lines: &[DenseSeries]| matches!(lines, [one] if one.labels.iter().all(|(label, _)| label == NAME));
+    let zip = |labels: &DenseSeries, a: &DenseSeries, b: &DenseSeries| DenseSeries {
         labels: labels.labels.clone(),
         values: a.values.iter().zip(&b.values).map(|(a, b)| apply(op, *a, *b)).collect(),
         exemplars: labels.exemplars.clone(),
@@ -225,19 +231,19 @@ fn join(op: ArithOp, left: Vec<Line>, right: Vec<Line>) -> Vec<Line> {
     if bare(&left) {
         return right.iter().map(|line| zip(line, &left[0], line)).collect();
     }
-    let key = |line: &Line| -> BTreeMap<String, String> {
+    let key = |line: &DenseSeries| -> BTreeMap<String, String> {
         let labels = line.labels.iter().filter(|(label, _)| label != NAME);
         labels
             .map(|(label, value)| (label.clone(), value.to_string()))
             .collect()
     };
-    let by_labels: BTreeMap<_, &Line> = right.iter().map(|line| (key(line), line)).collect();
+    let by_labels: BTreeMap<_, &DenseSeries> = right.iter().map(|line| (key(line), line)).collect();
     left.iter()
         .filter_map(|line| Some(zip(line, line, by_labels.get(&key(line))?)))
         .collect()
 }
 
-fn second_stages(mut lines: Vec<Line>, stages: &[SecondStage], budget: &Budget) -> Result<Vec<Line>> {
+fn second_stages(mut lines: Vec<DenseSeries>, stages: &[SecondStage], budget: &Budget) -> Result<Vec<DenseSeries>> {
     for stage in stages {
         match stage {
             SecondStage::TopK(n) => keep_best(&mut lines, *n as usize, budget, |a, b| b.total_cmp(&a))?,
@@ -258,7 +264,7 @@ fn passes(op: CompareOp, value: f64, limit: f64) -> bool {
 
 /// At each point in time keeps the `n` first by `order`; ties go to the smaller labels.
 fn keep_best(
-    lines: &mut [Line],
+    lines: &mut [DenseSeries],
     n: usize,
     budget: &Budget,
     order: impl Fn(f64, f64) -> std::cmp::Ordering,
@@ -278,13 +284,13 @@ fn keep_best(
     Ok(())
 }
 
-fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budget) -> Result<Vec<Line>> {
+fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budget) -> Result<Vec<DenseSeries>> {
     let points = plan.intervals.count() as usize;
-    let mut lines = Lines::new(points, budget);
+    let mut lines = SeriesCollector::new(points, budget);
     let scale = plan.count_scale();
     if let Function::Compare { top, .. } = &leg.first.function {
         compare_lines(partial, *top as usize, points, scale, &mut lines)?;
-        return Ok(lines.made);
+        return Ok(lines.collected);
     }
     for (key, buckets) in &partial.groups {
         let labels = group_labels(leg, key);
@@ -355,23 +361,23 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
             }
         }
     }
-    Ok(lines.made)
+    Ok(lines.collected)
 }
 
-/// Memory per point: its value, and then timestamp and value in the answer.
+/// Memory per point: its value, and then timestamp and value in the result.
 const POINT_BYTES: usize = 24;
 
 /// Collects series one by one, within the budget.
-struct Lines<'a> {
-    made: Vec<Line>,
+struct SeriesCollector<'a> {
+    collected: Vec<DenseSeries>,
     points: usize,
     budget: &'a Budget,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> SeriesCollector<'a> {
     fn new(points: usize, budget: &'a Budget) -> Self {
         Self {
-            made: Vec::new(),
+            collected: Vec::new(),
             points,
             budget,
         }
@@ -380,13 +386,13 @@ impl<'a> Lines<'a> {
     fn push(&mut self, labels: Vec<(String, Static)>, values: Vec<f64>, exemplars: Vec<Exemplar>) -> Result<()> {
         self.budget.check()?;
         self.budget.hold(self.points * POINT_BYTES)?;
-        self.made.push(Line {
+        self.collected.push(DenseSeries {
             labels,
             values,
             exemplars,
         });
         let samples_max = self.budget.limits().samples_max;
-        if self.made.len().saturating_mul(self.points) as u64 > samples_max {
+        if self.collected.len().saturating_mul(self.points) as u64 > samples_max {
             return Err(Error::Exhausted {
                 what: "samples",
                 limit: samples_max,
@@ -459,7 +465,13 @@ fn group_labels(leg: &Leg, key: &GroupKey) -> Vec<(String, Static)> {
     labels
 }
 
-fn compare_lines(partial: &LegPartial, top: usize, points: usize, scale: f64, lines: &mut Lines<'_>) -> Result<()> {
+fn compare_lines(
+    partial: &LegPartial,
+    top: usize,
+    points: usize,
+    scale: f64,
+    lines: &mut SeriesCollector<'_>,
+) -> Result<()> {
     let mut push = |kind: &str, more: Vec<(String, Static)>, counts: &Counts| {
         let mut labels = vec![(META_TYPE.to_owned(), Static::str(kind))];
         labels.extend(more);
@@ -507,14 +519,14 @@ mod tests {
     use crate::budget::Limits;
 
     #[test]
-    fn an_answer_has_so_many_samples() {
+    fn the_number_of_samples_is_limited() {
         const SAMPLES_MAX: usize = 120;
         let budget = Budget::new(Limits {
             samples_max: SAMPLES_MAX as u64,
             ..Limits::default()
         });
         let lines = |count: usize, points: usize| {
-            let mut lines = Lines::new(points, &budget);
+            let mut lines = SeriesCollector::new(points, &budget);
             (0..count).try_for_each(|_| lines.push(Vec::new(), Vec::new(), Vec::new()))
         };
         let points = 10;

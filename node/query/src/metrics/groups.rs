@@ -10,14 +10,14 @@ use model::column::{DictView, Rows, Values, slice_at};
 use super::partial::GroupKey;
 use crate::budget::BATCH;
 use crate::engine::context::Context;
-use crate::engine::physical::{Meaning, dict_value, value_at};
+use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::engine::read::{Group, Reader};
 use crate::error::Result;
 use crate::field::Field;
 use crate::rowset::RowSet;
 use crate::value::Static;
 
-/// Stands for "no value".
+/// The code for "no value".
 const NIL: u32 = 0;
 
 /// Marks a dictionary entry that no row has used yet.
@@ -34,11 +34,11 @@ pub(super) enum Groups {
 }
 
 impl Groups {
-    /// By row; None if there is one group.
+    /// The group of each row; `None` if there is only one group.
     pub(super) fn by_row(&self) -> Option<&[u32]> {
         match self {
             Groups::One => None,
-            Groups::EncodedField(coded) => Some(&coded.codes),
+            Groups::EncodedField(encoded) => Some(&encoded.codes),
             Groups::Many(groups) => Some(groups),
         }
     }
@@ -49,15 +49,19 @@ pub(super) fn group_rows(ctx: &Context<'_>, by: &[Field], rows: &RowSet) -> Resu
     let Some((first, more)) = by.split_first() else {
         return Ok((Groups::One, vec![GroupKey(Vec::new())]));
     };
-    let coded = code_rows(ctx, first, rows)?;
-    let mut keys: Vec<GroupKey> = coded.values.iter().map(|value| GroupKey(vec![value.clone()])).collect();
+    let encoded = encode_field(ctx, first, rows)?;
+    let mut keys: Vec<GroupKey> = encoded
+        .values
+        .iter()
+        .map(|value| GroupKey(vec![value.clone()]))
+        .collect();
     if more.is_empty() {
-        return Ok((Groups::EncodedField(coded), keys));
+        return Ok((Groups::EncodedField(encoded), keys));
     }
-    let mut groups = coded.codes.clone();
+    let mut groups = encoded.codes.clone();
     for field in more {
-        let coded = code_rows(ctx, field, rows)?;
-        let EncodedField { codes, values } = &*coded;
+        let encoded = encode_field(ctx, field, rows)?;
+        let EncodedField { codes, values } = &*encoded;
         let mut pairs = Pairs::new(keys.len(), values.len());
         let mut combined: Vec<GroupKey> = Vec::new();
         for batch in rows.batches() {
@@ -79,7 +83,7 @@ pub(super) fn group_rows(ctx: &Context<'_>, by: &[Field], rows: &RowSet) -> Resu
     Ok((Groups::Many(groups), keys))
 }
 
-/// Groups of pairs of codes: a table while that is small, else a map.
+/// Maps pairs of codes to group numbers: a dense table if that is small enough, else a hash map.
 struct Pairs {
     table: Vec<u32>,
     width: usize,
@@ -88,7 +92,7 @@ struct Pairs {
 
 /// No group yet.
 const NO_GROUP: u32 = u32::MAX;
-/// Entries of a table, 4 bytes each.
+/// The maximum number of entries in the dense table, 4 bytes each.
 const PAIRS_MAX: usize = 1 << 18;
 
 impl Pairs {
@@ -119,19 +123,18 @@ pub(super) struct EncodedField {
     values: Vec<Static>,
 }
 
-/// Numbers the values of a field.
-fn code_rows(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
+/// Dictionary-encodes the values of a field.
+fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
     let reader = Reader::new(ctx, field, None)?;
-    let mut coder = Coder {
+    let mut encoder = Encoder {
         texts: HashMap::new(),
         codes: BTreeMap::new(),
         values: vec![Static::Nil],
     };
     if let Reader::Columns { groups, missing } = &reader
-        && groups.iter().all(|group| is_simple(ctx.rows, group))
+        && groups.iter().all(|group| is_single_valued(ctx.rows, group))
     {
-        // The codes do not depend on the rows that are asked for, and dashboards ask for the same groups again and
-        // again.
+        // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
         let name = format!("codes of {field}");
         let known = ctx
             .chunk
@@ -142,32 +145,32 @@ fn code_rows(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<Enco
         }
         let mut codes = vec![NIL; ctx.rows];
         for group in groups {
-            code_group(ctx, group, &mut codes, &mut coder)?;
+            encode_group(ctx, group, &mut codes, &mut encoder)?;
         }
         if *missing != Static::Nil {
-            let code = coder.code(missing.clone());
+            let code = encoder.code(missing.clone());
             codes.iter_mut().filter(|c| **c == NIL).for_each(|c| *c = code);
         }
-        let values = coder.values;
+        let values = encoder.values;
         let bytes = codes.len() * 4 + values.len() * 64;
-        let coded = Arc::new(EncodedField { codes, values });
-        ctx.chunk.remember(&name, Arc::clone(&coded) as _, bytes);
-        return Ok(coded);
+        let encoded = Arc::new(EncodedField { codes, values });
+        ctx.chunk.remember(&name, Arc::clone(&encoded) as _, bytes);
+        return Ok(encoded);
     }
     let mut codes = vec![NIL; ctx.rows];
     for (i, row) in rows.iter().enumerate() {
         if i % BATCH == 0 {
             ctx.budget.check()?;
         }
-        codes[row as usize] = coder.code(reader.read(ctx, row)?.value);
+        codes[row as usize] = encoder.code(reader.read(ctx, row)?.value);
     }
     Ok(Arc::new(EncodedField {
         codes,
-        values: coder.values,
+        values: encoder.values,
     }))
 }
 
-struct Coder {
+struct Encoder {
     /// Codes of strings, the common case.
     texts: HashMap<Arc<str>, u32>,
     /// Codes of all other values.
@@ -175,7 +178,7 @@ struct Coder {
     values: Vec<Static>,
 }
 
-impl Coder {
+impl Encoder {
     /// Long strings with the same displayed prefix get the same code.
     fn code(&mut self, value: Static) -> u32 {
         let value = value.shown();
@@ -202,7 +205,7 @@ impl Coder {
     }
 
     /// The code of a dictionary entry. Most strings are already known, because many spans share a few owners.
-    fn code_of(&mut self, dict: &DictView<'_>, id: usize, meaning: Meaning) -> u32 {
+    fn code_of(&mut self, dict: &DictView<'_>, id: usize, logical_type: LogicalType) -> u32 {
         let text = match dict {
             DictView::Bytes { offsets, bytes } => std::str::from_utf8(slice_at(offsets, bytes, id)).ok(),
             DictView::Values(values) => match values.get(id) {
@@ -212,13 +215,13 @@ impl Coder {
         };
         match text.and_then(|text| self.texts.get(text)) {
             Some(code) => *code,
-            None => self.code(dict_value(dict, id, meaning)),
+            None => self.code(dict_value(dict, id, logical_type)),
         }
     }
 }
 
 /// Whether each row has at most one value, as far as the columns themselves show.
-fn is_simple(rows: usize, group: &Group<'_>) -> bool {
+fn is_single_valued(rows: usize, group: &Group<'_>) -> bool {
     let mut taken = RowSet::empty(rows);
     let several = group.columns.len() > 1;
     group.columns.iter().all(|column| {
@@ -245,14 +248,13 @@ fn is_simple(rows: usize, group: &Group<'_>) -> bool {
     })
 }
 
-/// Encodes a column with a dictionary and a value in every row: each used entry is looked at once, when it is first
-/// met.
-fn code_dense(ids: &[u32], dict: &DictView<'_>, meaning: Meaning, codes: &mut [u32], coder: &mut Coder) {
+/// Encodes a dictionary column with a value in every row. Each dictionary entry is decoded once, on first use.
+fn encode_dense(ids: &[u32], dict: &DictView<'_>, logical_type: LogicalType, codes: &mut [u32], encoder: &mut Encoder) {
     let mut by_id = vec![UNSEEN; dict.len()];
     for (code, id) in codes.iter_mut().zip(ids) {
         let known = by_id.get(*id as usize).copied().unwrap_or(NIL);
         let of_id = if known == UNSEEN {
-            let new = coder.code_of(dict, *id as usize, meaning);
+            let new = encoder.code_of(dict, *id as usize, logical_type);
             by_id[*id as usize] = new;
             new
         } else {
@@ -265,14 +267,14 @@ fn code_dense(ids: &[u32], dict: &DictView<'_>, meaning: Meaning, codes: &mut [u
 }
 
 /// Fills in the codes of rows that have none yet.
-fn code_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], coder: &mut Coder) -> Result<()> {
+fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], encoder: &mut Encoder) -> Result<()> {
     for column in group.columns.iter() {
         let view = column.view();
         if let (Rows::All, Values::Dict { ids, dict }) = (view.rows, view.values)
             && codes.len() == ids.len()
         {
             ctx.budget.check()?;
-            code_dense(ids, &dict, group.meaning, codes, coder);
+            encode_dense(ids, &dict, group.logical_type, codes, encoder);
             continue;
         }
         let mut by_id: Vec<Option<u32>> = match view.values {
@@ -296,15 +298,15 @@ fn code_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], coder: &m
                     None => NIL,
                     Some(Some(code)) => *code,
                     Some(slot) => {
-                        let code = coder.code_of(&dict, ids[at] as usize, group.meaning);
+                        let code = encoder.code_of(&dict, ids[at] as usize, group.logical_type);
                         *slot = Some(code);
                         code
                     }
                 },
                 Values::Int(values) => *by_int
                     .entry(values[at])
-                    .or_insert_with(|| coder.code(group.meaning.of_int(values[at]))),
-                values => coder.code(value_at(&values, at, group.meaning)),
+                    .or_insert_with(|| encoder.code(group.logical_type.of_int(values[at]))),
+                values => encoder.code(value_at(&values, at, group.logical_type)),
             };
         }
     }

@@ -68,7 +68,7 @@ impl Log2Bucket {
         })
     }
 
-    /// The upper edge as series carry it: durations in seconds.
+    /// The upper edge in the unit of series: durations in seconds.
     pub fn edge(&self) -> f64 {
         let edge = self.exponent.map_or(0.0, |exponent| 2f64.powi(exponent));
         if self.is_duration { edge / 1e9 } else { edge }
@@ -78,11 +78,11 @@ impl Log2Bucket {
 /// The aggregate of one interval of one series. Small, because most only count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bucket {
-    /// Spans, or values where a field is measured, in parts of [`ONE`].
+    /// The number of spans, or of values if a field is measured, in fixed point (see [`ONE`]).
     pub count: u64,
     /// Set if the query measures a field.
     pub measured: Option<Box<Measured>>,
-    /// The span that stands for the interval.
+    /// The interval's example span.
     pub exemplar: Option<Box<Exemplar>>,
 }
 
@@ -99,11 +99,11 @@ pub struct Measured {
     pub sum_floats: f64,
     /// For quantiles.
     pub sketch: Option<Sketch>,
-    /// For histograms, in parts of [`ONE`].
+    /// Histogram counts, in fixed point (see [`ONE`]).
     pub powers: BTreeMap<Log2Bucket, u64>,
 }
 
-/// One of the spans behind a sample.
+/// One of the spans that contributed to a sample.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Exemplar {
     /// Of several candidates, the one with the smallest hash is kept.
@@ -145,7 +145,7 @@ impl Measured {
         self.max = self.max.max(number);
     }
 
-    /// Adds `value`, whose numeric form is `number`, with the span's sampling `weight` in parts of [`ONE`].
+    /// Adds `value`, whose numeric form is `number`, with the span's fixed-point sampling `weight` (see [`ONE`]).
     #[inline]
     pub(crate) fn add(&mut self, value: &Static, number: f64, weight: u64) {
         self.bound(number);
@@ -199,7 +199,7 @@ impl Bucket {
     }
 }
 
-/// A number as series carry it: durations in seconds. `None` for non-numeric values.
+/// A number in the unit of series: durations in seconds. `None` for non-numeric values.
 pub(crate) fn seconds(value: &Static) -> Option<f64> {
     match value {
         Static::Duration(v) => Some(*v as f64 / 1e9),
@@ -274,7 +274,7 @@ pub struct LegPartial {
 }
 
 impl LegPartial {
-    /// The buckets of a group, unless it is cut away.
+    /// The buckets of a group; `None` if the series limit drops the group.
     pub(crate) fn group(&mut self, key: GroupKey, series_max: usize) -> Option<&mut Timeline> {
         if self.cut.as_ref().is_some_and(|cut| key >= *cut) {
             return None;
@@ -342,7 +342,7 @@ impl MetricsPartial {
         self.legs.iter().any(|leg| leg.cut.is_some())
     }
 
-    /// Approximate bytes it holds, for budgets.
+    /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let leg_bytes = |leg: &LegPartial| {
             let groups = leg

@@ -1,7 +1,8 @@
-//! One chunk's part of a metrics query.
+//! Evaluates a metrics query on one chunk.
 //!
-//! Spans are found as in a search, but neither sorted nor cut; then each is put into the interval of its start and the
-//! series of its group. Groups are small numbers until the end: dictionary ids where the field has a dictionary.
+//! Spans are selected as in a search, but neither sorted nor truncated; then each is assigned to the interval of its
+//! start and the series of its group. Groups are small numbers until the end: dictionary ids where the field has a
+//! dictionary.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +23,7 @@ use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
 use crate::engine::context::{Context, Ints};
 use crate::engine::filter::filter;
-use crate::engine::physical::{Meaning, dict_value, row_values};
+use crate::engine::physical::{LogicalType, dict_value, row_values};
 use crate::engine::pipeline::{Marks, Run};
 use crate::engine::read::Runner;
 use crate::engine::search::{Inspected, SplitCandidate};
@@ -36,12 +37,12 @@ use crate::value::Static;
 /// One chunk's contribution to a metrics query.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChunkMetrics {
-    /// To be merged.
+    /// The partial result, to be merged with those of other chunks.
     pub partial: MetricsPartial,
-    /// Traces to be loaded whole and asked again, as in a search. Empty unless the plan needs whole traces.
+    /// Split traces to be joined and evaluated again, as in a search. Empty unless the plan needs whole traces.
     pub split: Vec<SplitCandidate>,
     pub inspected: Inspected,
-    /// Memory of the partial answer, held in the budget until the caller releases it.
+    /// Memory of the partial result, charged to the budget until the caller releases it.
     pub held_bytes: usize,
 }
 
@@ -85,10 +86,10 @@ pub fn metrics_chunk(
         return Ok(found);
     }
     found.inspected.spans = ctx.rows as u64;
-    // One answer must come from one view of a trace: if any pipeline joins it, all do.
+    // All pipelines must see a trace the same way, so if any of them needs it joined, all use the joined trace.
     let needs_whole = plan.needs_whole_trace();
     // Structural relations between spans are computed from their rows.
-    let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.asks_for_relations();
+    let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
     let traces = elsewhere.is_some() || plan.legs.iter().any(needs_traces);
     chunk.expect(&expected_first(&ctx, plan, traces))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
@@ -96,7 +97,7 @@ pub fn metrics_chunk(
         in_time.remove_all(&seen_before(&ctx, elsewhere, &in_time)?);
     }
     if let Some(sampling) = &plan.sampling {
-        in_time.keep_common(&sampling.rows(&ctx)?);
+        in_time.intersect_with(&sampling.rows(&ctx)?);
     }
     let is_split = elsewhere.filter(|_| needs_whole).map(|elsewhere| elsewhere.is_split);
     let mut split: BTreeMap<TraceId, (u64, Marks)> = BTreeMap::new();
@@ -119,7 +120,7 @@ pub fn metrics_chunk(
                 }
             }
         };
-        rows.keep_common(&in_time);
+        rows.intersect_with(&in_time);
         if !rows.is_empty() {
             chunk.expect(&expected_of(&ctx, plan, leg))?;
             measure(&ctx, plan, leg, &rows, partial)?;
@@ -151,7 +152,7 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expect
         match leg.spans.only_filter() {
             Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg)),
             _ => {
-                expected.structure |= leg.spans.asks_for_relations();
+                expected.structure |= leg.spans.needs_relations();
                 let filters = leg.spans.first_filters().iter();
                 filters.for_each(|filter| expected.filter(filter));
             }
@@ -198,7 +199,7 @@ fn seen_before(ctx: &Context<'_>, elsewhere: &Elsewhere<'_>, within: &RowSet) ->
         return Ok(seen);
     }
     let mut rows = RowSet::from_values(traces.ordinals, |ordinal| split[ordinal as usize]);
-    rows.keep_common(within);
+    rows.intersect_with(within);
     let rows: Vec<u32> = rows.iter().collect();
     let (kinds, ids) = (
         ctx.columns_at(&ColumnRef::Kind, &rows)?,
@@ -219,7 +220,7 @@ fn seen_before(ctx: &Context<'_>, elsewhere: &Elsewhere<'_>, within: &RowSet) ->
     let (dense_kinds, by_code): (&[u32], Vec<i64>) = match kinds.first().map(|column| column.view()) {
         Some(view) if matches!(view.rows, Rows::All) && kinds.len() == 1 => match view.values {
             Values::Dict { ids, dict } => {
-                let of = |id| plain(dict_value(&dict, id, Meaning::Plain));
+                let of = |id| plain(dict_value(&dict, id, LogicalType::Plain));
                 (ids, (0..dict.len()).map(of).collect())
             }
             _ => (&[], Vec::new()),
@@ -231,7 +232,7 @@ fn seen_before(ctx: &Context<'_>, elsewhere: &Elsewhere<'_>, within: &RowSet) ->
         let trace = traces.ids[traces.ordinals[at] as usize];
         let kind = match dense_kinds.get(at).and_then(|code| by_code.get(*code as usize)) {
             Some(kind) => *kind,
-            None => plain(row_values(&kinds, row, Meaning::Plain)),
+            None => plain(row_values(&kinds, row, LogicalType::Plain)),
         };
         let id = match dense_ids.get(at) {
             Some(id) => *id,
@@ -303,7 +304,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
     if let (Function::Compare { window_unix_nanos, .. }, Some(selection)) = (&leg.first.function, &leg.selection) {
         let mut selected = filter(ctx, selection, rows)?;
         if let Some((from, to)) = window_unix_nanos {
-            selected.keep_common(&RowSet::from_values(ctx.starts()?.values(), |start| {
+            selected.intersect_with(&RowSet::from_values(ctx.starts()?.values(), |start| {
                 *from <= start && start <= *to
             }));
         }
@@ -349,7 +350,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
     };
     let candidates = match plan.exemplars {
         0 => ExemplarCandidates::default(),
-        most => exemplars::offer(ctx, most, counted, &|row| series_cells.at(row), &shown)?,
+        most => exemplars::choose_candidates(ctx, most, counted, &|row| series_cells.at(row), &shown)?,
     };
     tally.finish(ctx, &keys, candidates, partial)
 }
@@ -368,14 +369,14 @@ fn tally_spans(
         Function::QuantileOverTime(..) if is_unweighted => Some(Buckets::of(ctx, durations)?),
         _ => None,
     };
-    let first_places = series_cells.first_places(tally)?;
+    let first_slots = series_cells.first_slots(tally)?;
     let needs_rows = !is_unweighted || !durations.is_empty();
     let mut batch = Batch::default();
     for part in rows.batches() {
         ctx.budget.check()?;
-        match &first_places {
-            Some(first_places) => series_cells.place_all(&part, first_places, needs_rows, &mut batch),
-            None => series_cells.place(&part, tally, &mut batch)?,
+        match &first_slots {
+            Some(first_slots) => series_cells.slot_all(&part, first_slots, needs_rows, &mut batch),
+            None => series_cells.slot(&part, tally, &mut batch)?,
         }
         if !tally.count(&batch, weights) {
             return Err(OUT_OF_RANGE);
@@ -387,7 +388,7 @@ fn tally_spans(
     Ok(())
 }
 
-/// Measures a field, of which a row may have no value or several. Gives the rows that have one.
+/// Measures a field, of which a row may have no value or several. Returns the rows that have a value.
 fn tally_field<'c>(
     ctx: &Context<'c>,
     rows: &RowSet,
@@ -405,11 +406,11 @@ fn tally_field<'c>(
             continue;
         };
         let cell = runner.run(ctx, row)?;
-        let mut place = None;
+        let mut slot = None;
         for value in cell.items() {
             let Some(number) = seconds(value) else { continue };
-            let at = place.or_else(|| tally.place(group, index)).ok_or(OUT_OF_RANGE)?;
-            place = Some(at);
+            let at = slot.or_else(|| tally.slot(group, index)).ok_or(OUT_OF_RANGE)?;
+            slot = Some(at);
             tally.add(at, value, number, weights.of(row));
             counted.insert(row);
         }

@@ -25,8 +25,10 @@ pub(super) fn start_seconds(ctx: &Context<'_>, intervals: &Intervals) -> Result<
         return Ok(None);
     }
     // The highest second number is open-ended: it covers all later times.
-    let is_one = |(first, last): &(u64, u64)| last - first < SECOND;
-    Ok(ctx.start_seconds()?.filter(|seconds| seconds.bounds.iter().all(is_one)))
+    let is_one_second = |(first, last): &(u64, u64)| last - first < SECOND;
+    Ok(ctx
+        .start_seconds()?
+        .filter(|seconds| seconds.bounds.iter().all(is_one_second)))
 }
 
 /// The interval in which all spans of the chunk start, if there is such an interval.
@@ -43,34 +45,34 @@ type KnownInterval = (u64, u64, u32);
 const NO_INTERVAL: KnownInterval = (1, 0, 0);
 
 pub(super) struct SeriesCells<'a, 'c> {
-    /// By row, unless there is one group.
+    /// The group of each row; `None` if there is only one group.
     groups: Option<&'a [u32]>,
     intervals: &'a Intervals,
-    /// The first and last interval of any row, if it is in one.
+    /// The first and last interval in which a row can start.
     range: (u32, u32),
-    when: RowIntervals<'c>,
+    row_intervals: RowIntervals<'c>,
     /// The last looked-up interval: adjacent spans usually start at similar times.
     last: Cell<KnownInterval>,
 }
 
-/// How the interval of a row is known.
+/// How the interval of a row is determined.
 enum RowIntervals<'c> {
     /// All rows are in this interval.
     Same(u32),
-    /// By the second it starts in, and the interval of each second, if it has one.
+    /// By the row's start second, with the interval (if any) of each second.
     Seconds(Arc<Seconds>, Vec<Option<u32>>),
-    /// By its start.
+    /// By the row's exact start.
     Starts(Ints<'c>),
 }
 
 impl<'a, 'c> SeriesCells<'a, 'c> {
-    /// `groups`: by row, unless there is one.
+    /// `groups` is the group of each row; `None` if there is only one group.
     pub(super) fn new(
         ctx: &Context<'c>,
         intervals: &'a Intervals,
         groups: Option<&'a [u32]>,
     ) -> Result<SeriesCells<'a, 'c>> {
-        let when = match only_interval(ctx, intervals) {
+        let row_intervals = match only_interval(ctx, intervals) {
             Some(index) => RowIntervals::Same(index),
             None => match start_seconds(ctx, intervals)? {
                 Some(seconds) => {
@@ -81,70 +83,70 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
                 None => RowIntervals::Starts(ctx.starts()?),
             },
         };
-        if matches!(&when, RowIntervals::Starts(starts) if starts.values().len() != ctx.rows) {
+        if matches!(&row_intervals, RowIntervals::Starts(starts) if starts.values().len() != ctx.rows) {
             return Err(Error::inconsistent("starts differ in number from the rows"));
         }
         Ok(SeriesCells {
             groups,
             intervals,
             range: interval_range(ctx, intervals),
-            when,
+            row_intervals,
             last: Cell::new(NO_INTERVAL),
         })
     }
 
-    /// The first and last interval of any row, if it is in one.
+    /// The first and last interval in which a row can start.
     pub(super) fn range(&self) -> (u32, u32) {
         self.range
     }
 
-    /// Where the places of each interval begin, see [`Tally::first_place`]: by second, or one for all. None where rows have
-    /// to be looked at one by one.
-    pub(super) fn first_places(&self, tally: &Tally) -> Result<Option<Vec<u32>>> {
-        if !tally.knows_places() {
+    /// The first slot of the interval of each start second, or a single entry if all rows share an interval; see
+    /// [`Tally::first_slot`]. `None` if rows have to be assigned one by one.
+    pub(super) fn first_slots(&self, tally: &Tally) -> Result<Option<Vec<u32>>> {
+        if !tally.is_dense() {
             return Ok(None);
         }
-        let first: Option<Vec<u32>> = match &self.when {
-            RowIntervals::Same(index) => tally.first_place(Some(*index)).map(|first| vec![first]),
-            RowIntervals::Seconds(_, intervals) => intervals.iter().map(|index| tally.first_place(*index)).collect(),
+        let first: Option<Vec<u32>> = match &self.row_intervals {
+            RowIntervals::Same(index) => tally.first_slot(Some(*index)).map(|first| vec![first]),
+            RowIntervals::Seconds(_, intervals) => intervals.iter().map(|index| tally.first_slot(*index)).collect(),
             RowIntervals::Starts(_) => return Ok(None),
         };
         first.map(Some).ok_or(OUT_OF_RANGE)
     }
 
-    /// Puts all rows into `batch`, or their places alone. One plain loop for each case.
-    pub(super) fn place_all(&self, rows: &RowBatch<'_>, first_places: &[u32], needs_rows: bool, batch: &mut Batch) {
+    /// Fills `batch` with the slots of all rows and, if `needs_rows`, with the rows. Each case has its own tight loop.
+    pub(super) fn slot_all(&self, rows: &RowBatch<'_>, first_slots: &[u32], needs_rows: bool, batch: &mut Batch) {
         batch.rows.clear();
-        let places = &mut batch.places;
-        places.clear();
-        let same = first_places.first().copied().unwrap_or_default();
+        let slots = &mut batch.slots;
+        slots.clear();
+        let same = first_slots.first().copied().unwrap_or_default();
         for run in rows.runs() {
             if needs_rows {
                 batch.rows.extend(run.clone());
             }
             let run = run.start as usize..run.end as usize;
-            match (&self.when, self.groups.map(|groups| &groups[run.clone()])) {
+            match (&self.row_intervals, self.groups.map(|groups| &groups[run.clone()])) {
                 (RowIntervals::Seconds(seconds, _), Some(groups)) => {
                     let both = seconds.rows[run].iter().zip(groups);
-                    places.extend(both.map(|(second, group)| first_places[*second as usize].wrapping_add(*group)));
+                    slots.extend(both.map(|(second, group)| first_slots[*second as usize].wrapping_add(*group)));
                 }
                 (RowIntervals::Seconds(seconds, _), None) => {
-                    places.extend(seconds.rows[run].iter().map(|second| first_places[*second as usize]));
+                    slots.extend(seconds.rows[run].iter().map(|second| first_slots[*second as usize]));
                 }
-                (_, Some(groups)) => places.extend(groups.iter().map(|group| same.wrapping_add(*group))),
-                (_, None) => places.extend(run.map(|_| same)),
+                (_, Some(groups)) => slots.extend(groups.iter().map(|group| same.wrapping_add(*group))),
+                (_, None) => slots.extend(run.map(|_| same)),
             }
         }
     }
 
-    /// Puts the rows that are in an interval into `batch`, with their places.
-    pub(super) fn place(&self, rows: &RowBatch<'_>, tally: &mut Tally, batch: &mut Batch) -> Result<()> {
+    /// Puts the rows that are in an interval into `batch`, with their slots.
+    pub(super) fn slot(&self, rows: &RowBatch<'_>, tally: &mut Tally, batch: &mut Batch) -> Result<()> {
         batch.rows.clear();
-        batch.places.clear();
+        batch.slots.clear();
         for row in rows.runs().flatten() {
             if let Some((group, index)) = self.at(row) {
                 batch.rows.push(row);
-                batch.places.push(tally.place(group, index).ok_or(OUT_OF_RANGE)?);
+                batch.slots.push(tally.slot(group, index).ok_or(OUT_OF_RANGE)?);
             }
         }
         Ok(())
@@ -153,7 +155,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
     /// Group and interval of a row; None if it is in no interval.
     #[inline]
     pub(super) fn at(&self, row: u32) -> Option<(u32, u32)> {
-        let index = match &self.when {
+        let index = match &self.row_intervals {
             RowIntervals::Same(index) => *index,
             RowIntervals::Seconds(seconds, intervals) => {
                 let second = seconds.rows.get(row as usize)?;

@@ -1,7 +1,7 @@
 //! Quantiles (percentiles) with a bounded relative error: counts in buckets whose edges grow by a constant factor
 //! (DDSketch).
 //!
-//! Merging adds counts, so it loses nothing and is commutative. Values below [`SMALLEST`] in size count as zero.
+//! Merging adds counts, so it is lossless and commutative. Values below [`SMALLEST`] in magnitude count as zero.
 
 use bytes::Bytes;
 use model::cells::Durations;
@@ -17,13 +17,13 @@ pub struct Sketch {
     counts: Counts,
     /// The total count.
     count: u64,
-    /// The histogram of a summary's cell, in place of `zeros` and `counts` until something is added. Most cells of a long range
-    /// are never added to.
+    /// The packed histogram of a summary's cell, used instead of `zeros` and `counts` until something is added. Most
+    /// cells of a long range are never added to.
     packed: Bytes,
 }
 
-/// Counts in parts of [`ONE`] by [`code`]. A few are kept in a sorted list. A long list becomes a dense table from its first
-/// code to its last, so that adding needs no search.
+/// Fixed-point counts (see [`ONE`]) by [`code`]. A few are kept in a sorted list. A long list becomes a dense table
+/// from its first code to its last, so that adding needs no search.
 #[derive(Clone, Debug)]
 enum Counts {
     /// Ascending.
@@ -34,10 +34,11 @@ enum Counts {
 
 /// The least number of entries at which a list may become a table.
 const MANY: usize = 16;
-/// A table needs a count for one in this many codes. It then takes four times the memory of a list, and adding to it takes a
-/// tenth of the time.
+/// A table must have a nonzero count for at least one in this many codes. At that density it takes four times the
+/// memory of a list, and adding to it takes a tenth of the time.
 const SPARSE: usize = 8;
-/// The most codes in a table. Usual positive values span about two thousand codes, but negative values are far from them.
+/// The maximum number of codes in a table. Usual positive values span about two thousand codes, but negative values are
+/// far from them.
 const RANGE_MAX: usize = 4096;
 
 impl Default for Counts {
@@ -56,7 +57,7 @@ impl Counts {
         few.iter().copied().chain(many.filter(|(_, count)| *count > 0))
     }
 
-    /// Numbers of codes between the first and the last.
+    /// The number of codes from the first to the last, inclusive.
     fn range(&self) -> usize {
         match self {
             Counts::Few(few) => few.first().zip(few.last()).map_or(0, |((first, _), (last, _))| {
@@ -67,7 +68,7 @@ impl Counts {
     }
 
     /// Turns a long list into a table.
-    fn settle(&mut self) {
+    fn densify(&mut self) {
         let range = self.range();
         if let Counts::Few(few) = self
             && few.len() >= MANY
@@ -83,7 +84,7 @@ impl Counts {
         }
     }
 
-    /// Makes room in a table for the codes from `from` to `to`, or turns it into a list if it would be too large.
+    /// Extends a table to the codes from `from` to `to`, or turns it into a list if it would be too large.
     fn widen(&mut self, from: i32, to: i32) {
         let Counts::Many { first, counts } = self else { return };
         let last = i64::from(*first) + counts.len() as i64 - 1;
@@ -135,7 +136,7 @@ impl Counts {
                 }
                 merged.extend(a.chain(b));
                 *mine = merged;
-                self.settle();
+                self.densify();
             }
             (Counts::Many { .. }, Counts::Few(theirs)) => {
                 let Some(((from, _), (to, _))) = theirs.first().zip(theirs.last()) else {
@@ -182,7 +183,7 @@ impl PartialEq for Sketch {
 }
 
 impl Sketch {
-    /// Builds a sketch from zeros and counts by code, ascending, in parts of [`ONE`].
+    /// Builds a sketch from the count of zeros and ascending counts by code, all in fixed point (see [`ONE`]).
     pub(crate) fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
         Sketch {
             zeros,
@@ -234,7 +235,7 @@ impl Sketch {
         }
     }
 
-    /// Counts values of one bucket, in parts of [`ONE`].
+    /// Adds a fixed-point count (see [`ONE`]) to one bucket.
     pub fn add_code(&mut self, code: i32, count: u64) {
         self.unpack();
         self.count += count;
@@ -255,7 +256,7 @@ impl Sketch {
         self.counts.merge(&other.counts);
     }
 
-    /// Counts by [`code`], ascending; [`Sketch::add_code`] takes them back.
+    /// Counts by [`code`], ascending; passing them to [`Sketch::add_code`] rebuilds the sketch.
     pub fn codes(&self) -> impl Iterator<Item = (i32, u64)> {
         let is_negative = |(code, _): &(i32, u64)| *code < 0;
         let zeros = (self.zeros > 0).then_some((0, self.zeros));
@@ -270,7 +271,7 @@ impl Sketch {
     /// The smallest value that at least the share `q` (`0.0..=1.0`) of the values does not exceed: the nearest rank. None when
     /// there are no values.
     pub fn quantile(&self, q: f64) -> Option<f64> {
-        // The factor keeps a product that is a whole number on paper from being rounded up to the next.
+        // The factor keeps floating-point error from rounding a mathematically whole product up to the next rank.
         let rank = ((q * self.count as f64 * (1.0 - 4.0 * f64::EPSILON)).ceil() as u64).max(1);
         let mut seen = 0_u64;
         let mut reaches = |count: u64, rank: u64| {
@@ -286,7 +287,7 @@ impl Sketch {
         found.map(|(code, _)| representative(code))
     }
 
-    /// Approximate bytes it holds.
+    /// Approximate memory use in bytes.
     pub fn held_bytes(&self) -> usize {
         48 + self.packed.len()
             + match &self.counts {
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn one_distant_value_makes_no_large_table() {
+    fn an_outlier_does_not_create_a_large_table() {
         let mut sketch = Sketch::default();
         let near = Sketch::of_codes(0, (100..120).map(|code| (code, ONE)).collect());
         sketch.merge(&near);
@@ -339,7 +340,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn merging_adds_up_however_counts_are_kept(
+        fn merging_equals_adding_for_every_representation(
             parts in proptest::collection::vec(proptest::collection::vec((prop_oneof![9 => -40..40i32, 1 => 5000..5010i32], 1..5u64), 0..60), 1..6),
         ) {
             let (mut merged, mut added) = (Sketch::default(), Sketch::default());
@@ -355,7 +356,7 @@ mod tests {
         }
 
         #[test]
-        fn quantiles_are_as_exact_as_promised(
+        fn quantiles_are_within_the_relative_error(
             mut values in proptest::collection::vec(prop_oneof![-1e9..1e9f64, 1e-9..1e-3f64, Just(0.0)], 1..200),
             q in 0.0..=1.0f64,
             cut in any::<prop::sample::Index>(),

@@ -1,7 +1,7 @@
-//! Metrics from summaries instead of spans: which queries can be answered so, and how cells become samples.
+//! Metrics from block summaries (rollups) instead of spans: which queries qualify, and how cells become samples.
 //!
-//! A summary counts spans by service, kind and status. Its groups are shown to the engine as a chunk with one span each, so
-//! filter and `by` mean exactly what they mean in a scan.
+//! A summary counts spans by service, kind and status. Its groups are passed to the engine as a chunk with one span
+//! each, so filters and `by` mean exactly what they mean in a scan.
 //!
 //! Out of scope: reading summaries and caching their sums (`search::summary`).
 
@@ -37,7 +37,7 @@ impl Intervals {
         self.step_nanos.is_multiple_of(INTERVAL_NANOS) && self.first_unix_nanos.is_multiple_of(INTERVAL_NANOS)
     }
 
-    /// The cells' intervals that count, if [`Intervals::are_of_whole_cells`].
+    /// The range of cell intervals that the query covers, if [`Intervals::are_of_whole_cells`].
     pub fn cells(&self) -> RangeInclusive<u32> {
         let window = self.window();
         interval_of(window.start_unix_nanos)..=interval_of(window.end_unix_nanos)
@@ -56,14 +56,14 @@ impl Intervals {
         }
         let start = window.start_unix_nanos - window.start_unix_nanos % INTERVAL_NANOS;
         let mut widened = Intervals::instant(start, up(window.end_unix_nanos))?;
-        // The first instant belongs to the cell before.
+        // Cells are right-closed, so the first nanosecond belongs to the previous cell.
         widened.bounds.start_unix_nanos += 1;
         Ok(widened)
     }
 }
 
 impl MetricsPlan {
-    /// The pipelines in the order of the query, if summaries hold all that they ask for.
+    /// The pipelines in the order of the query, if summaries can answer all of them.
     pub fn summary_pipelines(&self) -> Option<Vec<SummaryPipeline>> {
         if self.sampling.is_some() || self.extrapolates {
             return None;
@@ -101,7 +101,7 @@ impl MetricsPlan {
 pub struct SummaryPipeline {
     filter: Predicate,
     by: Vec<Field>,
-    /// Equal for pipelines that add up the same cells, whichever quantiles they ask for.
+    /// Equal for pipelines that add up the same cells, whichever quantiles they compute.
     pub cache_key: String,
     /// False if spans are only counted.
     pub needs_durations: bool,
@@ -116,7 +116,7 @@ impl SummaryPipeline {
             Function::QuantileOverTime(field, _) if *field == Field::intrinsic(Intrinsic::Duration) => true,
             _ => return None,
         };
-        let filter = leg.spans.only_filter().filter(|filter| !filter.asks_for_roots())?;
+        let filter = leg.spans.only_filter().filter(|filter| !filter.needs_roots())?;
         let by = leg.first.by.clone();
         let mut fields = by.clone();
         filter.fields(&mut fields);
@@ -136,7 +136,7 @@ impl SummaryPipeline {
         })
     }
 
-    /// For each row of `groups` the series in which such a span counts; `None` if the filter rejects it.
+    /// For each row of `groups`, the series that its spans belong to; `None` if the filter rejects the row.
     pub fn series_of(&self, groups: &dyn Chunk, budget: &Budget) -> Result<Vec<Option<GroupKey>>> {
         let ctx = Context::new(groups, budget);
         let mut series = vec![None; ctx.rows];

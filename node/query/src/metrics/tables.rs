@@ -1,7 +1,7 @@
-//! Tables in which durations are counted: by place and bucket of a quantile, by place and power of two.
+//! Histogram tables for durations: counts by slot and quantile bucket, and by slot and power of two.
 //!
-//! A place is a number that [`super::tally`] gives out. Counts that do not fit into a table go into a map, with the
-//! same results.
+//! A slot is the number that [`super::tally`] assigns to a group and interval. Counts that do not fit into a table go
+//! into a map, with the same results.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -36,17 +36,17 @@ impl Hasher for IntHasher {
     }
 }
 
-/// Weights by place and bucket.
+/// Weights by slot and bucket.
 #[derive(Default)]
 pub(super) struct Codes(HashMap<u64, u64, BuildHasherDefault<IntHasher>>);
 
 impl Codes {
-    pub(super) fn add(&mut self, place: u32, code: i32, weight: u64) {
-        let key = u64::from(place) << 32 | u64::from(code.cast_unsigned() ^ 1 << 31);
+    pub(super) fn add(&mut self, slot: u32, code: i32, weight: u64) {
+        let key = u64::from(slot) << 32 | u64::from(code.cast_unsigned() ^ 1 << 31);
         *self.0.entry(key).or_default() += weight;
     }
 
-    /// Place, bucket, weight; ascending.
+    /// Slot, bucket, weight; ascending.
     pub(super) fn all(&self) -> impl Iterator<Item = (u32, i32, u64)> {
         let mut all: Vec<(u64, u64)> = self.0.iter().map(|(key, weight)| (*key, *weight)).collect();
         all.sort_unstable();
@@ -55,43 +55,43 @@ impl Codes {
     }
 }
 
-/// Durations of a chunk's rows by place and bucket.
+/// Durations of a chunk's rows by slot and bucket.
 pub(super) enum BucketCounts {
-    /// Counted directly, if a table of all places fits into the CPU caches.
+    /// Counted directly, if a table of all slots fits into the CPU caches.
     Table {
         first: i32,
         width: usize,
-        /// By place, then by bucket behind `first`, then one for zeros.
+        /// By slot, then by bucket relative to `first`, with a last entry for zeros.
         counts: Vec<u32>,
     },
-    /// Otherwise rows are sorted by place at the end, and each place is counted separately.
+    /// Otherwise rows are sorted by slot at the end, and each slot is counted separately.
     Rows {
         first: i32,
         /// The rows' bucket numbers from [`Buckets`], relative to its first.
         buckets: Vec<u16>,
-        /// The place of each entry of `buckets`.
-        places: Vec<u32>,
+        /// The slot of each entry of `buckets`.
+        slots: Vec<u32>,
     },
 }
 
-/// Counts in a table of all places: 1 MiB.
+/// The maximum number of counts in a table of all slots: 1 MiB.
 const TABLE_MAX: usize = 1 << 18;
 
 impl BucketCounts {
-    /// `places` is an exclusive upper bound of the place numbers; `usize::MAX` if unknown.
-    pub(super) fn new(buckets: &Buckets, places: usize) -> BucketCounts {
+    /// `slots` is an exclusive upper bound of the slot numbers; `usize::MAX` if unknown.
+    pub(super) fn new(buckets: &Buckets, slots: usize) -> BucketCounts {
         // One extra bucket for zeros.
         let width = buckets.count + 1;
-        match places.saturating_mul(width) <= TABLE_MAX {
+        match slots.saturating_mul(width) <= TABLE_MAX {
             true => BucketCounts::Table {
                 first: buckets.first,
                 width,
-                counts: vec![0; places * width],
+                counts: vec![0; slots * width],
             },
             false => BucketCounts::Rows {
                 first: buckets.first,
                 buckets: Vec::new(),
-                places: Vec::new(),
+                slots: Vec::new(),
             },
         }
     }
@@ -100,33 +100,33 @@ impl BucketCounts {
         let buckets_of = batch.rows.iter().map(|row| by_row.by_row[*row as usize]);
         match self {
             BucketCounts::Table { width, counts, .. } => {
-                for (place, bucket) in batch.places.iter().zip(buckets_of) {
+                for (slot, bucket) in batch.slots.iter().zip(buckets_of) {
                     let at = usize::from(bucket).min(*width - 1);
-                    if let Some(count) = counts.get_mut(*place as usize * *width + at) {
+                    if let Some(count) = counts.get_mut(*slot as usize * *width + at) {
                         *count = count.wrapping_add(1);
                     }
                 }
             }
-            BucketCounts::Rows { buckets, places, .. } => {
-                places.extend_from_slice(&batch.places);
+            BucketCounts::Rows { buckets, slots, .. } => {
+                slots.extend_from_slice(&batch.slots);
                 buckets.extend(buckets_of);
             }
         }
     }
 
-    /// Groups the counts by place. All places are below `count`.
-    pub(super) fn by_place(self, count: usize) -> Sketches {
-        let (first, buckets, places) = match self {
+    /// Groups the counts by slot. All slots are below `count`.
+    pub(super) fn by_slot(self, count: usize) -> Sketches {
+        let (first, buckets, slots) = match self {
             BucketCounts::Table { first, width, counts } => return Sketches::Counted { first, width, counts },
-            BucketCounts::Rows { first, buckets, places } => (first, buckets, places),
+            BucketCounts::Rows { first, buckets, slots } => (first, buckets, slots),
         };
-        // A counting sort. Adjacent rows usually share a place, and incrementing a just-written counter stalls on that
-        // write, so each place has several segments, filled round-robin. The array holds first their lengths, then
+        // A counting sort. Adjacent rows usually share a slot, and incrementing a just-written counter stalls on that
+        // write, so each slot has several segments, filled round-robin. The array holds first their lengths, then
         // their start offsets, and finally their end offsets.
         let mut segments = vec![[0u32; LANES]; count];
-        for places in places.chunks(LANES) {
-            for (lane, place) in places.iter().enumerate() {
-                segments[*place as usize][lane] += 1;
+        for slots in slots.chunks(LANES) {
+            for (lane, slot) in slots.iter().enumerate() {
+                segments[*slot as usize][lane] += 1;
             }
         }
         let mut next = 0;
@@ -134,9 +134,9 @@ impl BucketCounts {
             next += std::mem::replace(segment, next);
         }
         let mut sorted = vec![0; buckets.len()];
-        for (places, buckets) in places.chunks(LANES).zip(buckets.chunks(LANES)) {
-            for (lane, (place, bucket)) in places.iter().zip(buckets).enumerate() {
-                let next = &mut segments[*place as usize][lane];
+        for (slots, buckets) in slots.chunks(LANES).zip(buckets.chunks(LANES)) {
+            for (lane, (slot, bucket)) in slots.iter().zip(buckets).enumerate() {
+                let next = &mut segments[*slot as usize][lane];
                 sorted[*next as usize] = *bucket;
                 *next += 1;
             }
@@ -154,16 +154,16 @@ impl BucketCounts {
 /// An upper bound on the number of buckets for any duration.
 const BUCKETS: usize = 1 << 12;
 
-/// Sketches of places, made one by one.
+/// Builds the sketch of each slot on demand.
 pub(super) enum Sketches {
     /// See [`BucketCounts::Table`].
     Counted { first: i32, width: usize, counts: Vec<u32> },
     Sorted {
         first: i32,
         buckets: Vec<u16>,
-        /// By place, where its buckets end.
+        /// By slot, where its buckets end.
         ends: Vec<u32>,
-        /// By bucket, all zero between two places.
+        /// Scratch counts by bucket; reset to zero after each slot.
         counts: Vec<u32>,
         /// A bit for each bucket with a nonzero count.
         used: Box<[u64; BUCKETS / 64]>,
@@ -171,11 +171,11 @@ pub(super) enum Sketches {
 }
 
 impl Sketches {
-    /// `None` if the place has no durations.
-    pub(super) fn of(&mut self, place: usize) -> Option<Sketch> {
+    /// `None` if the slot has no durations.
+    pub(super) fn of(&mut self, slot: usize) -> Option<Sketch> {
         let (zeros, counts) = match self {
             Sketches::Counted { first, width, counts } => {
-                let (zeros, counts) = counts.get(place * *width..(place + 1) * *width)?.split_last()?;
+                let (zeros, counts) = counts.get(slot * *width..(slot + 1) * *width)?.split_last()?;
                 // Branchless, because the used buckets are unpredictable: each is written, and overwritten by the next
                 // if it was empty.
                 let mut used = vec![(0, 0); counts.len() + 1];
@@ -193,9 +193,9 @@ impl Sketches {
                 counts,
                 used,
             } => {
-                let start = place.checked_sub(1).map_or(0, |before| ends[before]);
+                let start = slot.checked_sub(1).map_or(0, |before| ends[before]);
                 let mut zeros = 0;
-                for bucket in buckets.get(start as usize..ends[place] as usize)? {
+                for bucket in buckets.get(start as usize..ends[slot] as usize)? {
                     let at = usize::from(*bucket);
                     match counts.get_mut(at) {
                         Some(count) => {
@@ -235,8 +235,8 @@ pub(super) struct Buckets {
 const ZERO_DURATION: u16 = u16::MAX;
 
 impl Buckets {
-    /// Calls `between` periodically.
-    fn new(durations: &[i64], between: impl Fn() -> Result<()>) -> Result<Buckets> {
+    /// Calls `check_budget` periodically.
+    fn new(durations: &[i64], check_budget: impl Fn() -> Result<()>) -> Result<Buckets> {
         // Zeros have a bucket far from all others.
         let above = |nanos: &i64| if *nanos > 0 { *nanos } else { i64::MAX };
         let shortest = durations.iter().map(above).fold(i64::MAX, i64::min);
@@ -246,7 +246,7 @@ impl Buckets {
         let count = usize::try_from(codes.of(longest) - first + 1).unwrap_or(0);
         let mut by_row = Vec::with_capacity(durations.len());
         for part in durations.chunks(BATCH) {
-            between()?;
+            check_budget()?;
             // The cast cannot overflow: all possible durations span about two thousand buckets.
             let bucket = |nanos: &i64| {
                 if *nanos > 0 {
@@ -272,22 +272,22 @@ impl Buckets {
     }
 }
 
-/// Weights of durations by place and power of two.
+/// Weights of durations by slot and power of two.
 #[derive(Default)]
 pub(super) struct Log2Counts {
-    /// By place, then zeros, then by exponent.
+    /// By slot, then zeros, then by exponent.
     table: Vec<u64>,
 }
 
 /// Zeros, and the exponents 0 to 63.
 const OCTAVES: usize = 65;
-/// Places in the table: 2 MiB.
-const OCTAVE_PLACES_MAX: usize = 4096;
+/// The maximum number of slots in the table: 2 MiB.
+const OCTAVE_SLOTS_MAX: usize = 4096;
 
 impl Log2Counts {
-    /// False if there is no room for the place.
+    /// Returns false if the slot is beyond the table's capacity.
     #[inline]
-    pub(super) fn add(&mut self, place: u32, nanos: i64, weight: u64) -> bool {
+    pub(super) fn add(&mut self, slot: u32, nanos: i64, weight: u64) -> bool {
         let bits = (nanos as f64).to_bits();
         // Rounded up to the next power of two, as a double.
         let exponent = (bits >> 52) as usize + usize::from(bits << 12 != 0);
@@ -295,19 +295,19 @@ impl Log2Counts {
             0 => 0,
             _ => exponent - 1023 + 1,
         };
-        let at = place as usize * OCTAVES + octave;
+        let at = slot as usize * OCTAVES + octave;
         if at >= self.table.len() {
-            if place as usize >= OCTAVE_PLACES_MAX {
+            if slot as usize >= OCTAVE_SLOTS_MAX {
                 return false;
             }
-            self.table.resize((place as usize + 1) * OCTAVES, 0);
+            self.table.resize((slot as usize + 1) * OCTAVES, 0);
         }
         self.table[at] += weight;
         true
     }
 
-    pub(super) fn of_place(&self, place: usize) -> impl Iterator<Item = (Log2Bucket, u64)> {
-        let weights = self.table.get(place * OCTAVES..(place + 1) * OCTAVES);
+    pub(super) fn of_slot(&self, slot: usize) -> impl Iterator<Item = (Log2Bucket, u64)> {
+        let weights = self.table.get(slot * OCTAVES..(slot + 1) * OCTAVES);
         let weights = weights.unwrap_or_default().iter().enumerate();
         weights.filter(|(_, weight)| **weight > 0).map(|(octave, weight)| {
             let power = Log2Bucket {
@@ -333,38 +333,38 @@ mod tests {
         for nanos in all {
             let mut log2_counts = Log2Counts::default();
             assert!(log2_counts.add(3, nanos, 7));
-            let found: Vec<(Log2Bucket, u64)> = log2_counts.of_place(3).collect();
+            let found: Vec<(Log2Bucket, u64)> = log2_counts.of_slot(3).collect();
             assert_eq!(
                 found,
                 [(Log2Bucket::of(&Static::Duration(nanos)).unwrap(), 7)],
                 "{nanos}"
             );
         }
-        assert!(!Log2Counts::default().add(OCTAVE_PLACES_MAX as u32, 1, 1));
+        assert!(!Log2Counts::default().add(OCTAVE_SLOTS_MAX as u32, 1, 1));
     }
 
     #[test]
     fn bucket_counts_agree_with_a_map() {
         let check = |durations: &[i64], count: usize| {
-            let place = |row: usize| row * row % 11 % count;
+            let slot = |row: usize| row * row % 11 % count;
             let codes = NanosCodes::get();
             let buckets = Buckets::new(durations, || Ok(())).unwrap();
             let (mut map, mut bucket_counts) = (Codes::default(), BucketCounts::new(&buckets, count));
             for (row, nanos) in durations.iter().enumerate() {
-                map.add(place(row) as u32, codes.of(*nanos), ONE);
+                map.add(slot(row) as u32, codes.of(*nanos), ONE);
                 let batch = Batch {
                     rows: vec![row as u32],
-                    places: vec![place(row) as u32],
+                    slots: vec![slot(row) as u32],
                 };
                 bucket_counts.add(&batch, &buckets);
             }
             let mut expected: Vec<Option<Sketch>> = vec![None; count];
-            for (place, code, weight) in map.all() {
-                expected[place as usize].get_or_insert_default().add_code(code, weight);
+            for (slot, code, weight) in map.all() {
+                expected[slot as usize].get_or_insert_default().add_code(code, weight);
             }
             let is_table = matches!(bucket_counts, BucketCounts::Table { .. });
-            let mut sketches = bucket_counts.by_place(count);
-            assert_eq!((0..count).map(|place| sketches.of(place)).collect::<Vec<_>>(), expected);
+            let mut sketches = bucket_counts.by_slot(count);
+            assert_eq!((0..count).map(|slot| sketches.of(slot)).collect::<Vec<_>>(), expected);
             is_table
         };
         let durations = [5, 0, 7_000_000, 7_000_001, i64::MAX, 1, 5, -3, 900_000, 5, 0, 12];

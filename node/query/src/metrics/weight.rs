@@ -1,7 +1,7 @@
 //! Sampling weights: how many spans a span stands for, after sampling by the query or by the sender.
 //!
-//! The sender's sampling rate is in `tracestate` ([`model::weight`]); the hint `extrapolate` counts it in. Sampling
-//! asked for by the query chooses by hash, so the same spans everywhere, and scales the counts.
+//! The sender's sampling rate is in `tracestate` ([`model::weight`]); the hint `extrapolate` applies it. Sampling that
+//! the query requests selects spans by hash, so every node selects the same ones, and scales the counts.
 
 use model::TraceId;
 use model::column::{Rows, Values, slice_at};
@@ -15,11 +15,11 @@ use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 use crate::value::Static;
 
-/// The former place of [`model::weight::ONE`].
+/// The former path of [`model::weight::ONE`].
 #[deprecated(note = "use `model::weight::ONE`")]
 pub const ONE: u64 = model::weight::ONE;
 
-/// Which part of the spans is measured.
+/// Query-time sampling: the fraction of the spans that is measured.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Sampling {
     /// Hashes below it are measured.
@@ -38,8 +38,8 @@ enum Sampled {
 }
 
 impl Sampling {
-    /// The sampling that the hints `sample`, `span_sample` and `trace_sample` ask for. `sample=true` leaves the rate to
-    /// the engine, which measures everything. A plan that looks at whole traces samples those.
+    /// The sampling that the hints `sample`, `span_sample` and `trace_sample` request. `sample=true` leaves the rate to
+    /// the engine, which measures everything. A plan that needs whole traces samples traces instead of spans.
     pub(crate) fn of(hints: &[Hint], needs_whole_trace: bool) -> Option<Sampling> {
         let rate = |hint: &Hint| match hint.value {
             Static::Float(rate) if rate > 0.0 && rate < 1.0 => Some(rate),
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_are_of_the_size_that_was_asked_for() {
+    fn sampling_keeps_the_requested_fraction() {
         let hint = |key: &str, value| Hint {
             key: key.to_owned(),
             value,

@@ -50,7 +50,7 @@ impl Parser<'_, '_> {
             self.advance();
             // Only `^` groups to the right; a chain of it recurses, so it counts as nesting.
             let rhs = match op {
-                Op::Arith(ArithOp::Pow) => self.deeper(|p| p.binary(rank::POW))?,
+                Op::Arith(ArithOp::Pow) => self.nested(|p| p.binary(rank::POW))?,
                 _ => self.binary(op.rank() + 1)?,
             };
             lhs = self.join(op, lhs, rhs)?;
@@ -63,7 +63,7 @@ impl Parser<'_, '_> {
                 // A run of one operator stays flat, however long it is.
                 Expr::Logic(same, mut operands) if same == op => {
                     operands.push(rhs.node);
-                    let height = lhs.height.max(self.above(rhs.height, 0)?);
+                    let height = lhs.height.max(self.parent_height(rhs.height, 0)?);
                     let node = Expr::Logic(op, operands);
                     return Ok(WithHeight { node, height });
                 }
@@ -93,33 +93,33 @@ impl Parser<'_, '_> {
         };
         Ok(WithHeight {
             node,
-            height: self.above(lhs.height, rhs.height)?,
+            height: self.parent_height(lhs.height, rhs.height)?,
         })
     }
 
     fn unary(&mut self) -> Result<WithHeight<Expr>> {
         match self.tok() {
-            Tok::Sym(Sym::Minus) => self.deeper(|p| {
+            Tok::Sym(Sym::Minus) => self.nested(|p| {
                 p.advance();
                 let inner = p.binary(rank::NOT)?;
                 let literal = match &inner.node {
                     Expr::Static(value) => negated(value),
                     _ => None,
                 };
-                let height = p.above(inner.height, 0)?;
+                let height = p.parent_height(inner.height, 0)?;
                 let node = literal.map_or_else(|| Expr::Neg(inner.node.into()), Expr::Static);
                 Ok(WithHeight { node, height })
             }),
-            Tok::Sym(Sym::Not) => self.deeper(|p| {
+            Tok::Sym(Sym::Not) => self.nested(|p| {
                 p.advance();
                 let inner = p.binary(rank::MUL)?;
-                let height = p.above(inner.height, 0)?;
+                let height = p.parent_height(inner.height, 0)?;
                 Ok(WithHeight {
                     node: Expr::Not(inner.node.into()),
                     height,
                 })
             }),
-            Tok::Sym(Sym::ParenOpen) => self.deeper(|p| {
+            Tok::Sym(Sym::ParenOpen) => self.nested(|p| {
                 p.advance();
                 let inner = p.binary(rank::LOGIC)?;
                 p.expect(Sym::ParenClose)?;

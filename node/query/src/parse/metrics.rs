@@ -94,7 +94,7 @@ impl Parser<'_, '_> {
         }
         let top = match numbers.first() {
             None => limits::COMPARE_TOP_DEFAULT,
-            // Out of range is refused by the check, which knows the bounds; here it only has to fit.
+            // The type check rejects values out of range; here the value is only clamped to `u32`.
             Some(n) => u32::try_from((*n).max(0)).unwrap_or(u32::MAX),
         };
         let window_unix_nanos = match numbers.get(1..) {
@@ -109,7 +109,7 @@ impl Parser<'_, '_> {
         })
     }
 
-    /// `| topk(n)`, `| bottomk(n)`, `> 3`, any number of them, behind series of this type.
+    /// Parses any number of `| topk(n)`, `| bottomk(n)` and `> 3` after series of this type.
     pub(super) fn second_stages(&mut self, series: Type) -> Result<Vec<SecondStage>> {
         let mut second = Vec::new();
         loop {
@@ -152,8 +152,8 @@ impl Parser<'_, '_> {
 
     /// Evaluates the threshold for samples of this type.
     ///
-    /// Durations go with series of durations, or of attributes, whose type is not known yet; beside counts and rates,
-    /// where Tempo takes them for seconds, they are a mistake.
+    /// A duration is allowed for series of durations, or of attributes, whose type is not known yet. For counts and
+    /// rates it is an error, although Tempo reads it as seconds.
     pub(super) fn threshold(&self, at: usize, scalar: &ScalarExpr, series: Type) -> Result<Static> {
         let value = self.constant(at, scalar)?;
         if value.as_f64().is_none() {

@@ -58,18 +58,20 @@ fn listed(fields: &[Field], if_empty: &str) -> String {
 /// A line for each part of the filters, see the module's documentation.
 pub(crate) fn explain_filters(filters: &[Predicate], out: &mut String) {
     let mut lines = Vec::new();
-    filters.iter().for_each(|filter| answered_by(filter, &mut lines));
+    filters.iter().for_each(|filter| explain_filter(filter, &mut lines));
     for line in lines.iter().unique() {
         let _ = writeln!(out, "  {line}");
     }
 }
 
-fn answered_by(filter: &Predicate, lines: &mut Vec<String>) {
+fn explain_filter(filter: &Predicate, lines: &mut Vec<String>) {
     let line = match filter {
         Predicate::All | Predicate::Nothing => return,
-        Predicate::And(parts) | Predicate::Or(parts) => return parts.iter().for_each(|part| answered_by(part, lines)),
-        Predicate::Not(inner) => return answered_by(inner, lines),
-        Predicate::NamesNoParent | Predicate::IsRoot => format!("{filter}: column"),
+        Predicate::And(parts) | Predicate::Or(parts) => {
+            return parts.iter().for_each(|part| explain_filter(part, lines));
+        }
+        Predicate::Not(inner) => return explain_filter(inner, lines),
+        Predicate::HasNoParentId | Predicate::IsRoot => format!("{filter}: column"),
         Predicate::PerSpan(program) => format!("{{ {} }}: per span", program.expr),
         Predicate::Exists(field) => format!("{filter}: {}", access_paths(field, None)),
         Predicate::Match(field, matcher) => format!("{filter}: {}", access_paths(field, Some(matcher))),

@@ -3,9 +3,9 @@
 //! Comparing strings means repeated random memory access. So an entry begins with the distinguishing bytes of its string;
 //! entries are sorted as integers, and only strings with equal keys are compared.
 
-/// Fewer texts than this are compared right away.
+/// Up to this many entries with equal keys are sorted by comparing their texts.
 const FEW: usize = 32;
-/// How many times entries with equal prefixes are sorted by their next bytes before they are compared whole.
+/// How many times entries with equal prefixes are sorted by their next bytes before their full texts are compared.
 const DEPTH: u32 = 4;
 
 /// Longest text of an entry.
@@ -46,8 +46,7 @@ impl Entry {
         Entry(self.0 & !(u128::from(u32::MAX) << AT) | u128::from(at) << AT)
     }
 
-    /// Type and the eight bytes behind the first `skipped` of a text, as a number that sorts as they do; zeros where there are
-    /// fewer.
+    /// The sort key: the type, then the eight bytes of the text that follow the first `skipped`, padded with zeros.
     #[inline]
     pub(super) fn key(self, text: &[u8], skipped: usize) -> u128 {
         let rest = text.get(skipped..).unwrap_or_default();

@@ -1,6 +1,6 @@
-//! Values as an answer carries them: in their order, their texts end to end.
+//! The tag values of a response: an ordered list with the texts concatenated in one buffer.
 //!
-//! There may be tens of thousands, so nothing is allocated or copied for each.
+//! There may be tens of thousands, so nothing is allocated or copied per value.
 
 use super::{Entry, kind_number, kind_of, kind_word};
 use crate::value::Static;
@@ -24,7 +24,7 @@ impl ValueList {
         self.entries.is_empty()
     }
 
-    /// Bytes of text, of those that were cut off as well.
+    /// Bytes of text, including those of values that were removed.
     pub fn bytes(&self) -> usize {
         self.texts.len()
     }
@@ -40,7 +40,7 @@ impl ValueList {
         self.entries.truncate(count);
     }
 
-    /// Keeps as many of the first as have at most `bytes_max` of text together. Whether there were more.
+    /// Keeps the first values whose texts total at most `bytes_max`. Returns whether any were removed.
     pub fn cut_to(&mut self, bytes_max: usize) -> bool {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
@@ -66,7 +66,7 @@ impl PartialEq for ValueList {
     }
 }
 
-/// Single values, in the order they come; there is no text for others.
+/// Collects scalar values in the order given; nil and lists are skipped.
 impl FromIterator<Static> for ValueList {
     fn from_iter<I: IntoIterator<Item = Static>>(values: I) -> ValueList {
         let mut list = ValueList::default();

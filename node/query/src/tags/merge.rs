@@ -5,10 +5,10 @@
 
 use super::entry::{Entry, common};
 
-/// Beyond every entry's key.
+/// A key greater than that of any entry.
 const EXHAUSTED: u128 = u128::MAX;
 
-/// Entries that ascend, and where their texts lie.
+/// Sorted entries and the buffer of their texts.
 struct List<'a> {
     entries: &'a [Entry],
     texts: &'a [u8],
@@ -58,21 +58,21 @@ impl<'a> Merge<'a> {
         // Node `n` is the parent of `2n` and `2n + 1`; the leaves are the lists.
         let mut winners: Vec<usize> = vec![0; count];
         winners.extend(0..count);
-        for place in (1..count).rev() {
-            let (one, other) = (winners[2 * place], winners[2 * place + 1]);
+        for node in (1..count).rev() {
+            let (one, other) = (winners[2 * node], winners[2 * node + 1]);
             let (winner, loser) = if merge.is_before(one, other) {
                 (one, other)
             } else {
                 (other, one)
             };
-            (winners[place], merge.losers[place]) = (winner, loser);
+            (winners[node], merge.losers[node]) = (winner, loser);
         }
         merge.losers[0] = winners.get(1).copied().unwrap_or_default();
         merge
     }
 
     /// Upper bounds of the entries and of their bytes of text.
-    pub(super) fn most(&self) -> (usize, usize) {
+    pub(super) fn size_bounds(&self) -> (usize, usize) {
         let lists = self.lists.iter();
         lists.fold((0, 0), |(entries, bytes), list| {
             (entries + list.entries.len(), bytes + list.texts.len())
@@ -100,17 +100,17 @@ impl<'a> Iterator for Merge<'a> {
         let taken = (*first, first.text(list.texts));
         list.entries = rest;
         self.keys[winner] = list.key(self.common);
-        let mut place = (self.lists.len() + winner) / 2;
-        while place > 0 {
-            let loser = self.losers[place];
+        let mut node = (self.lists.len() + winner) / 2;
+        while node > 0 {
+            let loser = self.losers[node];
             let (first, second) = if self.is_before(loser, winner) {
                 (loser, winner)
             } else {
                 (winner, loser)
             };
-            self.losers[place] = second;
+            self.losers[node] = second;
             winner = first;
-            place /= 2;
+            node /= 2;
         }
         self.losers[0] = winner;
         Some(taken)
@@ -124,7 +124,7 @@ mod tests {
     use super::super::STRING;
     use super::*;
 
-    /// Entries of texts that ascend, and their texts.
+    /// The entries of sorted texts, and their text buffer.
     fn list(texts: &[String]) -> (Vec<Entry>, Vec<u8>) {
         let mut all = Vec::new();
         let mut entry = |text: &String| {

@@ -1,4 +1,4 @@
-//! Budgets, cancelling, and merging of answers at their limits.
+//! Tests of query limits, cancellation, and the merging of search results.
 
 use query::answer::{Place, ServiceStats, TopTraces, TraceMatch};
 use query::budget::{Budget, Limits};
@@ -44,7 +44,7 @@ fn a_cancelled_query_stops() {
 }
 
 #[test]
-fn spans_looked_at_are_bounded() {
+fn scanned_spans_are_bounded() {
     let of = |spans_max: u64| {
         let budget = Budget::new(Limits {
             spans_max,
@@ -59,7 +59,7 @@ fn spans_looked_at_are_bounded() {
     assert!(error.to_string().starts_with("query exceeds query_spans_max: 8 spans"));
 }
 
-/// The numbers of the traces found, and of those left out.
+/// The numbers of the matching traces, and of those that were left out.
 fn with_join_steps(text: &str, spans: Vec<Span>, join_steps_max: u64) -> Result<(Vec<u8>, Vec<u8>)> {
     let budget = Budget::new(Limits {
         join_steps_max,
@@ -67,7 +67,10 @@ fn with_join_steps(text: &str, spans: Vec<Span>, join_steps_max: u64) -> Result<
     });
     let finds = search(text, spans, &budget)?;
     let left_out = budget.take_left_out();
-    assert!(budget.take_left_out().is_empty(), "each is named once");
+    assert!(
+        budget.take_left_out().is_empty(),
+        "each left-out trace is reported once"
+    );
     Ok((
         finds.traces.iter().map(|found| found.trace_id.0[15]).collect(),
         left_out.iter().map(|id| id.0[15]).collect(),
@@ -75,7 +78,7 @@ fn with_join_steps(text: &str, spans: Vec<Span>, join_steps_max: u64) -> Result<
 }
 
 #[test]
-fn a_trace_of_too_many_join_steps_is_left_out_and_the_others_are_answered() {
+fn a_trace_over_the_join_step_limit_is_left_out_and_the_others_are_returned() {
     let small = chain(3).into_iter().map(|span| Span { trace: 2, ..span });
     let spans: Vec<Span> = chain(10).into_iter().chain(small).collect();
     let of = |join_steps_max| with_join_steps("{ } >> { } >> { }", spans.clone(), join_steps_max).unwrap();
@@ -130,7 +133,7 @@ fn requests_out_of_bounds_are_refused() {
 }
 
 #[test]
-fn a_trace_that_cannot_be_elsewhere_is_known() {
+fn a_required_trace_id_is_detected() {
     let only = |text: &str| {
         SearchPlan::new(&query::parse(text).unwrap(), request(1))
             .unwrap()
@@ -164,7 +167,7 @@ fn found(n: u8, start_unix_nanos: u64) -> TraceMatch {
 }
 
 #[test]
-fn the_newest_traces_stay_in_any_order() {
+fn the_newest_traces_are_kept_in_any_push_order() {
     let of = |order: &[(u8, u64)]| {
         let mut top = TopTraces::new(2);
         for (n, start) in order {
@@ -173,7 +176,7 @@ fn the_newest_traces_stay_in_any_order() {
         assert_eq!(top.floor(), Some(Place::new(7, trace_id(2))));
         top.into_vec().iter().map(|t| t.trace_id.0[15]).collect::<Vec<_>>()
     };
-    // Equal starts go by id.
+    // Ties are broken by trace id.
     assert_eq!(of(&[(1, 5), (2, 7), (3, 7), (4, 9)]), [4, 2]);
     assert_eq!(of(&[(4, 9), (3, 7), (2, 7), (1, 5)]), [4, 2]);
     let mut few = TopTraces::new(2);
@@ -182,7 +185,7 @@ fn the_newest_traces_stay_in_any_order() {
 }
 
 #[test]
-fn two_finds_of_one_trace_become_one() {
+fn two_matches_of_one_trace_are_merged() {
     let mut top = TopTraces::new(2);
     top.push(found(1, 5));
     let mut other = found(1, 3);

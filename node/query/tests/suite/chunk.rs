@@ -1,6 +1,6 @@
-//! The simplest storage side: spans in memory, columns made when asked for.
+//! An in-memory [`Chunk`] for tests, which builds its columns on demand.
 //!
-//! The physical form of a column is varied by its name, so that all forms the trait allows are read somewhere.
+//! The physical form of a column depends on its name, so that the tests cover all forms that the trait allows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ pub(crate) struct MemoryChunk {
     ordinals: Vec<u32>,
     ids: Vec<TraceId>,
     preorder: Option<(Vec<u32>, Vec<u32>)>,
-    /// Whether the spans of a trace stand together.
+    /// Whether the spans of a trace are contiguous.
     is_sorted: bool,
     /// Whether `may_contain` answers from the data, as a perfect bloom filter would.
     pub(crate) knows_values: bool,
 }
 
 impl MemoryChunk {
-    /// Spans as they come, as in a head.
+    /// Spans in arrival order, as in a head.
     pub(crate) fn arrival(spans: Vec<Span>) -> MemoryChunk {
         let mut ids = Vec::new();
         let mut ordinals = Vec::new();
@@ -48,7 +48,7 @@ impl MemoryChunk {
         }
     }
 
-    /// Spans sorted by trace, as in a block whose rows stand by another rule than today's.
+    /// Spans sorted by trace but without stored trees, as in a block that was ordered by an earlier rule.
     pub(crate) fn former(mut spans: Vec<Span>) -> MemoryChunk {
         spans.sort_by_key(|span| (span.trace, span.start, span.id));
         MemoryChunk {
@@ -74,7 +74,7 @@ impl MemoryChunk {
         for spans in traces.into_values() {
             let parents = parents(&spans);
             for top in (0..spans.len()).filter(|at| parents[*at].is_none()) {
-                place(
+                push_subtree(
                     &spans,
                     &parents,
                     top,
@@ -133,7 +133,7 @@ impl MemoryChunk {
                 for (row, span) in self.spans.iter().enumerate() {
                     for value in span.in_scope(scope, key) {
                         match value {
-                            // Arrays may also stand as rows that repeat.
+                            // Arrays may also be stored as repeated rows.
                             Value::Array(items) if scope == Scope::Span && key.len().is_multiple_of(2) => {
                                 values.extend(items.iter().map(|item| (row as u32, item.clone())));
                             }
@@ -165,11 +165,11 @@ impl MemoryChunk {
     }
 }
 
-fn place(
+fn push_subtree(
     spans: &[Span],
     parents: &[Option<usize>],
     at: usize,
-    parent_place: Option<usize>,
+    parent_row: Option<usize>,
     sorted: &mut Vec<Span>,
     descendants: &mut Vec<u32>,
     distances: &mut Vec<u32>,
@@ -177,10 +177,10 @@ fn place(
     let here = sorted.len();
     sorted.push(spans[at].clone());
     descendants.push(0);
-    distances.push(parent_place.map_or(0, |parent| (here - parent) as u32));
+    distances.push(parent_row.map_or(0, |parent| (here - parent) as u32));
     for child in 0..spans.len() {
         if parents[child] == Some(at) {
-            place(spans, parents, child, Some(here), sorted, descendants, distances);
+            push_subtree(spans, parents, child, Some(here), sorted, descendants, distances);
         }
     }
     descendants[here] = (sorted.len() - here - 1) as u32;
@@ -292,13 +292,13 @@ impl Chunk for MemoryChunk {
                     1,
                 )
             }
-            // The tests write it like an attribute.
+            // Test spans give `tracestate` as an attribute.
             ColumnRef::TraceState => {
-                let said = self.spans.iter().enumerate().filter_map(|(row, span)| {
-                    let said = span.attributes.iter().find(|(key, _)| key == "tracestate");
-                    said.map(|(_, value)| (row as u32, value.clone()))
+                let state = self.spans.iter().enumerate().filter_map(|(row, span)| {
+                    let state = span.attributes.iter().find(|(key, _)| key == "tracestate");
+                    state.map(|(_, value)| (row as u32, value.clone()))
                 });
-                self.sparse(said.collect(), 1)
+                self.sparse(state.collect(), 1)
             }
             ColumnRef::InstrumentationName => self.texts(|s| &s.library.0, 0),
             ColumnRef::InstrumentationVersion => self.texts(|s| &s.library.1, 1),
@@ -338,7 +338,7 @@ impl Chunk for MemoryChunk {
                         values: OwnedValues::Fixed8(ids),
                     }]
                 }
-                // As in a block: only where it cannot be told from the tree.
+                // As in a block, a parent id is stored only if the tree does not imply it.
                 Some((_, distances)) => {
                     let rows: Vec<u32> = (0..self.spans.len() as u32)
                         .filter(|row| {
@@ -426,7 +426,7 @@ impl Chunk for MemoryChunk {
         Ok(Some(Arc::new(seconds)))
     }
 
-    /// As a block: by the dictionary, and durations by ranges that hold them.
+    /// Classifies rows as a block does: by the dictionary, and integers by ranges that contain them.
     fn sort_rows(
         &self,
         column: &ColumnRef,
@@ -476,13 +476,13 @@ impl Chunk for MemoryChunk {
         Ok(Some(sorted))
     }
 
-    /// Answers rubbish for rows that were not asked for, as the trait allows.
+    /// Returns wrong values for rows that were not requested, as the trait allows.
     fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
         assert!(
             rows.windows(2).all(|pair| pair[0] < pair[1]),
             "rows ascend without repeats"
         );
-        let spoil = |owned: &mut Column| {
+        let corrupt = |owned: &mut Column| {
             if let (None, OwnedValues::Dict { ids, .. }) = (&owned.rows, &mut owned.values) {
                 let wanted = |row: usize| rows.binary_search(&(row as u32)).is_ok();
                 ids.iter_mut()
@@ -494,7 +494,7 @@ impl Chunk for MemoryChunk {
         let mut columns = self.columns(column)?;
         for column in &mut columns {
             if let ColumnCow::Owned(owned) = column {
-                spoil(Arc::make_mut(owned));
+                corrupt(Arc::make_mut(owned));
             }
         }
         Ok(columns)

@@ -1,4 +1,4 @@
-//! The corpus of the fuzz target (`fuzz/corpus`), replayed and mutated.
+//! Replays and mutates the corpora of the fuzz targets (`fuzz/corpus`).
 
 use crate::replay::replay;
 

@@ -1,4 +1,4 @@
-//! The engine over chunks cut anywhere agrees with the naive evaluator over all spans at once.
+//! Differential tests of search: for any partition into chunks, the engine agrees with the naive evaluator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use query::{SearchPlan, SearchRequest, search_chunk};
 
 use crate::chunk::MemoryChunk;
 use crate::naive;
-use crate::random::{UNTOLD, any_query, any_spans};
+use crate::random::{MISSING_PARENT, any_query, any_spans};
 use crate::spans::{Span, trace_id};
 
 /// Emulates the executor over chunks in memory.
@@ -22,13 +22,13 @@ pub(crate) fn execute(query: &Query, request: SearchRequest, chunks: &[Vec<Span>
     let plan = SearchPlan::new(query, request).unwrap();
     let again = query::parse(plan.text()).unwrap();
     assert_eq!(again, *query, "a peer plans the same query");
-    let mut homes: BTreeMap<u8, BTreeSet<usize>> = BTreeMap::new();
+    let mut chunks_of_trace: BTreeMap<u8, BTreeSet<usize>> = BTreeMap::new();
     for (at, chunk) in chunks.iter().enumerate() {
         chunk.iter().for_each(|span| {
-            homes.entry(span.trace).or_default().insert(at);
+            chunks_of_trace.entry(span.trace).or_default().insert(at);
         });
     }
-    let split: BTreeSet<_> = homes
+    let split: BTreeSet<_> = chunks_of_trace
         .iter()
         .filter(|(_, at)| at.len() > 1)
         .map(|(trace, _)| trace_id(*trace))
@@ -77,7 +77,7 @@ pub(crate) fn execute(query: &Query, request: SearchRequest, chunks: &[Vec<Span>
     top.into_vec()
 }
 
-/// Cuts spans into chunks at the given places.
+/// Partitions spans into chunks at the given indices.
 pub(crate) fn cut(spans: &[Span], cuts: &[prop::sample::Index]) -> Vec<Vec<Span>> {
     let mut bounds: Vec<usize> = cuts.iter().map(|cut| cut.index(spans.len() + 1)).collect();
     bounds.extend([0, spans.len()]);
@@ -107,9 +107,9 @@ pub(crate) fn any_case() -> impl Strategy<Value = Case> {
     let cuts = proptest::collection::vec(any::<prop::sample::Index>(), 0..3);
     (any_spans(), any_query(), cuts, 1..5usize, 0..3usize, window).prop_map(
         |(mut spans, text, cuts, limit, spans_per_spanset, window)| {
-            // Searches look at whole traces, where all is known.
-            let untold = spans.iter_mut().filter(|span| span.parent == UNTOLD);
-            untold.for_each(|span| span.parent = 0);
+            // A search evaluates complete traces, so it finds the client of a server span without a parent id.
+            let orphans = spans.iter_mut().filter(|span| span.parent == MISSING_PARENT);
+            orphans.for_each(|span| span.parent = 0);
             Case {
                 spans,
                 text,
@@ -122,11 +122,11 @@ pub(crate) fn any_case() -> impl Strategy<Value = Case> {
     )
 }
 
-/// The engine's answer and the naive one, and those of the page behind.
+/// Compares the engine's result with the naive one, for the first page and the next.
 pub(crate) fn check(case: &Case) -> Result<(), TestCaseError> {
     let text = &case.text;
     let Ok(query) = query::parse(text) else {
-        // by() without coalesce() before a spanset operator: refused on purpose.
+        // The type check rejects by() without coalesce() before a spanset operator.
         return Ok(());
     };
     let mut request = SearchRequest {
@@ -150,19 +150,19 @@ pub(crate) fn check(case: &Case) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// Queries beyond it take the naive evaluator too long.
+/// Longer queries take the naive evaluator too long.
 const FUZZED_TEXT_MAX: usize = 512;
 
 /// The fuzz target: eight bytes seed the spans, cuts and window, and the rest is the query. Text that does not parse is
 /// replaced by a random query.
 pub(crate) fn traceql_eval_vs_naive(bytes: &[u8]) {
-    let Some((dice, text)) = bytes.split_first_chunk::<8>() else {
+    let Some((seed_bytes, text)) = bytes.split_first_chunk::<8>() else {
         return;
     };
     let mut seed = [0; 32];
-    seed[..8].copy_from_slice(dice);
-    let dice = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
-    let mut runner = TestRunner::new_with_rng(ProptestConfig::default(), dice);
+    seed[..8].copy_from_slice(seed_bytes);
+    let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
+    let mut runner = TestRunner::new_with_rng(ProptestConfig::default(), rng);
     let Ok(tree) = any_case().new_tree(&mut runner) else {
         return;
     };
@@ -182,14 +182,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_engine_over_any_cut_answers_what_the_naive_evaluator_answers(case in any_case()) {
+    fn the_engine_matches_the_naive_evaluator_for_any_partition(case in any_case()) {
         check(&case)?;
     }
 }
 
-/// Once enough was found, of a chunk with many traces only the few that are newer are looked at.
+/// Once the limit is reached, only the few traces of a chunk that are newer than the floor are evaluated.
 #[test]
-fn the_few_new_traces_among_many_are_found() {
+fn pruning_by_the_floor_keeps_the_newest_traces() {
     let of_trace = |trace: u8| {
         (1..=3u8).map(move |id| Span {
             trace,
@@ -202,7 +202,7 @@ fn the_few_new_traces_among_many_are_found() {
         })
     };
     let spans: Vec<Span> = (1..=180).flat_map(of_trace).collect();
-    // The first and the third stand in preorder.
+    // The first and the third chunk are sorted by trace.
     let chunks: Vec<Vec<Span>> = spans.chunks(3 * 60).map(<[Span]>::to_vec).collect();
     for text in [
         "{}",

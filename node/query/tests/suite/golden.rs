@@ -1,5 +1,5 @@
-//! Cases in text files under `testdata/`: input, `----`, expected output, a blank line. `UPDATE_EXPECT=1` rewrites
-//! them.
+//! Golden tests. Each case in the text files under `testdata/` is: input, `----`, expected output, a blank line.
+//! `UPDATE_EXPECT=1` rewrites the files.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -13,7 +13,8 @@ use query::{Levels, SearchPlan, SearchRequest, SpanPick, pick_spans, search_chun
 use crate::chunk::MemoryChunk;
 use crate::span_text::read_spans;
 
-/// Runs every case of a file through `answer` and compares. The part before a line of `====` is handed to every case.
+/// Runs every case of a file through `answer` and compares the output. The part before a line of `====` is passed to
+/// every case.
 pub(crate) fn check_file(name: &str, answer: impl Fn(&str, &str) -> String) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -81,7 +82,7 @@ fn queries_that_do_not_parse() {
 }
 
 #[test]
-fn queries_that_mean_nothing() {
+fn queries_that_fail_the_type_check() {
     check_file("check_errors.txt", |_, text| parsed(text));
 }
 
@@ -115,11 +116,11 @@ fn searches() {
 }
 
 #[test]
-fn searches_of_rows() {
+fn searches_for_the_tempo_inventory() {
     check_file("rows.txt", found);
 }
 
-/// The answer from one chunk in either layout, which must agree.
+/// The search result from one chunk in arrival order and in preorder, which must agree.
 fn found(data: &str, text: &str) -> String {
     let query = match query::parse(text) {
         Ok(query) => query,
@@ -142,7 +143,7 @@ fn found(data: &str, text: &str) -> String {
     arrival
 }
 
-/// Input: levels above, levels below, a filter. Answer: the spans that are shown, by trace.
+/// Input: levels above, levels below, a filter. Output: the selected spans, by trace.
 #[test]
 fn picks() {
     check_file("pick.txt", |data, text| {

@@ -1,4 +1,4 @@
-//! The language as a whole: printing and parsing, bounds, and arbitrary input.
+//! Tests of the TraceQL parser and printer: round trips, size limits, and arbitrary input.
 
 use proptest::prelude::*;
 use query::Error;
@@ -38,7 +38,7 @@ pub(crate) fn any_field() -> impl Strategy<Value = Field> {
     prop_oneof![attribute, intrinsic]
 }
 
-/// Labels of series and keys of attributes match Tempo's, because dashboards are made for its names.
+/// Labels of series and keys of attributes match Tempo's, because dashboards depend on its names.
 #[test]
 fn every_intrinsic_has_tempos_name() {
     let names = "duration name status statusMessage kind span:childCount span:id span:parentID parent nestedSetLeft \
@@ -166,7 +166,7 @@ fn any_pipeline() -> impl Strategy<Value = Pipeline> {
                 rhs: rhs.into(),
             }
         });
-        // Brackets around a single spanset expression leave no trace in the tree.
+        // Brackets around a single spanset expression are not represented in the tree.
         let pipeline = inner.prop_map(|first| {
             SpansetExpr::Pipeline(Pipeline {
                 stages: vec![Stage::Spanset(first), Stage::Coalesce],
@@ -267,7 +267,7 @@ fn any_query() -> impl Strategy<Value = Query> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Most of these queries fail the type check, so they are read without the check; only size limits may refuse them.
+    /// Most of these queries fail the type check, so they are parsed without it; only size limits may reject them.
     #[test]
     fn a_printed_query_reads_back_as_itself(query in any_query()) {
         let text = query.to_string();
@@ -288,7 +288,7 @@ proptest! {
     }
 
     #[test]
-    fn no_mutilated_query_makes_the_parser_panic(query in any_query(), cut in any::<prop::sample::Index>()) {
+    fn no_truncated_query_makes_the_parser_panic(query in any_query(), cut in any::<prop::sample::Index>()) {
         let text = query.to_string();
         let at = text.char_indices().map(|(i, _)| i).nth(cut.index(text.chars().count().max(1))).unwrap_or(0);
         let _ = query::parse(&text[..at]);
@@ -298,17 +298,17 @@ proptest! {
     }
 }
 
-fn refused(text: &str) -> String {
+fn outcome(text: &str) -> String {
     query::parse(text).map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
 #[test]
 fn the_length_of_a_query_is_bounded() {
     let of_length = |length: usize| format!("{{ }}{}", " ".repeat(length - 3));
-    assert_eq!(refused(&of_length(limits::QUERY_BYTES_MAX - 1)), "accepted");
-    assert_eq!(refused(&of_length(limits::QUERY_BYTES_MAX)), "accepted");
+    assert_eq!(outcome(&of_length(limits::QUERY_BYTES_MAX - 1)), "accepted");
+    assert_eq!(outcome(&of_length(limits::QUERY_BYTES_MAX)), "accepted");
     assert_eq!(
-        refused(&of_length(limits::QUERY_BYTES_MAX + 1)),
+        outcome(&of_length(limits::QUERY_BYTES_MAX + 1)),
         "query is 131073 bytes long, the limit is 131072"
     );
 }
@@ -316,43 +316,43 @@ fn the_length_of_a_query_is_bounded() {
 #[test]
 fn nesting_is_bounded() {
     let brackets = |n: usize| format!("{{ {}.a{} }}", "(".repeat(n), ")".repeat(n));
-    assert_eq!(refused(&brackets(63)), "accepted");
-    assert_eq!(refused(&brackets(64)), "accepted");
+    assert_eq!(outcome(&brackets(63)), "accepted");
+    assert_eq!(outcome(&brackets(64)), "accepted");
     assert_eq!(
-        refused(&brackets(65)),
+        outcome(&brackets(65)),
         "parse error at line 1, col 67: query nests deeper than 64 levels"
     );
     let spansets = |n: usize| format!("{}{{ }}{}", "(".repeat(n), ")".repeat(n));
-    assert_eq!(refused(&spansets(64)), "accepted");
-    assert!(refused(&spansets(65)).ends_with("query nests deeper than 64 levels"));
+    assert_eq!(outcome(&spansets(64)), "accepted");
+    assert!(outcome(&spansets(65)).ends_with("query nests deeper than 64 levels"));
     let sums = |n: usize| format!("{{ 1{} = .a }}", " + .a".repeat(n));
-    assert_eq!(refused(&sums(62)), "accepted");
-    assert!(refused(&sums(64)).ends_with("expression nests deeper than 64 levels"));
-    assert!(refused(&format!("{{ {}.a = 1 }}", "-".repeat(100_000))).ends_with("query nests deeper than 64 levels"));
-    assert!(refused(&format!("{{ .a = 1{} }}", " ^ 2".repeat(30_000))).ends_with("query nests deeper than 64 levels"));
+    assert_eq!(outcome(&sums(62)), "accepted");
+    assert!(outcome(&sums(64)).ends_with("expression nests deeper than 64 levels"));
+    assert!(outcome(&format!("{{ {}.a = 1 }}", "-".repeat(100_000))).ends_with("query nests deeper than 64 levels"));
+    assert!(outcome(&format!("{{ .a = 1{} }}", " ^ 2".repeat(30_000))).ends_with("query nests deeper than 64 levels"));
 }
 
 #[test]
 fn long_runs_of_one_operator_are_not_nesting() {
     let ors = format!("{{ .a = 0{} }}", " || .a = 1".repeat(10_000));
-    assert_eq!(refused(&ors), "accepted");
+    assert_eq!(outcome(&ors), "accepted");
 }
 
 #[test]
 fn the_number_of_spansets_stages_and_patterns_is_bounded() {
     let spansets = |n: usize| vec!["{ }"; n].join(" || ");
-    assert_eq!(refused(&spansets(63)), "accepted");
-    assert_eq!(refused(&spansets(64)), "accepted");
-    assert!(refused(&spansets(65)).ends_with("query has more than 64 spanset filters"));
+    assert_eq!(outcome(&spansets(63)), "accepted");
+    assert_eq!(outcome(&spansets(64)), "accepted");
+    assert!(outcome(&spansets(65)).ends_with("query has more than 64 spanset filters"));
     let stages = |n: usize| format!("{{ }}{}", " | coalesce()".repeat(n - 1));
-    assert_eq!(refused(&stages(127)), "accepted");
-    assert_eq!(refused(&stages(128)), "accepted");
-    assert!(refused(&stages(129)).ends_with("query has more than 128 pipeline stages"));
+    assert_eq!(outcome(&stages(127)), "accepted");
+    assert_eq!(outcome(&stages(128)), "accepted");
+    assert!(outcome(&stages(129)).ends_with("query has more than 128 pipeline stages"));
     let patterns = |n: usize| format!("{{ {} }}", vec![".a =~ \"x\""; n].join(" && "));
-    assert_eq!(refused(&patterns(15)), "accepted");
-    assert_eq!(refused(&patterns(16)), "accepted");
-    assert!(refused(&patterns(17)).ends_with("query has more than 16 regular expressions"));
-    assert!(refused("{ .a =~ `(a{1000}){1000}` }").starts_with("invalid regular expression"));
+    assert_eq!(outcome(&patterns(15)), "accepted");
+    assert_eq!(outcome(&patterns(16)), "accepted");
+    assert!(outcome(&patterns(17)).ends_with("query has more than 16 regular expressions"));
+    assert!(outcome("{ .a =~ `(a{1000}){1000}` }").starts_with("invalid regular expression"));
 }
 
 #[test]
@@ -361,8 +361,8 @@ fn the_number_of_groups_quantiles_and_tops_is_bounded() {
     let quantiles = |n: usize| ", .5".repeat(n);
     let (by, few) = (limits::METRICS_BY_MAX, limits::METRICS_BY_BUCKETED_MAX);
     let (at_most, top) = (limits::QUANTILES_MAX, limits::COMPARE_TOP_MAX as usize);
-    type Ask<'a> = &'a dyn Fn(usize) -> String;
-    let cases: [(usize, Ask<'_>, &str); 5] = [
+    type BuildQuery<'a> = &'a dyn Fn(usize) -> String;
+    let cases: [(usize, BuildQuery<'_>, &str); 5] = [
         (
             by,
             &|n| format!("{{ }} | rate() by({})", list(n)),
@@ -389,26 +389,33 @@ fn the_number_of_groups_quantiles_and_tops_is_bounded() {
             "compare() topN must be between 1 and 1000",
         ),
     ];
-    for (limit, ask, why) in cases {
-        assert_eq!(refused(&ask(limit - 1)), "accepted");
-        assert_eq!(refused(&ask(limit)), "accepted");
-        assert!(refused(&ask(limit + 1)).contains(why), "{}", refused(&ask(limit + 1)));
+    for (limit, build_query, expected) in cases {
+        assert_eq!(outcome(&build_query(limit - 1)), "accepted");
+        assert_eq!(outcome(&build_query(limit)), "accepted");
+        assert!(
+            outcome(&build_query(limit + 1)).contains(expected),
+            "{}",
+            outcome(&build_query(limit + 1))
+        );
     }
 }
 
 #[test]
 fn error_messages_are_truncated() {
-    let quoting = |n: usize| refused(&format!("{{ name = 1 || .x = `{}` }}", "é".repeat(n)));
+    let quoting = |n: usize| outcome(&format!("{{ name = 1 || .x = `{}` }}", "é".repeat(n)));
     let wrong = "both sides must be of one type: name = 1 (line 1, col 3)";
     assert_eq!(quoting(100_000 / 2), wrong);
-    let pattern = |n: usize| refused(&format!("{{ .a =~ `({}` }}", "é".repeat(n)));
+    let pattern = |n: usize| outcome(&format!("{{ .a =~ `({}` }}", "é".repeat(n)));
     let head = "invalid regular expression (unclosed group at character 1): \"(";
-    let room = limits::REFUSAL_CHARS_MAX - head.len();
-    let place = " (line 1, col 9)";
-    assert_eq!(pattern(room - 1), format!("{head}{}\"{place}", "é".repeat(room - 1)));
-    assert_eq!(pattern(room), format!("{head}{}…{place}", "é".repeat(room)));
-    assert_eq!(pattern(60_000), format!("{head}{}…{place}", "é".repeat(room)));
-    let unknown = refused(&format!("{{ {} = 1 }}", "x".repeat(100_000)));
+    let capacity = limits::REFUSAL_CHARS_MAX - head.len();
+    let position = " (line 1, col 9)";
+    assert_eq!(
+        pattern(capacity - 1),
+        format!("{head}{}\"{position}", "é".repeat(capacity - 1))
+    );
+    assert_eq!(pattern(capacity), format!("{head}{}…{position}", "é".repeat(capacity)));
+    assert_eq!(pattern(60_000), format!("{head}{}…{position}", "é".repeat(capacity)));
+    let unknown = outcome(&format!("{{ {} = 1 }}", "x".repeat(100_000)));
     assert!(unknown.ends_with("xxx…") && unknown.chars().count() < 2 * limits::REFUSAL_CHARS_MAX);
     assert!(unknown.starts_with("parse error at line 1, col 3: unknown identifier: xxx"));
 }

@@ -1,7 +1,8 @@
-//! Filters of unfinished queries lose nothing: however a query is completed, the spans of its answer satisfy the filter
-//! that was read from the unfinished text. The naive evaluator is the oracle for both.
+//! Tests that lenient parsing loses no spans: however a query is completed, the spans that it matches satisfy the
+//! filter that was parsed from the unfinished text. The naive evaluator is the oracle for both.
 //!
-//! A text that is cut off where it could also end is read as if it ended there; such cuts are not made here.
+//! A truncated condition that is valid by itself is parsed as complete, so these tests do not generate such
+//! truncations.
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
@@ -13,10 +14,10 @@ use crate::naive;
 use crate::random::{any_scalar_filter, any_spans, any_spanset_op, any_term};
 use crate::spans::Span;
 
-/// Queries beyond it take the naive evaluator too long.
+/// Longer queries take the naive evaluator too long.
 const FUZZED_TEXT_MAX: usize = 512;
 
-/// A query, and the same before one of its conditions was typed to the end.
+/// A finished query, and the same query with one condition only partly typed.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     spans: Vec<Span>,
@@ -89,11 +90,15 @@ fn any_case() -> impl Strategy<Value = Case> {
 /// A prefix of a condition that is not a condition itself, and leaves nothing open that would swallow the following
 /// text.
 fn unfinished(condition: &str, cut: prop::sample::Index, is_open: bool) -> &str {
-    let begun = &condition[..cut.index(condition.len())];
-    let count = |wanted: char| begun.chars().filter(|other| *other == wanted).count();
+    let prefix = &condition[..cut.index(condition.len())];
+    let count = |wanted: char| prefix.chars().filter(|other| *other == wanted).count();
     let is_balanced = count('"') % 2 == 0 && count('(') == count(')');
-    let is_one = query::parse(&format!("{{ {begun} }}")).is_ok();
-    if is_one || !(is_open || is_balanced) { "" } else { begun }
+    let is_condition = query::parse(&format!("{{ {prefix} }}")).is_ok();
+    if is_condition || !(is_open || is_balanced) {
+        ""
+    } else {
+        prefix
+    }
 }
 
 /// Every span that `query` finds or measures satisfies the filter of `typed`.
@@ -126,7 +131,7 @@ fn check(case: &Case) -> Result<(), TestCaseError> {
     implied(&query, &case.typed, &case.spans)
 }
 
-/// A complete query keeps its meaning: a single filter is read exactly.
+/// A complete query keeps its meaning: a single filter is parsed exactly.
 fn check_whole(text: &str, spans: &[Span]) -> Result<(), TestCaseError> {
     let Ok(query) = query::parse(text) else { return Ok(()) };
     if let Body::Search(pipeline) = &query.body
@@ -137,16 +142,16 @@ fn check_whole(text: &str, spans: &[Span]) -> Result<(), TestCaseError> {
     implied(&query, text, spans)
 }
 
-/// For a fuzzer: eight bytes seed the spans and an unfinished query, the rest is a text of its own.
+/// The fuzz target: eight bytes seed the spans and an unfinished query, and the rest is a separate query text.
 pub(crate) fn traceql_lenient(bytes: &[u8]) {
-    let Some((dice, text)) = bytes.split_first_chunk::<8>() else {
+    let Some((seed_bytes, text)) = bytes.split_first_chunk::<8>() else {
         return;
     };
     query::fuzzing::traceql_lenient(text);
     let mut seed = [0; 32];
-    seed[..8].copy_from_slice(dice);
-    let dice = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
-    let mut runner = TestRunner::new_with_rng(ProptestConfig::default(), dice);
+    seed[..8].copy_from_slice(seed_bytes);
+    let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
+    let mut runner = TestRunner::new_with_rng(ProptestConfig::default(), rng);
     let Ok(tree) = any_case().new_tree(&mut runner) else {
         return;
     };
@@ -164,7 +169,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_a_query_finds_satisfies_its_unfinished_forms(case in any_case()) {
+    fn matches_of_a_query_satisfy_the_filter_of_its_unfinished_form(case in any_case()) {
         check(&case)?;
     }
 }

@@ -1,7 +1,7 @@
-//! Tests of the query crate from outside: text in, text or answers out.
+//! Integration tests of the query crate through its public API.
 //!
-//! `chunk` is the simplest storage side there can be, `naive` the simplest evaluator; `equivalence` pits the engine
-//! against it over random traces, random queries and random cuts into chunks.
+//! `chunk` is a minimal in-memory storage and `naive` a reference evaluator; `equivalence` compares the engine with it
+//! over random traces, random queries and random partitions into chunks.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]

@@ -1,4 +1,5 @@
-//! Metrics: golden files, and the engine over any cut against a naive count.
+//! Tests of TraceQL metrics: golden files, limits, and differential tests against a naive count for any partition into
+//! chunks.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +22,13 @@ use crate::{equivalence, random, series};
 /// Emulates the executor over chunks in memory.
 fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> SeriesSet {
     let plan = MetricsPlan::new(query, request).unwrap();
-    let mut homes: BTreeMap<u8, BTreeSet<usize>> = BTreeMap::new();
+    let mut chunks_of_trace: BTreeMap<u8, BTreeSet<usize>> = BTreeMap::new();
     for (at, chunk) in chunks.iter().enumerate() {
         for span in chunk {
-            homes.entry(span.trace).or_default().insert(at);
+            chunks_of_trace.entry(span.trace).or_default().insert(at);
         }
     }
-    let split: BTreeSet<_> = homes
+    let split: BTreeSet<_> = chunks_of_trace
         .iter()
         .filter(|(_, at)| at.len() > 1)
         .map(|(trace, _)| trace_id(*trace))
@@ -92,7 +93,7 @@ fn metrics() {
 }
 
 #[test]
-fn metrics_of_what_was_sampled() {
+fn metrics_of_sampled_spans() {
     check_file("sampled.txt", measured);
 }
 
@@ -187,7 +188,7 @@ fn a_step_is_chosen_by_the_length_of_the_range() {
 }
 
 #[test]
-fn too_many_series_leave_the_smallest_labels_in_any_order() {
+fn the_series_limit_keeps_the_smallest_labels_in_any_merge_order() {
     let query = query::parse("{ } | count_over_time() by(span.n)").unwrap();
     let intervals = Intervals::range(1000, 2000, 1000).unwrap();
     let plan = MetricsPlan::new(
@@ -221,7 +222,7 @@ fn too_many_series_leave_the_smallest_labels_in_any_order() {
     }
 }
 
-/// The busiest has the largest label, which would be the first to be left out.
+/// The busiest series has the largest label, so a series limit would drop it first.
 #[test]
 fn the_busiest_of_too_many_series_is_found() {
     let request = MetricsRequest {
@@ -264,9 +265,9 @@ fn the_busiest_of_too_many_series_is_found() {
     );
 }
 
-/// Each quantile is a series of the answer.
+/// Each quantile is a series of the result.
 #[test]
-fn quantiles_count_as_the_series_that_they_are() {
+fn each_quantile_counts_towards_the_series_limit() {
     let spans = read_spans(
         &(1..=3)
             .map(|n| format!("{n}.1 1000+1 a span.n={n}\n"))
@@ -286,7 +287,7 @@ fn quantiles_count_as_the_series_that_they_are() {
     assert_eq!([kept(7), kept(6), kept(5)], [(6, false), (6, false), (5, true)]);
 }
 
-/// More groups and intervals than are numbered ahead, and none of them among the first rows.
+/// There are too many groups and intervals for dense numbering, and none of the first rows match.
 #[test]
 fn quantiles_of_very_many_series_miss_none() {
     let text: String = (1..=5_000)
@@ -313,7 +314,7 @@ fn quantiles_of_very_many_series_miss_none() {
 }
 
 #[test]
-fn series_are_made_within_the_memory_of_the_query() {
+fn series_count_towards_the_memory_limit() {
     let spans = read_spans(
         &(1..=5)
             .map(|n| format!("{n}.1 1000+1 a span.n={n}\n"))
@@ -332,8 +333,8 @@ fn series_are_made_within_the_memory_of_the_query() {
             memory_max,
             ..Limits::default()
         });
-        let made = found.partial.finish(&plan, &budget).map(|set| set.series.len());
-        made.map_err(|error| error.to_string())
+        let series_count = found.partial.finish(&plan, &budget).map(|set| set.series.len());
+        series_count.map_err(|error| error.to_string())
     };
     let needed = 5 * points * 24;
     assert_eq!((finish(needed + 1), finish(needed)), (Ok(5), Ok(5)));
@@ -342,7 +343,7 @@ fn series_are_made_within_the_memory_of_the_query() {
 }
 
 #[test]
-fn exemplars_do_not_depend_on_the_cut() {
+fn exemplars_do_not_depend_on_the_partition() {
     let text: String = (1..20)
         .map(|n| format!("{n}.1 {}+{n} a span.n={}\n", 1000 + n * 50, n % 2))
         .collect();
@@ -366,7 +367,7 @@ fn exemplars_do_not_depend_on_the_cut() {
 }
 
 #[test]
-fn the_hint_exemplars_goes_before_the_request() {
+fn the_exemplars_hint_overrides_the_request() {
     let text: String = (1..20)
         .map(|n| format!("{n}.1 {}+1 a span.n={n}\n", 1000 + n * 50))
         .collect();
@@ -425,14 +426,14 @@ fn attributes_of_too_many_values_are_not_compared() {
         format!("{{__meta_type=baseline_total, span.n=nil}} 1000:{}", most + 1),
     ];
     assert_eq!(compared(&[of(0..most + 1)]), too_many);
-    // However they are spread.
+    // The result is the same when the values are spread over several chunks.
     assert_eq!(compared(&[of(0..most), of(most..most + 1)]), too_many);
 }
 
-/// Puts spans into one more chunk each: they were sent twice, and far enough apart.
-fn double(mut chunks: Vec<Vec<Span>>, spans: &[Span], doubles: &[prop::sample::Index]) -> Vec<Vec<Span>> {
-    for double in doubles {
-        let span = &spans[double.index(spans.len())];
+/// Copies spans into one more chunk each, as if they were sent twice and far enough apart to be stored twice.
+fn with_duplicates(mut chunks: Vec<Vec<Span>>, spans: &[Span], duplicates: &[prop::sample::Index]) -> Vec<Vec<Span>> {
+    for duplicate in duplicates {
+        let span = &spans[duplicate.index(spans.len())];
         let is_same = |other: &Span| (other.trace, other.id, other.kind) == (span.trace, span.id, span.kind);
         if let Some(chunk) = chunks.iter_mut().find(|chunk| !chunk.iter().any(is_same)) {
             chunk.push(span.clone());
@@ -445,28 +446,28 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 800, ..ProptestConfig::default() })]
 
     #[test]
-    fn metrics_over_any_cut_are_what_a_naive_count_gives(
+    fn metrics_match_a_naive_count_for_any_partition(
         spans in random::any_spans(),
         text in random::any_metrics(),
         cuts in proptest::collection::vec(any::<prop::sample::Index>(), 0..3),
-        doubles in proptest::collection::vec(any::<prop::sample::Index>(), 0..4),
+        duplicates in proptest::collection::vec(any::<prop::sample::Index>(), 0..4),
         step in 1..4u64,
     ) {
         let Ok(query) = query::parse(&text) else { return Ok(()) };
         let intervals = Intervals::range(1001, 1004, step).unwrap();
-        let chunks = double(equivalence::cut(&spans, &cuts), &spans, &doubles);
+        let chunks = with_duplicates(equivalence::cut(&spans, &cuts), &spans, &duplicates);
         let answer = execute(&query, MetricsRequest { intervals, exemplars: 0 }, &chunks);
         let expected = series::series(&query, &intervals, &spans);
         series::compare(&text, answer.series, expected).map_err(TestCaseError::fail)?;
     }
 
     #[test]
-    fn compare_histograms_and_maths_do_not_depend_on_the_cut(
+    fn compare_histograms_and_maths_do_not_depend_on_the_partition(
         spans in random::any_spans(),
         filter in random::any_filter(),
         selection in random::any_filter(),
         cuts in proptest::collection::vec(any::<prop::sample::Index>(), 1..3),
-        doubles in proptest::collection::vec(any::<prop::sample::Index>(), 0..4),
+        duplicates in proptest::collection::vec(any::<prop::sample::Index>(), 0..4),
         form in 0..4usize,
     ) {
         let text = match form {
@@ -478,7 +479,7 @@ proptest! {
         let Ok(query) = query::parse(&text) else { return Ok(()) };
         let request = MetricsRequest { intervals: Intervals::range(1001, 1004, 2).unwrap(), exemplars: 2 };
         let whole = execute(&query, request, std::slice::from_ref(&spans));
-        let chunks = double(equivalence::cut(&spans, &cuts), &spans, &doubles);
+        let chunks = with_duplicates(equivalence::cut(&spans, &cuts), &spans, &duplicates);
         prop_assert_eq!(execute(&query, request, &chunks), whole, "{}", text);
     }
 }

@@ -1,4 +1,5 @@
-//! The simplest evaluator: walks the query over owned spans, whole traces at a time, with no columns and no plan.
+//! The reference evaluator for differential tests: walks the AST over owned spans, one trace at a time, with no columns
+//! and no plan.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,7 @@ pub(crate) fn parents(spans: &[Span]) -> Vec<Option<usize>> {
             if span.parent == 0 {
                 return None;
             }
-            // One server at most has the id of a client here.
+            // In these tests, at most one server span shares the id of a client span.
             let called = find(span.parent, CLIENT).and(find(span.parent, SERVER));
             match called {
                 Some(_) if span.kind == CLIENT && span.id == span.parent => None,
@@ -44,7 +45,7 @@ pub(crate) fn parents(spans: &[Span]) -> Vec<Option<usize>> {
             }
         })
         .collect();
-    // A cycle is cut at its earliest span, which is one that comes back to itself.
+    // A cycle is cut at its earliest span: the first one that is its own ancestor.
     for at in 0..spans.len() {
         let mut up = parents[at];
         for _ in 0..spans.len() {
@@ -59,7 +60,7 @@ pub(crate) fn parents(spans: &[Span]) -> Vec<Option<usize>> {
 
 /// One trace with its tree.
 pub(crate) struct Trace {
-    /// By start and id.
+    /// Sorted by start and id.
     pub(crate) spans: Vec<Span>,
     parents: Vec<Option<usize>>,
     left: Vec<i64>,
@@ -103,7 +104,7 @@ pub(crate) fn traces(spans: &[Span]) -> Vec<Trace> {
         .collect()
 }
 
-/// The answer to a search, newest first.
+/// The result of a search, newest first.
 pub(crate) fn search(query: &Query, request: &SearchRequest, spans: &[Span]) -> Vec<TraceMatch> {
     let Body::Search(pipeline) = &query.body else {
         panic!("not a search: {query}")
@@ -157,7 +158,7 @@ impl Trace {
             sets = match stage {
                 Stage::Spanset(expr) => sets.iter().flat_map(|set| self.spanset(expr, set)).collect(),
                 Stage::Select(_) => sets,
-                Stage::Coalesce => one(sets).into_iter().collect(),
+                Stage::Coalesce => coalesce(sets).into_iter().collect(),
                 Stage::By(expr) => sets
                     .into_iter()
                     .flat_map(|set| {
@@ -196,7 +197,7 @@ impl Trace {
                         spans.dedup();
                         (holds && !spans.is_empty()).then(|| Set {
                             spans,
-                            attributes: labelled(set.attributes, labels),
+                            attributes: merge_attributes(set.attributes, labels),
                         })
                     })
                     .collect(),
@@ -224,10 +225,12 @@ impl Trace {
             }
             SpansetExpr::Pipeline(pipeline) => self.stages(pipeline, input.clone()),
             SpansetExpr::Op { op, lhs, rhs } => {
-                let (lhs, rhs) = (one(self.spanset(lhs, input)), one(self.spanset(rhs, input)));
+                let (lhs, rhs) = (coalesce(self.spanset(lhs, input)), coalesce(self.spanset(rhs, input)));
                 match op {
                     SpansetOp::And if lhs.is_none() || rhs.is_none() => vec![],
-                    SpansetOp::And | SpansetOp::Or => one(lhs.into_iter().chain(rhs).collect()).into_iter().collect(),
+                    SpansetOp::And | SpansetOp::Or => {
+                        coalesce(lhs.into_iter().chain(rhs).collect()).into_iter().collect()
+                    }
                     SpansetOp::Structural(relation, flavour) => {
                         let empty = Set {
                             spans: vec![],
@@ -237,10 +240,10 @@ impl Trace {
                         if *flavour != Flavour::Negated && (lhs.spans.is_empty() || rhs.spans.is_empty()) {
                             return vec![];
                         }
-                        let stands = |r: &usize| lhs.spans.iter().any(|l| self.related(*relation, *l, *r));
+                        let is_related = |r: &usize| lhs.spans.iter().any(|l| self.related(*relation, *l, *r));
                         let mut spans: Vec<usize> = match flavour {
-                            Flavour::Negated => rhs.spans.iter().copied().filter(|r| !stands(r)).collect(),
-                            _ => rhs.spans.iter().copied().filter(|r| stands(r)).collect(),
+                            Flavour::Negated => rhs.spans.iter().copied().filter(|r| !is_related(r)).collect(),
+                            _ => rhs.spans.iter().copied().filter(|r| is_related(r)).collect(),
                         };
                         if *flavour == Flavour::Union {
                             let back = |l: &usize| rhs.spans.iter().any(|r| self.related(*relation, *l, *r));
@@ -248,7 +251,7 @@ impl Trace {
                         }
                         spans.sort();
                         spans.dedup();
-                        keep(spans, labelled(lhs.attributes, rhs.attributes))
+                        keep(spans, merge_attributes(lhs.attributes, rhs.attributes))
                     }
                 }
             }
@@ -299,7 +302,7 @@ impl Trace {
                     spans: set.spans.clone(),
                     attributes: vec![],
                 };
-                let found = one(self.stages(pipeline, input)).unwrap_or(Set {
+                let found = coalesce(self.stages(pipeline, input)).unwrap_or(Set {
                     spans: vec![],
                     attributes: vec![],
                 });
@@ -369,8 +372,8 @@ impl Trace {
                     } else {
                         right.0.is_empty()
                     };
-                    let asked = !(nil(lhs) && nil(rhs));
-                    return truth(asked && missing == (*op == CompareOp::Eq));
+                    let has_operand = !(nil(lhs) && nil(rhs));
+                    return truth(has_operand && missing == (*op == CompareOp::Eq));
                 }
                 let literal = |side: &Expr| matches!(side, Expr::Static(Static::Str(_)));
                 let holds = |(a, b): (&Static, &Static)| match (op, a, b) {
@@ -569,18 +572,19 @@ impl Trace {
 
 /// Compares a number or boolean with a string literal, by parsing the literal.
 fn compare_with_text(op: CompareOp, value: &Static, text: &str) -> bool {
-    let said: Vec<Static> = match value {
+    let parsed: Vec<Static> = match value {
         Static::Bool(_) if !matches!(op, CompareOp::Eq | CompareOp::Ne) => return false,
         Static::Bool(_) => text.parse().map(Static::Bool).into_iter().collect(),
         _ => text.parse().map(Static::Float).into_iter().collect(),
     };
-    match (said.first(), op) {
-        (Some(said), _) => value.order(said).is_some_and(|o| op.accepts(o)),
+    match (parsed.first(), op) {
+        (Some(parsed), _) => value.order(parsed).is_some_and(|o| op.accepts(o)),
         (None, op) => op == CompareOp::Ne,
     }
 }
 
-/// Patterns of the tests are alternations of literals and `.*` at an end, so that no regex engine is needed here.
+/// The tests' patterns are alternations of literals with an optional `.*` at one end, so no regex engine is needed
+/// here.
 struct Pattern<'a>(&'a str);
 
 fn regex_lite(pattern: &str) -> Pattern<'_> {
@@ -618,7 +622,7 @@ pub(crate) fn list(mut values: Vec<Static>) -> Static {
     }
 }
 
-fn one(sets: Vec<Set>) -> Option<Set> {
+fn coalesce(sets: Vec<Set>) -> Option<Set> {
     if sets.len() < 2 {
         return sets.into_iter().next();
     }
@@ -638,7 +642,7 @@ fn one(sets: Vec<Set>) -> Option<Set> {
     Some(Set { spans, attributes })
 }
 
-fn labelled(mut mine: Vec<(String, Static)>, more: Vec<(String, Static)>) -> Vec<(String, Static)> {
+fn merge_attributes(mut mine: Vec<(String, Static)>, more: Vec<(String, Static)>) -> Vec<(String, Static)> {
     for (label, value) in more {
         match mine.iter().position(|(l, _)| *l == label) {
             Some(at) => mine[at].1 = value,
@@ -726,7 +730,7 @@ fn fold(aggregate: Aggregate, values: Vec<Static>) -> Static {
     }
 }
 
-/// Fields a query mentions, but those that every answer shows anyway.
+/// The fields that a query mentions, except those that every result includes anyway.
 fn mentioned(pipeline: &Pipeline, out: &mut Vec<Field>) {
     fn expr(e: &Expr, out: &mut Vec<Field>) {
         match e {
@@ -751,8 +755,8 @@ fn mentioned(pipeline: &Pipeline, out: &mut Vec<Field>) {
             TraceId,
             SpanId,
         ];
-        let own_place = matches!(&field.name, Name::Intrinsic(w, _) if !field.of_parent && known.contains(w));
-        if !own_place && !out.contains(field) {
+        let has_own_field = matches!(&field.name, Name::Intrinsic(w, _) if !field.of_parent && known.contains(w));
+        if !has_own_field && !out.contains(field) {
             out.push(field.clone());
         }
     }

@@ -93,11 +93,11 @@ fn any_span() -> impl Strategy<Value = Span> {
     )
 }
 
-/// The parent of a server that was not told of one.
-pub(crate) const UNTOLD: u8 = 99;
+/// The parent id of a server span that shares its client's id and was sent without a parent id; no span has this id.
+pub(crate) const MISSING_PARENT: u8 = 99;
 
-/// Up to 24 spans in up to four traces, with roots, orphans, cycles and the odd double root. Ids differ within a trace, but
-/// some servers have the id of their client.
+/// Up to 24 spans in up to four traces, with roots, orphans, cycles and occasionally several roots. Ids are unique
+/// within a trace, except that some server spans share their client's id.
 pub(crate) fn any_spans() -> impl Strategy<Value = Vec<Span>> {
     proptest::collection::vec(any_span(), 1..24).prop_map(|mut spans| {
         let mut next: BTreeMap<u8, u8> = BTreeMap::new();
@@ -119,8 +119,12 @@ pub(crate) fn any_spans() -> impl Strategy<Value = Vec<Span>> {
             });
             if let Some(client) = client.filter(|_| server.kind == 2 && shares) {
                 spans[at].id = client.id;
-                // A span without a parent is taken for a root where its client is not in memory.
-                spans[at].parent = if server.parent == 0 { UNTOLD } else { server.parent };
+                // A span without a parent id would count as a root if its client span is in another chunk.
+                spans[at].parent = if server.parent == 0 {
+                    MISSING_PARENT
+                } else {
+                    server.parent
+                };
             }
         }
         spans

@@ -1,4 +1,4 @@
-//! The simplest metrics: a list of values per group and interval.
+//! The reference implementation of metrics for differential tests: a list of values per group and interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use query::value::Static;
 use crate::naive;
 use crate::spans::Span;
 
-/// Series of a single pipeline without second stages, but for `compare`.
+/// The series of a single pipeline without second stages. `compare` and histograms are not supported.
 pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BTreeMap<String, Vec<(u64, f64)>> {
     let Body::Metrics(MetricsExpr::Pipeline {
         spans: pipeline, first, ..
@@ -45,7 +45,7 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 | Function::AvgOverTime(f)
                 | Function::QuantileOverTime(f, _)
                 | Function::HistogramOverTime(f) => trace.field(f, at).0,
-                Function::Compare { .. } => panic!("not here"),
+                Function::Compare { .. } => panic!("the reference does not support this function"),
             };
             let values: Vec<Static> = values.into_iter().filter(|v| v.as_f64().is_some()).collect();
             if !values.is_empty() {
@@ -90,13 +90,13 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                     });
                 }
             }
-            _ => panic!("not here"),
+            _ => panic!("the reference does not support this function"),
         }
     }
     series
 }
 
-/// Says what differs between the engine's series and [`series`].
+/// Compares the engine's series with those of [`series`]; the error describes the first difference.
 pub(crate) fn compare(
     text: &str,
     found: Vec<Series>,
@@ -116,7 +116,7 @@ pub(crate) fn compare(
         }
         let wanted = expected
             .remove(&key)
-            .ok_or_else(|| format!("{key} is too many in {text}"))?;
+            .ok_or_else(|| format!("unexpected series {key} in {text}"))?;
         // Sums of floats that cancel out leave a rounding error.
         let is_close = |((at, value), (wanted_at, wanted)): (&(u64, f64), &(u64, f64))| {
             at == wanted_at && (value - wanted).abs() <= wanted.abs() * tolerance + 1e-18

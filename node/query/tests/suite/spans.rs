@@ -1,4 +1,4 @@
-//! Owned spans. Their text form is in `span_text`.
+//! The owned span type of the tests. Its text form is in `span_text`.
 
 use model::{Scope, SpanId, TraceId, Value};
 
@@ -20,7 +20,7 @@ pub(crate) struct Link {
 pub(crate) struct Span {
     pub(crate) trace: u8,
     pub(crate) id: u8,
-    /// 0: root.
+    /// 0 for a root.
     pub(crate) parent: u8,
     pub(crate) start: u64,
     /// May be negative.

@@ -1,7 +1,7 @@
-//! How long the engine takes, for people: `cargo test -p vivace-query --release -- --ignored --nocapture speed`.
+//! A manual benchmark of the engine: `cargo test -p vivace-query --release -- --ignored --nocapture speed`.
 //!
-//! One chunk of 64 Ki spans in depth-first order with columns as a block reader hands them out, all in memory: only
-//! this crate is measured. Minimum of several runs.
+//! Uses one in-memory chunk of 64 Ki spans in depth-first order, with columns in the form that a block reader returns,
+//! so only this crate is measured. Reports the minimum of several runs.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -55,7 +55,7 @@ impl Block {
         let ids = (0..=ROWS / TRACE)
             .map(|n| TraceId(((mix(n) as u128) << 64 | n as u128).to_be_bytes()))
             .collect();
-        // Every trace is a comb: odd spans hang below the even one before them, even ones in a chain.
+        // Every trace is a comb: even spans form a chain, and each odd span is a child of the even span before it.
         let at = |row: usize| row % TRACE;
         let length = |row: usize| TRACE.min(ROWS - row / TRACE * TRACE);
         let distances = (0..ROWS)
@@ -193,7 +193,7 @@ fn nanos_per_span(mut run: impl FnMut() -> usize) -> (f64, usize) {
 }
 
 #[test]
-#[ignore = "for people"]
+#[ignore = "manual benchmark"]
 fn speed() {
     let block = Block::new();
     let request = SearchRequest {
@@ -238,7 +238,7 @@ fn speed() {
         });
         println!("{nanos:8.2} ns/span {found:6} series  {text} exemplars={exemplars}");
     }
-    // Every span may also stand elsewhere.
+    // The worst case for deduplication: every trace is split.
     let plan = query::parse("{ } | rate() by(resource.service.name)").unwrap();
     let plan = MetricsPlan::new(
         &plan,
@@ -257,5 +257,5 @@ fn speed() {
         let found = metrics_chunk(&plan, &block, Some(&elsewhere), &Budget::default()).unwrap();
         found.partial.legs[0].groups.len()
     });
-    println!("{nanos:8.2} ns/span {found:6} series  the same where every span may be elsewhere too");
+    println!("{nanos:8.2} ns/span {found:6} series  the same with every trace split");
 }

@@ -1,4 +1,4 @@
-//! Tag names and values, over the traces of a golden file.
+//! Tests of tag name and tag value suggestions.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,15 +45,15 @@ fn values(wanted: &TagFilter, field: &str, chunks: &[Vec<Span>]) -> Vec<TagValue
     values.values().collect()
 }
 
-/// Keeps notes, and counts how often a column was asked for.
-struct Remembering {
+/// A chunk that caches derived results and counts its column reads.
+struct CachingChunk {
     chunk: MemoryChunk,
     notes: Mutex<HashMap<String, Note>>,
     reads: AtomicUsize,
     uncached_reads: AtomicUsize,
 }
 
-impl Chunk for Remembering {
+impl Chunk for CachingChunk {
     fn row_count(&self) -> usize {
         self.chunk.row_count()
     }
@@ -96,13 +96,13 @@ fn values_of_all_spans_are_read_once() {
         attributes: vec![("x".to_owned(), model::Value::Int(x))],
         ..Span::default()
     };
-    let chunk = Remembering {
+    let chunk = CachingChunk {
         chunk: MemoryChunk::preorder(vec![span(1, 5), span(2, 3), span(3, 5)]),
         notes: Mutex::default(),
         reads: AtomicUsize::new(0),
         uncached_reads: AtomicUsize::new(0),
     };
-    let ask = |query: &str, field: &str, limit: usize| {
+    let collect_values = |query: &str, field: &str, limit: usize| {
         let mut values = TagValues::new(limit);
         let field = query::parse_field(field).unwrap();
         let wanted = filter(query, TimeRange::ALWAYS);
@@ -114,28 +114,31 @@ fn values_of_all_spans_are_read_once() {
             chunk.reads.swap(0, Ordering::Relaxed) > 0,
         )
     };
-    assert_eq!(ask("{}", "span.x", 0), ("3 5".to_owned(), false, true));
-    assert_eq!(ask("{}", "span.x", 0), ("3 5".to_owned(), false, false));
-    assert_eq!(ask("{}", "span.x", 1), ("3".to_owned(), true, false));
+    assert_eq!(collect_values("{}", "span.x", 0), ("3 5".to_owned(), false, true));
+    assert_eq!(collect_values("{}", "span.x", 0), ("3 5".to_owned(), false, false));
+    assert_eq!(collect_values("{}", "span.x", 1), ("3".to_owned(), true, false));
     assert_eq!(
         chunk.uncached_reads.load(Ordering::Relaxed),
         1,
-        "the note is cached, its column is not"
+        "the values are cached, their column is not"
     );
-    // Of some spans, and of another field, nothing is known.
-    assert_eq!(ask("{ span.x > 4 }", "span.x", 0), ("5".to_owned(), false, true));
-    assert_eq!(ask("{}", ".x", 0), ("3 5".to_owned(), false, true));
-    assert_eq!(ask("{}", "span.x", 0), ("3 5".to_owned(), false, false));
+    // The cache does not cover filtered queries or other fields.
+    assert_eq!(
+        collect_values("{ span.x > 4 }", "span.x", 0),
+        ("5".to_owned(), false, true)
+    );
+    assert_eq!(collect_values("{}", ".x", 0), ("3 5".to_owned(), false, true));
+    assert_eq!(collect_values("{}", "span.x", 0), ("3 5".to_owned(), false, false));
 }
 
 /// Input: `names` or a field, and a query that may be unfinished.
 #[test]
 fn suggestions() {
     check_file("tags.txt", |data, text| {
-        let (what, query) = text.split_once(' ').unwrap_or((text, ""));
+        let (tag, query) = text.split_once(' ').unwrap_or((text, ""));
         let wanted = filter(query, TimeRange::ALWAYS);
         let chunks = [read_spans(data)];
-        if what == "names" {
+        if tag == "names" {
             let names = names(&wanted, &chunks);
             let lines = PRECEDENCE.map(|scope| {
                 let names: Vec<&str> = names.names(scope).collect();
@@ -145,10 +148,10 @@ fn suggestions() {
             });
             return lines.join("\n");
         }
-        if let Err(error) = query::parse_field(what) {
+        if let Err(error) = query::parse_field(tag) {
             return error.to_string();
         }
-        let values: Vec<String> = values(&wanted, what, &chunks)
+        let values: Vec<String> = values(&wanted, tag, &chunks)
             .iter()
             .map(|v| format!("{}:{}", v.kind, v.text))
             .collect();
@@ -169,7 +172,7 @@ fn every_offered_intrinsic_is_a_field() {
 }
 
 #[test]
-fn collections_are_bounded_and_say_so() {
+fn collections_are_bounded_and_report_truncation() {
     let mut names = TagNames::new(2);
     for name in ["c", "a", "b"] {
         names.add(Scope::Span, &name.into());
@@ -197,9 +200,9 @@ fn collections_are_bounded_and_say_so() {
     assert_eq!(values.values().collect::<Vec<_>>(), [value("a"), value("b")]);
 }
 
-/// A value that found no room in one collection leaves none for anything larger.
+/// A value that did not fit into one collection also excludes all larger values from the merged result.
 #[test]
-fn values_do_not_depend_on_who_collected_them() {
+fn values_do_not_depend_on_the_partition() {
     let long = |letter: &str| letter.repeat(query::limits::TAG_VALUES_BYTES_MAX / 2 + 1);
     let (first, second, third) = (long("b"), long("c"), "d".to_owned());
     for parts in [
@@ -225,7 +228,7 @@ fn values_do_not_depend_on_who_collected_them() {
 }
 
 #[test]
-fn a_value_that_never_has_room_hides_no_others() {
+fn an_oversized_value_hides_no_others() {
     let value = |text: String| TagValue { kind: "string", text };
     let mut values = TagValues::new(0);
     values.add(value("a".repeat(query::limits::TAG_VALUES_BYTES_MAX + 1)));
@@ -249,7 +252,7 @@ proptest! {
             let mut values = TagValues::new(limit);
             for text in part {
                 values.add(TagValue { kind: "string", text: text.clone() });
-                // Sorts, so that later ones meet a ceiling.
+                // Forces a sort, so that later values are checked against the ceiling.
                 values.is_cut();
             }
             collected.merge(values);

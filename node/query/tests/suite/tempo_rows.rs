@@ -1,8 +1,8 @@
-//! Every row of our inventory of Tempo's language has a golden case.
+//! Checks that every row of the inventory of Tempo's TraceQL has a golden case.
 //!
-//! `testdata/tempo_rows.txt` names them: a row, then lines of `rule :: golden file :: query`, or
-//! `rule :: file.rs :: test` of this suite for rules that no golden file can show. Out of scope: the answers, which are
-//! in the golden files and tested there (`golden`, `measured`).
+//! `testdata/tempo_rows.txt` lists the cases: a row, then lines of `rule :: golden file :: query`, or
+//! `rule :: file.rs :: test` of this suite for rules that no golden file can show. Out of scope: the expected results,
+//! which are in the golden files and tested there (`golden`, `measured`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -104,7 +104,7 @@ const TEMPO_ROWS: [(&str, &[&str]); 7] = [
     ),
 ];
 
-/// The cases of a golden file: the first line of each, and its answer.
+/// The cases of a golden file: the first line of each, and its expected output.
 fn cases_of(name: &str) -> Vec<(String, String)> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -134,11 +134,7 @@ fn every_row_of_tempos_language_has_its_golden_case() {
     for block in table.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
         let mut lines = block.lines();
         let row = lines.next().unwrap();
-        assert_eq!(
-            Some(row),
-            wanted.next().as_deref(),
-            "rows in their order, none left out"
-        );
+        assert_eq!(Some(row), wanted.next().as_deref(), "the table lists all rows in order");
         let mut rules = 0;
         for line in lines {
             let parts: Vec<&str> = line.split(" :: ").collect();
@@ -160,5 +156,5 @@ fn every_row_of_tempos_language_has_its_golden_case() {
         }
         assert!(rules > 0, "{row} has no rule");
     }
-    assert_eq!(wanted.next(), None, "a row without a place in the table");
+    assert_eq!(wanted.next(), None, "a row is missing from the table");
 }

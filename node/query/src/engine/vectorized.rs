@@ -1,7 +1,8 @@
-//! The first step of a plan over all traces of a chunk at once: sets of rows instead of lists of spans, trace by trace.
+//! Vectorized evaluation of a plan's first step: over all traces of a chunk at once, on row bitmaps.
 //!
-//! If rows are in depth-first order, a relation is arithmetic on them, so `{…} >> {…}` is one pass over the chunk and
-//! no tree is built. Everything else is left to [`super::pipeline`], which gives the same.
+//! If rows are in depth-first order, a structural relation is arithmetic on row numbers, so `{…} >> {…}` is one pass
+//! over the chunk and no tree is built. Everything else falls back to [`super::pipeline`], which gives the same
+//! results.
 
 use super::context::Context;
 use super::pipeline::Run;
@@ -34,7 +35,7 @@ impl Run<'_, '_> {
             Some(0) => return Ok(true),
             Some(joins) => joins as u64,
         };
-        // A trace that would exceed the limit is to be left out, so each is looked at alone.
+        // If a trace could exceed the limit on join steps, traces are evaluated one by one, so that it can be left out.
         let is_allowed = joins * self.ctx.rows as u64 <= self.ctx.budget.limits().join_steps_max;
         Ok(is_allowed && self.ctx.preorder()?.is_some())
     }
@@ -53,7 +54,7 @@ impl Run<'_, '_> {
             SpansetOp::Or => Ok(both),
             SpansetOp::And => {
                 let mut traces = ctx.traces_of_rows(&lhs)?;
-                traces.keep_common(&ctx.traces_of_rows(&rhs)?);
+                traces.intersect_with(&ctx.traces_of_rows(&rhs)?);
                 let ordinals = ctx.traces()?.ordinals;
                 Ok(RowSet::from_values_within(ordinals, &both, |ordinal| {
                     traces.contains(ordinal)
@@ -76,7 +77,7 @@ impl Run<'_, '_> {
     }
 }
 
-/// How many relations the step asks for; None if it is more than filters and operators.
+/// The number of structural relations that the step computes; `None` if it contains a pipeline.
 fn joins(step: &SpansetStep) -> Option<usize> {
     match step {
         SpansetStep::Leaf(_) => Some(0),
@@ -112,7 +113,7 @@ fn related(ctx: &Context<'_>, relation: Relation, from: &RowSet, among: &RowSet)
     let below_end = |row: u32| row.saturating_add(1).saturating_add(descendants[row as usize]);
     match relation {
         Relation::Descendant => {
-            // The end of everything below the rows of `from` that were passed; subtrees do not cross.
+            // The furthest end of the subtrees of the rows of `from` seen so far. Subtrees never partially overlap.
             let mut end = 0;
             let mut passed = from.iter().peekable();
             for row in among.iter() {
@@ -146,7 +147,7 @@ fn related(ctx: &Context<'_>, relation: Relation, from: &RowSet, among: &RowSet)
                     kept.insert(parent);
                 }
             }
-            kept.keep_common(among);
+            kept.intersect_with(among);
         }
         Relation::Sibling => {
             let (roots, traces) = (ctx.roots()?, ctx.traces()?);
